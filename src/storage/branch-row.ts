@@ -41,6 +41,8 @@ export interface BranchRow {
    * Absent: every page. Null: not known.
    */
   readonly holdings?: HeldGroups | null | undefined;
+  /** When this node last opened its copy for a scrub, or first saw the row; in milliseconds since 1970. */
+  readonly scrubbedMs?: number;
   /** When it was dropped, in milliseconds since 1970; 0: it was not. */
   readonly droppedMs: number;
 }
@@ -74,7 +76,7 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
-    .map(({ inRepair: _, holdings: __, ...row }) => ({
+    .map(({ inRepair: _, holdings: __, scrubbedMs: ___, ...row }) => ({
       ...row,
       shares: false,
       state: isGone(row) ? 'dropped' : 'ready',

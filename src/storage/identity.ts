@@ -52,6 +52,19 @@ export interface WindowMemory {
   save(window: HistoryWindow): void;
 }
 
+export interface LastScrub {
+  /** When it ended, or when the wait for the first one began; in milliseconds since 1970. */
+  readonly atMs: number;
+  /** The applied LSN when the last complete comparison with the peers began; 0: there was none. */
+  readonly comparedLsn: Lsn;
+}
+
+export interface ScrubMemory {
+  load(): LastScrub;
+  /** Durable on return. */
+  save(last: LastScrub): void;
+}
+
 /** The stored placement; see node/placement/known-placement.ts. */
 export interface PlacementMemory {
   load(): Placement | null;
@@ -190,6 +203,7 @@ export class Identity {
         db.exec("UPDATE identity SET value = value || ' '");
         db.exec('UPDATE identity SET value = rtrim(value)');
         identity.write('generation', generation);
+        if (!identity.get.get('scrub')) identity.scrub.save({ atMs: Date.now(), comparedLsn: INVALID_LSN });
       })();
     } catch (err) {
       db.close();
@@ -302,6 +316,14 @@ export class Identity {
     return {
       load: () => (this.get.get('historyWindow') ? this.read<HistoryWindow>('historyWindow') : null),
       save: (window) => this.write('historyWindow', window),
+    };
+  }
+
+  /** The last scrub of this volume's pages. */
+  get scrub(): ScrubMemory {
+    return {
+      load: () => this.read<LastScrub>('scrub'),
+      save: (last) => this.write('scrub', last),
     };
   }
 

@@ -7,9 +7,11 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDbError } from '../../src/engine/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
+import type { ScrubStatus } from '../../src/net/node-status.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import type { BranchRow } from '../../src/storage/branch-row.js';
 import { Identity } from '../../src/storage/identity.js';
+import type { Volume } from '../../src/storage/volume/volume.js';
 import { MiniWriter, TestVolume } from './volume.js';
 
 const WORKLOAD = [
@@ -18,7 +20,7 @@ const WORKLOAD = [
   `UPDATE account SET name = 'x' || name WHERE id < 1000`,
   `DELETE FROM account WHERE id % 3 = 0`,
 ];
-const OPTIONS = { branches: { idleMs: 400 } };
+const OPTIONS = { branches: { idleMs: 400 }, scrub: { dutyPercent: 100 } };
 /** OIDs of PostgreSQL's: of the database, and the first that it gives to users. */
 const POSTGRES = 5;
 const FIRST_OF_USERS = 16384;
@@ -92,6 +94,64 @@ describe('storage: branches', function () {
     const { scl, voter, promisedWriter } = await again.status();
     assert.deepEqual([scl, voter, promisedWriter], [at(0.8), true, 'dev']);
     again.close();
+  });
+
+  it('have their commit LSN on disk as soon as their writer has ended its lease, or has left', async () => {
+    const branch = { volumeId: 'stopped', at: at(0.3), configuration: volume.configuration };
+    await Promise.all(tools.map((tool) => tool.makeBranch(branch)));
+    const mine = new MiniWriter(volume.branch('stopped'), 1, 'stopped', volume.configuration);
+    for (const { id } of volume.nodes) await mine.join(id);
+    await mine.lead();
+    mine.write(at(0.5));
+    await mine.committed(at(0.5));
+    await volume.node('n1').daemon!.volumes.with('stopped', async ({ stores, sessions }) => {
+      await until('it is committed', () => stores.acceptor.readableLsn === at(0.5));
+      const compute = await volume.branch('stopped').client('n1', 'compute');
+      await compute.releaseLease('stopped');
+      assert.equal(stores.identity.commitLsn, at(0.5));
+      compute.close();
+      mine.write(at(0.8));
+      await mine.committed(at(0.8));
+      await until('more is committed', () => stores.acceptor.readableLsn === at(0.8));
+      mine.close();
+      await until('the writer has left', () => !sessions.haveClients);
+      assert.equal(stores.identity.commitLsn, at(0.8));
+    });
+    for (const tool of tools) await tool.dropBranch('stopped');
+  });
+
+  it('are opened for their scrub, and compared with the peers only after a change', async () => {
+    for (const tool of tools) await closed(tool, 'dev');
+    const daemon = volume.node('n1').daemon!;
+    /** Makes the scrub due, and returns its result. */
+    const scrubbed = async (): Promise<ScrubStatus> => {
+      await closed(tools[0]!, 'dev');
+      const opened: Volume[] = [];
+      const visit = daemon.volumes.visit.bind(daemon.volumes);
+      daemon.volumes.visit = (visitor, id, work) =>
+        visit(visitor, id, (one) => (opened.push(one), work(one)));
+      try {
+        daemon.branches.save({ ...daemon.branches.find('dev')!.row, scrubbedMs: 1 });
+        await until('it is scrubbed', () => daemon.branches.find('dev')!.row.scrubbedMs !== 1);
+      } finally {
+        daemon.volumes.visit = visit;
+      }
+      return opened[0]!.scrub.status;
+    };
+    // The peers are asked to open it. Their idle time is so short here that they would close it under load.
+    const held: Promise<StorageClient>[] = [];
+    const { volumes } = volume.node('n2').daemon!;
+    const open = volumes.open.bind(volumes);
+    volumes.open = (id) => (held.push(volume.branch(id).client('n2')), open(id));
+    const first = await scrubbed().finally(async () => {
+      volumes.open = open;
+      for (const client of await Promise.all(held)) client.close();
+    });
+    assert.deepEqual([first.passes, first.lastError], [1, null]);
+    assert.ok(first.pagesCompared > 0);
+    const second = await scrubbed();
+    assert.deepEqual([second.passes, second.pagesCompared], [1, 0]);
+    assert.ok(second.bytesVerified > 0);
   });
 
   it('have branches of their own, are dropped after these, and leave nothing', async () => {

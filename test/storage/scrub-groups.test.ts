@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { pino } from 'pino';
-import type { Lsn } from '../../src/engine/lsn.js';
+import { INVALID_LSN, type Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
@@ -84,6 +84,7 @@ describe('the scrub of a node that holds some groups', () => {
         holders: { striping, copies: 3 },
         voters: () => ['n1', 'n2', 'n3'],
         ready: () => true,
+        memory: { load: () => ({ atMs: 0, comparedLsn: INVALID_LSN }), save: () => undefined },
         hold: () => undefined,
         onReplaced: () => undefined,
         onDamage: (why) => assert.fail(why),

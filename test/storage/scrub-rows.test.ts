@@ -4,6 +4,7 @@
  * the majority is one.
  */
 import assert from 'node:assert/strict';
+import { INVALID_LSN } from '../../src/engine/lsn.js';
 import { pino } from 'pino';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
@@ -65,6 +66,7 @@ describe('the scrub of relations and facts', () => {
         holders: { striping: null, copies: 3 },
         voters: () => ['n1', 'n2', 'n3'],
         ready: () => damage.length === 0, // a node rebuilds damaged pages, and scrubs none meanwhile
+        memory: { load: () => ({ atMs: 0, comparedLsn: INVALID_LSN }), save: () => undefined },
         hold: () => undefined,
         onReplaced: () => undefined,
         onDamage: (why) => damage.push(why),

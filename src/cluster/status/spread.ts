@@ -132,10 +132,9 @@ function lackHint(
     const resume = `aurora storage configure --balancer resume ${directory}`;
     const full = members.filter(({ status }) => status?.state === 'disk-full').map(({ id }) => id);
     if (full.length > 0) {
-      // A change of the members has to be committed, so a new node is no way out while commits wait.
       const other = isPaused
         ? `let other nodes take over some pages: ${resume}`
-        : `while commits are possible, add a node that takes over some pages: aurora storage add ${directory}`;
+        : `add a node that takes over some pages: aurora storage add ${directory}`;
       return `Free some disk space on ${nodesText(full)}, or ${other}`;
     }
     const missing = wanted - members.filter(({ id }) => !draining.includes(id)).length;

@@ -7,6 +7,7 @@ import type { Cancel } from '../../net/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { cover } from './coverage.js';
 import type { StorageLinks } from './links.js';
+import { connectedVoters } from './voters.js';
 
 /**
  * The longest interval between renewals, except in idle mode. It is always well within what the nodes grant.
@@ -101,6 +102,16 @@ export class LeaseKeeper {
           'the lease on history was not released',
         );
       });
+  }
+
+  /**
+   * Repeats the end of the lease, and waits for one voter's answer. A node saves its commit LSN before it gives that, so
+   * after a writer's last message this makes sure that a crash of the nodes does not lose it. Never fails.
+   */
+  async confirmEnd(): Promise<void> {
+    await Promise.any(
+      connectedVoters(this.links).map((client) => client.releaseLease(this.name, ANSWER_MS)),
+    ).catch(() => this.log.warn('no storage node has confirmed that it saved the commit LSN'));
   }
 
   private readonly onUp = (client: StorageClient): void => void this.renew(client);

@@ -135,6 +135,7 @@ export class PrimaryRun extends PostgresRun {
       await attempt(listed, 'the list of hot blocks');
     } finally {
       await this.release();
+      await this.parts.lease.confirmEnd();
       if (extent) warmth.keep(extent);
       this.finish(null);
     }

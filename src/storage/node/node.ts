@@ -107,7 +107,15 @@ export class StorageNode implements NodeServices, ReportingNode {
     home.peers.on('update', () => this.mover.wake());
     this.placement.on('change', () => this.mover.wake());
     this.upkeep = new BranchUpkeep(
-      { volumes, branches, home, memory, pace: this.pace, idleMs: config.branches.idleMs },
+      {
+        volumes,
+        branches,
+        home,
+        memory,
+        pace: this.pace,
+        idleMs: config.branches.idleMs,
+        scrub: config.scrub,
+      },
       logger,
     );
     this.balancer = new Balancer(

@@ -44,6 +44,7 @@ export interface RequestParts {
   readonly log: LogStore;
   readonly pages: Pick<PageStore, 'appliedLsn'>;
   readonly logService: LogService;
+  readonly saveCommitLsn: () => void;
   readonly logReader: CommittedLogReader;
   readonly committed: CommittedLog;
   readonly ingest: IngestLoop;
@@ -183,11 +184,13 @@ function pageRoutes({ pages, pageService, ingest }: RequestParts): Route[] {
   ];
 }
 
-function historyRoutes({ history: { gc, window, moments } }: RequestParts): Route[] {
+function historyRoutes({ history: { gc, window, moments }, saveCommitLsn }: RequestParts): Route[] {
   return [
-    route(m.RenewLease, ALL_ROLES, ({ release, ...lease }, reply) =>
-      reply.send(m.LeaseHeld, gc.lease(lease, release)),
-    ),
+    route(m.RenewLease, ALL_ROLES, ({ release, ...lease }, reply) => {
+      // A primary that stops waits for this answer: see LeaseKeeper.confirmEnd().
+      if (release && reply.role === 'compute') saveCommitLsn();
+      reply.send(m.LeaseHeld, gc.lease(lease, release));
+    }),
     route(m.HoldPointInTime, ALL_ROLES, ({ name, lsn: at, purpose, leftMs }, reply) =>
       reply.send(m.LeaseHeld, gc.lease({ name, lsn: at, past: { purpose, leftMs } }, false)),
     ),

@@ -33,6 +33,8 @@ export interface SessionParts {
   readonly computes: ComputeRegistry;
   readonly questions: Questions;
   readonly pace: Pace;
+  /** Called when the session of a compute has ended. */
+  onComputeLeft(): void;
   onFatal(err: unknown): void;
 }
 
@@ -250,6 +252,7 @@ export class Sessions {
       this.parts.logService.forget(sink);
       this.parts.computes.disconnected(connection);
       this.parts.questions.disconnected(connection);
+      if (role === 'compute' && !this.closing) this.parts.onComputeLeft();
       logger.info({ reason: err?.message }, 'disconnected');
     });
   }

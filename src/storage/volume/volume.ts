@@ -47,6 +47,9 @@ import { closeStores, type VolumeStores } from './stores.js';
  */
 export const IDLE_INTERVALS = { home: 10, branch: 60 };
 
+/** In a spread cluster, a full node still applies its WAL if no more than this is left. The pages wait in memory. */
+const FULL_INGEST_BYTES = 32 * 1024 * 1024;
+
 /** The services that a storage node provides to each of its volumes. */
 export interface NodeServices {
   readonly secret: Buffer;
@@ -273,6 +276,7 @@ export class Volume {
         pages,
         peers,
         holders,
+        memory: identity.scrub,
         voters: () => membership.voters,
         ready: () => this.rebuild.status === null && pages.appliedLsn > 0,
         hold: (name, at, release) => this.hold(name, release ? null : at),
@@ -327,6 +331,7 @@ export class Volume {
     };
     const routes = volumeRoutes({
       ...served,
+      saveCommitLsn: () => this.saveCommitLsn(),
       logReader,
       committed,
       ingest,
@@ -338,7 +343,7 @@ export class Volume {
       backup,
     });
     this.sessions = new Sessions(
-      { ...served, logThread: node.logThread, onFatal },
+      { ...served, logThread: node.logThread, onComputeLeft: () => this.saveCommitLsn(), onFatal },
       [...routes, ...node.routesOf(this)],
       logger,
     );
@@ -415,6 +420,14 @@ export class Volume {
     this.history.gc.lease({ name, lsn: at ?? INVALID_LSN }, at === null);
   }
 
+  /** Does the periodic work that a branch misses while it is closed. `begin`: its branch point. */
+  async maintain(begin: Lsn): Promise<void> {
+    const { signal } = this.stopping;
+    await this.history.gc.passed();
+    if (!signal.aborted) await this.logUpkeep.scrub(signal);
+    if (!signal.aborted) await this.scrub.once(begin);
+  }
+
   /** Restarts ingest if the parent's page store was reopened: ingest waits while that store is closed. */
   followParent(): void {
     const { parentOpenings } = this.pages;
@@ -448,6 +461,15 @@ export class Volume {
     await this.upkeep;
   }
 
+  private saveCommitLsn(): void {
+    try {
+      this.logService.collect();
+      this.logUpkeep.saveIfMoved();
+    } catch (err) {
+      this.fail(err);
+    }
+  }
+
   private learnFromPeers(): void {
     this.membership.learn();
     this.history.window.learn(this.peers.connected);
@@ -475,9 +497,14 @@ export class Volume {
   private ingestTarget(): Lsn {
     if (!this.rebuild.pagesReady) return INVALID_LSN;
     const { readableLsn } = this.stores.acceptor;
-    // A full disk should not spend its last space on pages, which can be rebuilt from the WAL at any time. Those that
-    // a crash or a reopening has lost are built again, in memory, because computes go on reading them.
-    return this.node.disk.full ? lsn(Math.min(readableLsn, this.pages.formerLsn)) : readableLsn;
+    const { appliedLsn, formerLsn } = this.pages;
+    // The WAL of a full disk no longer grows, and a node that takes over groups copies them as of its end.
+    const isSpread = this.node.placement.current !== null;
+    if (!this.node.disk.full || (isSpread && readableLsn - appliedLsn <= FULL_INGEST_BYTES))
+      return readableLsn;
+    // A full disk should not spend its last space on more pages, which can be rebuilt from the WAL at any time. Those
+    // that a crash or a reopening has lost are built again, in memory, because computes go on reading them.
+    return lsn(Math.min(readableLsn, formerLsn));
   }
 
   private resumeWrites(): void {

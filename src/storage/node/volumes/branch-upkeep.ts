@@ -1,7 +1,7 @@
 /**
  * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
  * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
- * and starts the repair of branches that lack pages.
+ * starts the repair of branches that lack pages, and opens closed branches for their scrub.
  */
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
@@ -11,6 +11,7 @@ import type { Cancel } from '../../../net/time/clock.js';
 import { BRANCH_FEATURE, lacking } from '../../../net/features.js';
 import type { Pace } from '../../../net/time/pace.js';
 import { isGone, parseAnnounced, type BranchRow } from '../../branch-row.js';
+import type { ScrubConfig } from '../../config.js';
 import type { BranchMemory } from '../../identity.js';
 import type { ConnectedPeer } from '../../volume/members/peers.js';
 import type { Volume } from '../../volume/volume.js';
@@ -25,17 +26,22 @@ export interface UpkeepParts {
   readonly memory: BranchMemory;
   readonly pace: Pace;
   readonly idleMs: number;
+  readonly scrub: ScrubConfig;
 }
 
 const CHECK_MS_MAX = 1000;
 const IDLE_MODE_MS_MAX = 30_000;
 const WAKE_MS_MAX = 10_000;
+/** However short the scrub's interval is, a branch is left alone for this many idle times. */
+const SCRUB_IDLES_MIN = 4;
 
 export class BranchUpkeep {
   private stopChecks: Cancel | undefined;
   private learning: Promise<void> | null = null;
   private repairing: Promise<void> | null = null;
   private resuming: Promise<void> | null = null;
+  /** The scrub of a branch that was closed. It ends when the volume is closed, so stop() does not wait for it. */
+  private scrubbing: Branch | null = null;
   /** Peers whose branches this node has adopted since it lost its memory and votes again. */
   private readonly recalledFrom = new Set<string>();
   /** BranchMemory.isForgetful(), which is a query, and never becomes true while the node runs. */
@@ -115,6 +121,29 @@ export class BranchUpkeep {
     void this.watched('closing idle branches', () => volumes.closeIdle(idleMs));
     this.repairing ??= this.repair().finally(() => (this.repairing = null));
     this.resuming ??= this.resume().finally(() => (this.resuming = null));
+    if (this.parts.scrub.enabled && this.scrubbing === null)
+      void this.watched('scrub', () => this.scrubNext());
+  }
+
+  /** Scrubs one closed branch that is due. An open one has a schedule of its own. */
+  private async scrubNext(): Promise<void> {
+    const { volumes, branches, scrub, idleMs } = this.parts;
+    const intervalMs = Math.max(scrub.pagesIntervalMs, SCRUB_IDLES_MIN * idleMs);
+    // The clock may have been set back.
+    const isDue = ({ volumeId, inRepair, scrubbedMs = 0 }: BranchRow): boolean =>
+      !volumes.find(volumeId) && !inRepair && Math.abs(Date.now() - scrubbedMs) >= intervalMs;
+    const branch = branches.ready.find(({ row }) => isDue(row));
+    if (!branch) return;
+    const { volumeId, at, scrubbedMs } = branch.row;
+    this.scrubbing = branch;
+    try {
+      if (scrubbedMs !== undefined) await volumes.visit('scrub', volumeId, (volume) => volume.maintain(at));
+    } finally {
+      this.scrubbing = null;
+      // Also after a failure, or this branch would keep the others from their turn.
+      if (!this.stopping && branch.row.state === 'ready')
+        branches.save({ ...branch.row, scrubbedMs: Date.now() });
+    }
   }
 
   private async resume(): Promise<void> {
@@ -140,7 +169,11 @@ export class BranchUpkeep {
     }
     const inRepair = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.needsPeers);
     const inBackup = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.backup.needsHolders);
-    if (inRepair.length + inBackup.length > 0) await this.openOnPeers([...inRepair, ...inBackup]);
+    const inScrub = branches.ready.filter(
+      (branch) => branch === this.scrubbing && volumes.find(branch.row.volumeId)?.scrub.needsPeers,
+    );
+    const wanted = [...inRepair, ...inBackup, ...inScrub];
+    if (wanted.length > 0) await this.openOnPeers(wanted);
     if (inRepair.length > 0) return;
     const next = sharing.find(
       (branch) => !volumes.find(branch.row.volumeId) && (branch.row.inRepair || this.isOrphan(branch)),
@@ -158,7 +191,7 @@ export class BranchUpkeep {
     return !point || (volume !== null && volume.pages.sharedFrom?.lsn !== point.lsn);
   }
 
-  /** Asks the peers to open branches that are to be copied from them: they may have closed them. */
+  /** Asks the peers to open branches that are to be copied from them or compared: they may have closed them. */
   private async openOnPeers(branches: readonly Branch[]): Promise<void> {
     const now = performance.now();
     if (now - this.wokenMs < Math.min(WAKE_MS_MAX, this.parts.idleMs / 4)) return;

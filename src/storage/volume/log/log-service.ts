@@ -63,6 +63,12 @@ const RETRY_MS = 1000;
 const UNSYNCED_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
+ * A full disk may need a new member to get space back, and a writer must commit to admit one. So a full node takes this
+ * much WAL from its reserve while a configuration is not settled: enough for the checkpoint that begins an epoch.
+ */
+const SETTLING_BYTES = 64 * 1024;
+
+/**
  * Carries out the Acceptor's decisions in the order that it requires: WAL writes, syncs, saves of the
  * identity, and answers. One sync covers every append that arrived before it (group commit), and each
  * connection then gets one answer for all of its appends.
@@ -89,6 +95,7 @@ export class LogService {
   /** The channel on which the last append arrived. It gets the loan once that append is durable. */
   private candidate: { readonly borrower: Borrower; readonly epoch: number } | null = null;
   private isDraining = false;
+  private settlingBytes = SETTLING_BYTES;
 
   constructor(
     private readonly acceptor: Acceptor,
@@ -228,7 +235,8 @@ export class LogService {
     message: { epoch: number; begin: Lsn; commitLsn: Lsn; bytes: Buffer },
     channel: Borrower | null = null,
   ): void {
-    const { epoch, begin, commitLsn, bytes } = message;
+    const { epoch, commitLsn } = message;
+    let { begin, bytes } = message;
     if (bytes.length === 0) this.collect();
     else {
       this.recall();
@@ -236,8 +244,15 @@ export class LogService {
     }
     // No answer: the next append reveals the gap, and the writer sends these bytes again. The commit LSN counts all
     // the same, since a crash may have set it back behind pages that computes read.
-    if (this.hooks.isFull() || (this.writeError !== null && this.log.unsyncedBytes > UNSYNCED_BYTES_MAX))
+    const isFull = this.hooks.isFull();
+    const isStuck = this.writeError !== null && this.log.unsyncedBytes > UNSYNCED_BYTES_MAX;
+    if (isStuck || (isFull && this.acceptor.membership.isSettled))
       return this.commitNotice({ epoch, commitLsn });
+    if (isFull && !this.takeFromReserve(begin, bytes.length)) {
+      // An answer all the same, from which the writer learns of the generation.
+      begin = lsn(Math.min(begin, this.log.endLsn));
+      bytes = bytes.subarray(0, 0);
+    }
     const readable = this.acceptor.readableLsn;
     const step = this.acceptor.append({ epoch, begin, end: lsn(begin + bytes.length), commitLsn });
     if (this.acceptor.readableLsn > readable) this.hooks.onReadable();
@@ -359,8 +374,15 @@ export class LogService {
     const known = `${generation} ${settled}`;
     if (known === this.knownConfiguration) return;
     this.knownConfiguration = known;
+    this.settlingBytes = SETTLING_BYTES;
     this.logger.info({ generation, settled }, `configuration of generation ${generation}`);
     this.hooks.onConfiguration();
+  }
+
+  private takeFromReserve(begin: Lsn, bytes: number): boolean {
+    if (begin > this.log.endLsn || bytes > this.settlingBytes) return false;
+    this.settlingBytes -= bytes;
+    return true;
   }
 
   private lend(): void {

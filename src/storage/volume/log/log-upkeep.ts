@@ -29,6 +29,8 @@ export interface LogUpkeepParts {
 }
 
 export class LogUpkeep {
+  private scrubbing: Promise<void> | null = null;
+
   constructor(
     private readonly parts: LogUpkeepParts,
     private readonly logger: Logger,
@@ -37,6 +39,7 @@ export class LogUpkeep {
   /** Resolves after `stop`. Rejects when the positions cannot be saved. */
   async run(stop: AbortSignal): Promise<void> {
     await Promise.all([this.saveLoop(stop), this.scrubLoop(stop)]);
+    await this.scrubbing;
   }
 
   /** Saves the commit LSN, and how much of that WAL the other voters have too. */
@@ -47,20 +50,32 @@ export class LogUpkeep {
     identity.save(acceptor.identity, own.end, shared);
   }
 
-  private async saveLoop(stop: AbortSignal): Promise<void> {
+  /** Like save(), if the commit LSN has moved. Call it when a writer leaves: nobody would repeat that LSN after a crash. */
+  saveIfMoved(): void {
     const { acceptor, identity } = this.parts;
-    while (await pause(SAVE_MS, stop))
-      if (acceptor.readableLsn > identity.commitLsn && !this.parts.isFull()) this.save();
+    if (acceptor.readableLsn > identity.commitLsn && !this.parts.isFull()) this.save();
+  }
+
+  /** Checks the files on disk, or waits for the check in progress. */
+  scrub(stop: AbortSignal): Promise<void> {
+    return (this.scrubbing ??= this.parts.log
+      .scrub(stop, SCRUB_DUTY)
+      .then(({ bytesChecked, found }) =>
+        this.logger.info({ bytesChecked, found: found.length }, 'WAL scrubbed'),
+      )
+      .finally(() => (this.scrubbing = null)));
+  }
+
+  private async saveLoop(stop: AbortSignal): Promise<void> {
+    while (await pause(SAVE_MS, stop)) this.saveIfMoved();
   }
 
   private async scrubLoop(stop: AbortSignal): Promise<void> {
     const { log, scrub } = this.parts;
     if (!scrub.enabled) return;
     // The files that the start did not read are checked at once.
-    for (let due = log.report.indexed; due || (await pause(scrub.intervalMs, stop)); due = false) {
-      const { bytesChecked, found } = await log.scrub(stop, SCRUB_DUTY);
-      this.logger.info({ bytesChecked, found: found.length }, 'WAL scrubbed');
-    }
+    for (let due = log.report.indexed; due || (await pause(scrub.intervalMs, stop)); due = false)
+      await this.scrub(stop);
   }
 }
 

@@ -18,9 +18,11 @@ import type { ScrubFinding, ScrubStatus } from '../../../net/node-status.js';
 import { ScrubScope, type Comparison, type ReadyPeer, type ScrubScopeParts } from './scrub-scope.js';
 import { takeSteps } from '../take-steps.js';
 import type { ScrubConfig } from '../../config.js';
+import type { LastScrub, ScrubMemory } from '../../identity.js';
 import { pause } from '../../../engine/timers.js';
 
 export interface ScrubParts extends ScrubScopeParts {
+  readonly memory: ScrubMemory;
   /** Whether the pages are intact and may be read. */
   ready(): boolean;
   /** Takes a lease of our own on history. */
@@ -45,6 +47,8 @@ const RETRY_MS = 500;
 const FILL_MS = 2000;
 /** The lease moves with every run, but is sent at most this often. */
 const LEASE_MS = 1000;
+/** A pass that is due when the volume is opened waits this long, so that it does not slow the first reads. */
+const OPENED_MS = 60_000;
 
 /**
  * The page scrub of one node. A pass first reads the whole store, which checks every block and file of
@@ -70,6 +74,9 @@ export class ScrubService {
   private readonly scope: ScrubScope;
   private readonly stopping = new AbortController();
   private running: Promise<void> = Promise.resolve();
+  private passing: Promise<void> | null = null;
+  private last: LastScrub;
+  private isComparing = false;
   private leasedAtMs = -Infinity;
   /** Time spent on the node's thread, for peers too. */
   private busyMs = 0;
@@ -83,6 +90,7 @@ export class ScrubService {
     this.scrub = new PageScrub(parts.pages);
     this.scope = new ScrubScope(parts);
     this.leaseName = `scrub of node ${parts.nodeId}`;
+    this.last = parts.memory.load();
     if (!config.enabled) this.status.state = 'off';
   }
 
@@ -93,6 +101,21 @@ export class ScrubService {
   async stop(): Promise<void> {
     this.stopping.abort();
     await this.running;
+    await this.passing;
+  }
+
+  /** Whether the pass in progress needs the volume to be open on the peers. */
+  get needsPeers(): boolean {
+    return this.isComparing;
+  }
+
+  /**
+   * A pass for a branch that is mostly closed. Most of its pages are its parent's, so they are compared only if it has
+   * changed since the last comparison, or since it began at `begin`.
+   */
+  once(begin: Lsn): Promise<void> {
+    const hasChanged = this.parts.pages.appliedLsn > Math.max(begin, this.last.comparedLsn);
+    return this.watchedPass(hasChanged && this.parts.peers().all.length > 0);
   }
 
   /** Checksums of a run's pages, for our own comparison or that of a peer. */
@@ -116,25 +139,43 @@ export class ScrubService {
   }
 
   private async run(): Promise<void> {
+    const { pagesIntervalMs } = this.config;
+    // The interval counts across restarts, or a node that restarts often would never begin a pass.
+    const leftMs = this.last.atMs + pagesIntervalMs - Date.now();
+    let ms = Math.min(pagesIntervalMs, Math.max(OPENED_MS, leftMs));
+    for (; await this.pause(ms); ms = pagesIntervalMs) await this.watchedPass(true);
+  }
+
+  /** Runs a pass, or waits for the one in progress. Never fails. */
+  private watchedPass(compares: boolean): Promise<void> {
+    return (this.passing ??= this.tryPass(compares).finally(() => (this.passing = null)));
+  }
+
+  private async tryPass(compares: boolean): Promise<void> {
     const { signal } = this.stopping;
-    while (await this.pause(this.config.pagesIntervalMs)) {
-      try {
-        if (!this.parts.ready()) continue;
-        this.status.state = 'running';
-        await this.pass();
-        this.status.passes += 1;
-        this.status.lastPassAt = new Date().toISOString();
-        this.status.lastError = null;
-      } catch (err) {
-        if (signal.aborted) return;
-        // The cause is a peer, a transient state, or damage that is being repaired. The next pass starts
-        // over.
-        this.status.lastError = errorMessage(err);
-        this.logger.warn({ err }, `scrub: ${this.status.lastError}`);
-      } finally {
-        this.status.state = 'idle';
-        await this.release();
-      }
+    try {
+      if (!this.parts.ready()) return;
+      this.status.state = 'running';
+      this.isComparing = compares;
+      const comparedLsn = compares ? this.parts.pages.appliedLsn : this.last.comparedLsn;
+      await (compares ? this.pass() : this.verifyStore());
+      signal.throwIfAborted();
+      const last = { atMs: Date.now(), comparedLsn };
+      this.parts.memory.save(last);
+      this.last = last;
+      this.status.passes += 1;
+      this.status.lastPassAt = new Date(last.atMs).toISOString();
+      this.status.lastError = null;
+    } catch (err) {
+      if (signal.aborted) return;
+      // The cause is a peer, a transient state, or damage that is being repaired. The next pass starts
+      // over.
+      this.status.lastError = errorMessage(err);
+      this.logger.warn({ err }, `scrub: ${this.status.lastError}`);
+    } finally {
+      this.status.state = 'idle';
+      this.isComparing = false;
+      await this.release();
     }
   }
 
