@@ -1,6 +1,7 @@
 /**
  * npm run soak -- hour: an hour of updates at a steady rate, in which the backup destination is down. The disk
- * use of the storage nodes must level off, no commit may wait for the archive, and once the destination is
+ * use of the storage nodes must level off but for new rows and the deltas of pgbench_accounts, which must stay
+ * within twice that table's size. Also, no commit may wait for the archive, and once the destination is
  * back everything is in it: it is restored from there, and compared. MINUTES (60) that the destination is
  * down, RATE (60) in transactions a second, SCALE (10). MINUTES=6 RATE=600 writes as much in less time. Prints the curve as Markdown.
  */
@@ -12,6 +13,7 @@ import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { pgbench, type PgbenchTarget } from '../../lab/servers/pgbench.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
@@ -83,14 +85,27 @@ try {
   const from = await written();
   const begun = performance.now();
   const curve: string[] = [];
-  /** `rows`: the size of the table that the load adds to. */
-  const after: Array<Use & { rows: number }> = [];
+  /** The versions of the large table on the node that has the most. An hour brings its pages only part of the way to an image. */
+  const versionBytes = async (): Promise<number> => {
+    const args = ['inspect', 'relation', '--db', 'postgres', 'pgbench_accounts', '--json'];
+    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
+    if (status !== 0) throw new Error(stderr);
+    const kept = Math.max(
+      ...(JSON.parse(stdout) as { nodes: { bytes: number }[] }).nodes.map(({ bytes }) => bytes),
+    );
+    const size = Number((await cluster.sql(`select pg_table_size('pgbench_accounts') as size`))[0]!['size']);
+    if (!(kept > 0 && kept <= 2 * size))
+      throw new Error(`a node keeps ${mib(kept)} for a table of ${mib(size)}`);
+    return kept;
+  };
+  /** `live`: those versions, and the table that the load adds to. */
+  const after: Array<Use & { live: number }> = [];
   const note = async (place: string): Promise<void> => {
     const [{ log, pages }, bytes] = [await use(), (await written()) - from];
     const [{ rows }] = (await cluster.sql(`select pg_table_size('pgbench_history')::int as rows`)) as [
       { rows: number },
     ];
-    if (place === 'away') after.push({ log, pages, rows });
+    if (place === 'away') after.push({ log, pages, live: rows + (await versionBytes()) });
     const row = [(performance.now() - begun) / 60_000, bytes / MIB, log / MIB, pages / MIB].map((value) =>
       value.toFixed(0),
     );
@@ -150,7 +165,7 @@ try {
   process.stdout.write(
     `| minute | log written, MiB | log on disk | pages on disk | place for backups |\n|---:|---:|---:|---:|---|\n${curve.join('\n')}\n\n${told}`,
   );
-  if (late!.pages > 1.25 * early!.pages + (late!.rows - early!.rows))
+  if (late!.pages > 1.25 * early!.pages + Math.max(0, late!.live - early!.live))
     throw new Error(`pages take ${mib(late!.pages)}, and took ${mib(early!.pages)} in the first half`);
   if (log > LAG_BYTES + SETTINGS.retention.bytes) throw new Error(`the log takes ${mib(log)}`);
 } finally {
