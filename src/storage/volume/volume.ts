@@ -150,6 +150,7 @@ export class Volume {
         onCut: (at) => this.ingest.cut(at),
         onGap: () => this.catchUp.gap(),
         isFull,
+        isAdding: () => node.placement.current?.adding !== undefined,
         onWrite: (bytes) => disk.countWrite(bytes),
         onWriteFailed: (err) => {
           if (isDiskFull(err)) disk.refused(err as Error);

@@ -42,6 +42,8 @@ export interface LogServiceHooks {
   onGap(): void;
   /** Whether the disk is full, so that nothing can be appended. */
   isFull(): boolean;
+  /** Whether a node is being added to a spread cluster. */
+  isAdding?(): boolean;
   /** Called before bytes are written. */
   onWrite(bytes: number): void;
   /** The WAL cannot be written. */
@@ -64,7 +66,8 @@ const UNSYNCED_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
  * A full disk may need a new member to get space back, and a writer must commit to admit one. So a full node takes this
- * much WAL from its reserve while a configuration is not settled: enough for the checkpoint that begins an epoch.
+ * much WAL from its reserve while a configuration is not settled or a node is being added: enough for the checkpoints
+ * that begin epochs.
  */
 const SETTLING_BYTES = 64 * 1024;
 
@@ -246,7 +249,7 @@ export class LogService {
     // the same, since a crash may have set it back behind pages that computes read.
     const isFull = this.hooks.isFull();
     const isStuck = this.writeError !== null && this.log.unsyncedBytes > UNSYNCED_BYTES_MAX;
-    if (isStuck || (isFull && this.acceptor.membership.isSettled))
+    if (isStuck || (isFull && this.acceptor.membership.isSettled && !this.hooks.isAdding?.()))
       return this.commitNotice({ epoch, commitLsn });
     if (isFull && !this.takeFromReserve(begin, bytes.length)) {
       // An answer all the same, from which the writer learns of the generation.
