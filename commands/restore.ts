@@ -142,8 +142,8 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       const { volumeId } = volume;
       const { postgresMajor } = majorOf(volume);
       if (history.length > 0) this.log(`${backedUpHistoryText(history)}\n`);
-      this.log(`Backups of volume ${volumeId}, PostgreSQL ${postgresMajor}:`);
       this.log(basesText(survey));
+      this.log(`These are the backups of volume ${volumeId}, PostgreSQL ${postgresMajor}.`);
       if (survey.whole.length > 0)
         this.log(
           '\nGive a new directory with -D, and a moment with --target-time or --target-lsn if it is not to be the latest.',

@@ -103,7 +103,7 @@ describe("e2e: main's history", function () {
     assert.equal(await rows('--as-of', times['restored']!), 'first restored');
     await rig.refuses(/--branch before-/, 'compute', 'start', 'then', '--as-of', times['restored']!);
     assert.equal(await restored(url, '--target-time', times['restored']!), 'first restored');
-    assert.match(await rig.aurora('restore', url), /undo-restore[^]*Backups of volume .*, PostgreSQL \d+/);
+    assert.match(await rig.aurora('restore', url), /undo-restore[^]*backups of volume .*, PostgreSQL \d+/);
   });
 
   it('keeps the backups of a state that is given up as they were', async () => {
