@@ -84,6 +84,7 @@ export const SOAKS = {
   states: { program: 'test/states/soak.ts' },
   times: tests(THOROUGH, 'e2e/point-in-time-times.test'),
   vacuum: tests({ LOAD_MIB: '300', LOAD_MS: '150000' }, 'e2e/garbage-collection.test'),
+  walk: { program: 'test/walk/soak.ts' },
 };
 
 /** The third tier. Each day has other seeds for the simulations. */

@@ -188,7 +188,7 @@ export class Site {
 export const branchFlag = (name: string): string[] => (name === MAIN ? [] : ['--branch', name]);
 
 /** Lists the running daemons of a cluster and its branches, by their pid files. */
-function daemonsOf(root: string): number[] {
+export function daemonsOf(root: string): number[] {
   const namesIn = (dir: string): string[] => (existsSync(dir) ? readdirSync(dir) : []);
   const branches = path.join(root, 'branches');
   return [root, ...namesIn(branches).map((name) => path.join(branches, name))].flatMap((dir) => {
@@ -209,7 +209,7 @@ export async function killTrees(roots: readonly number[]): Promise<void> {
   for (const pid of all) assert.ok(await gone(pid, PATIENCE_MS), `pid ${pid} does not end`);
 }
 
-function signal(pid: number, name: NodeJS.Signals): void {
+export function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
   } catch (err) {
