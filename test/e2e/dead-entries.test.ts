@@ -141,7 +141,7 @@ describe('no index loses a row to a mark on a dead entry', function () {
   async function switchOverTwice(cluster: TestCluster, queues: Queues): Promise<void> {
     const computes = new Computes(cluster);
     try {
-      await computes.add('second');
+      await computes.add('second', { settings: SETTINGS });
       const there = ['second', PRIMARY] as const;
       const back = [PRIMARY, 'second'] as const;
       for (const [name, former] of [there, back, there, back]) {
@@ -216,7 +216,9 @@ describe('no index loses a row to a mark on a dead entry', function () {
     const old = await production();
     await queues.takeTurn(old);
     await old.stop();
-    const cluster = own(await TestCluster.start({ pgdata: old.dataDir, storageNodes: 1 }));
+    const cluster = own(
+      await TestCluster.start({ pgdata: old.dataDir, storageNodes: 1, settings: SETTINGS }),
+    );
     await switchOverTwice(cluster, queues);
     await cluster.stop('immediate');
     await cluster.start();
