@@ -35,7 +35,8 @@ export async function bringBack(
 ): Promise<boolean> {
   const { root } = layout;
   requireWhole(layout, next);
-  const ran = manifest.computes.some(({ name }) => computePid(layout, name) !== null);
+  const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
+  const ran = running.length > 0;
   if (ran || manifest.storageNodes.some(({ id }) => isStorageActive(layout, id)))
     await stopCluster({ root, mode: 'fast', timeoutMs, wait: true, progress });
   const { firstVolume } = manifest.cluster;
@@ -54,7 +55,7 @@ export async function bringBack(
   // The other volume's epochs are meaningless in this one.
   removeLastPrimary(manifest.volume.socketDir);
   progress(`the previous state is kept as "${keptName}"`);
-  if (ran) await startCluster({ root, timeoutMs, wait: true, settings: {}, progress });
+  if (ran) await startCluster({ root, timeoutMs, wait: true, asBefore: running, progress });
   return ran;
 }
 
