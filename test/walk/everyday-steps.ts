@@ -11,7 +11,7 @@ import { DATABASE, sessionAt } from './session.js';
 import { assertState, assertTable, TABLE_NAMES } from './state.js';
 import { always, isAlone, onCluster, type Step } from './step.js';
 import { load, someWrites } from './workload.js';
-import { MARK, type World } from './world.js';
+import { awaitSettings, MARK, type World } from './world.js';
 import { setZone, write, writeThrough } from './writes.js';
 
 export const ZONES = ['Asia/Tokyo', 'Europe/Berlin', 'America/Lima', 'Africa/Lagos'];
@@ -70,6 +70,7 @@ async function switchComputes(world: World, cluster: Cluster): Promise<void> {
   const hasReplayed = async (): Promise<boolean> =>
     (await session([`select pg_last_wal_replay_lsn() >= '${lsn}'`]))[0] === 'true';
   await eventually('the replica catches up', hasReplayed, RECOVERY_MS);
+  await awaitSettings(session, world.state);
   await assertState(`the replica of ${cluster.name}`, session, world.state);
   const { isDisturbed } = await world.risk(cluster, ['promote', replica.name]);
   if (!isDisturbed) assert.equal((await cluster.healthy()).computes[0]!.name, replica.name);

@@ -14,8 +14,7 @@ interface ChangeOfMain {
   readonly args: readonly string[];
   /** The states that main may have once it has changed. */
   readonly states: readonly State[];
-  /** The branch that may become main, and lose its name. */
-  readonly source?: Branch | undefined;
+
   /** The manual says to run it again after a kill. */
   readonly isRepeatable?: boolean;
   excuses?(output: string): boolean;
@@ -33,39 +32,34 @@ export async function assertSetUp(cluster: Cluster, report: ClusterReport): Prom
   assert.equal(historyWindowMs, cluster.historyWindowMs, 'the history window');
 }
 
-/** Moves the model to main's new volume. Returns the branch that keeps the previous one. */
-export async function noteNewMain(
-  cluster: Cluster,
-  volumeId: string,
-  state: State,
-  source?: Branch,
-): Promise<Branch> {
+/** Moves the model to main's new volume. A branch must keep the previous one. */
+export async function noteNewMain(cluster: Cluster, volumeId: string, state: State): Promise<void> {
   const { model } = cluster;
   const { main } = model;
   const listed = await cluster.listed();
   const name = listed.find((one) => one.volumeId === main.volume.id)?.name;
   assert.ok(name, 'no branch keeps the previous state of main');
   const kept: Branch = { name, state: main.state, volume: main.volume, parent: null, isKept: true };
+  if (state.major > main.state.major) model.beforeUpgrade = main.volume;
   [main.state, main.volume] = [state, model.volume(volumeId)];
   for (const branch of model.branches) {
     if (listed.some((one) => one.name === branch.name && one.volumeId === branch.volume.id)) continue;
-    assert.ok(branch === source, `branch ${branch.name} is gone`);
+    assert.ok(branch.volume === main.volume, `branch ${branch.name} is gone`);
     model.remove(branch);
   }
   model.branches.push(kept);
-  return kept;
 }
 
 /**
  * Runs the command, sometimes in a stopped cluster or with a mishap. Main must then have its old state or the new one,
- * and the new one if the command has succeeded. `kept` is null if it has the old one.
+ * and the new one if the command has succeeded. Returns the outcome if the first attempt was an ordinary one.
  */
 async function changeMain(
   world: World,
   cluster: Cluster,
   change: ChangeOfMain,
   mayGoWrong = true,
-): Promise<{ kept: Branch | null; undisturbed: Outcome | null }> {
+): Promise<Outcome | null> {
   const { random } = world;
   const mishap = mayGoWrong ? world.mishap(undefined, world.setting.mishapRate * 1.3) : null;
   const isStopped = mayGoWrong && mishap === null && random.chance(0.2);
@@ -85,25 +79,24 @@ async function changeMain(
   if (!isChanged) {
     await world.checkPrimary();
     if (mishap !== null || isStopped) return changeMain(world, cluster, change, false);
-    return { kept: null, undisturbed: outcome };
+    return outcome;
   }
   const state = await assertOneOf(`main after "${change.args.join(' ')}"`, cluster.session, change.states);
-  const kept = await noteNewMain(cluster, report.volume.id, state, change.source);
+  await noteNewMain(cluster, report.volume.id, state);
   await world.checkPrimary();
   if (cluster.backups !== null && random.chance(0.7)) await awaitBackups(cluster);
-  return { kept, undisturbed: mishap === null && !isStopped && mayGoWrong ? outcome : null };
+  return mishap === null && !isStopped && mayGoWrong ? outcome : null;
 }
 
 async function upgrade(world: World, cluster: Cluster): Promise<void> {
-  const before = world.state;
   await cluster.session(['insert into page_cache values (1)']);
-  const states = [{ ...before, major: NEW, beforeUpgrade: before }];
-  const { kept, undisturbed } = await changeMain(world, cluster, {
+  const states = [{ ...world.state, major: NEW }];
+  const undisturbed = await changeMain(world, cluster, {
     args: UPGRADE,
     states,
     isRepeatable: true,
   });
-  cluster.model.lastUpgrade = { before, kept: kept! };
+
   if (undisturbed && (await cluster.session(['select count(*) from page_cache']))[0] === '0')
     await world.aside(() =>
       assert.match(
@@ -114,18 +107,12 @@ async function upgrade(world: World, cluster: Cluster): Promise<void> {
     );
 }
 
-/** Where main does not descend from the last upgrade, or its kept state is gone, the command may refuse. */
+/** It must refuse if main has the old version again, or the kept state is gone. Writes to that state come along. */
 async function undo(world: World, cluster: Cluster): Promise<void> {
-  const { before, kept } = cluster.model.lastUpgrade!;
-  const { beforeUpgrade = before } = world.state;
-  const isDue = world.state.beforeUpgrade === before && cluster.model.branches.includes(kept);
-  const args = ['upgrade', '--undo'];
-  await changeMain(world, cluster, {
-    args,
-    states: [before, beforeUpgrade],
-    source: kept,
-    excuses: () => !isDue,
-  });
+  const { branches, beforeUpgrade } = cluster.model;
+  const kept = branches.filter(({ volume }) => volume === beforeUpgrade && world.state.major === NEW);
+  const states = kept.map(({ state }) => state);
+  await changeMain(world, cluster, { args: ['upgrade', '--undo'], states, excuses: () => kept.length === 0 });
 }
 
 export const MAIN_STEPS = {
@@ -143,13 +130,12 @@ export const MAIN_STEPS = {
       await changeMain(world, cluster, {
         args: ['restore', '--to', source.name],
         states: [source.state],
-        source,
       });
     },
   ),
   upgrade: onCluster((cluster, world) => isAlone(cluster, world) && world.state.major === OLD, upgrade),
   'upgrade --undo': onCluster(
-    (cluster, world) => isAlone(cluster, world) && cluster.model.lastUpgrade !== null,
+    (cluster, world) => isAlone(cluster, world) && cluster.model.beforeUpgrade !== null,
     undo,
   ),
 } satisfies Record<string, Step>;

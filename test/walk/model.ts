@@ -42,7 +42,8 @@ export class Model {
   branches: Branch[] = [];
   /** The moments of all volumes while each was main. */
   past: Moment[] = [];
-  lastUpgrade: { readonly before: State; readonly kept: Branch } | null = null;
+  /** The volume that was main until the major version last rose. */
+  beforeUpgrade: Volume | null = null;
   readonly volumes = new Map<string, Volume>();
 
   constructor(volumeId: string, state: State) {

@@ -3,6 +3,9 @@ import type { Cluster } from './cluster.js';
 import type { Branch, Moment } from './model.js';
 import type { World } from './world.js';
 
+/** The manual does not promise that a branch gets main's window. */
+const DEFAULT_WINDOW_MS = 600_000;
+
 export interface Chosen {
   readonly moment: Moment;
   /** Its time or its LSN. */
@@ -23,7 +26,10 @@ export function someMoment(world: World, cluster: Cluster, branch: Branch): Chos
   moments = moments.filter((one) => one.volume === volume);
   const isShort = cluster.historyWindowMs <= 60_000;
   const moment = random.pick(isShort || random.chance(0.3) ? moments.slice(-3) : moments);
-  const isOld = (): boolean => Date.now() - new Date(moment.time).getTime() > cluster.historyWindowMs;
+  const windowMs = past.includes(moment)
+    ? cluster.historyWindowMs
+    : Math.min(cluster.historyWindowMs, DEFAULT_WINDOW_MS);
+  const isOld = (): boolean => Date.now() - new Date(moment.time).getTime() > windowMs;
   return {
     moment,
     text: isByTime ? moment.time : moment.lsn,

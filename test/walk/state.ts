@@ -23,8 +23,6 @@ export interface State {
   readonly definitions: Readonly<Record<Table, string>>;
   /** The server's TimeZone, which stands for all settings; null where the manual promises none. */
   readonly zone: string | null;
-  /** The state that was upgraded on the way to this one. */
-  readonly beforeUpgrade?: State;
 }
 
 /** Runs statements in one session. Returns the single values of those that have a result. */
@@ -115,7 +113,7 @@ export function assertTable(session: Session, state: State, table: Table, relati
 export async function assertOneOf(where: string, session: Session, states: readonly State[]): Promise<State> {
   const [tick] = await session([TICK]);
   const state = states.findLast((one) => String(one.tick) === tick);
-  const ticks = [...new Set(states.map((one) => one.tick))].join(' or ');
+  const ticks = [...new Set(states.map((one) => one.tick))].join(' or ') || 'unchanged';
   assert.ok(state, `wrong data in ${where}: its last transaction is ${tick}, and should be ${ticks}`);
   await assertState(where, session, state);
   return state;

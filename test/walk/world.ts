@@ -180,6 +180,7 @@ export class World {
       throw new Error(`commits do not become readable in ${standby.name}: ${said}`, { cause });
     });
     const state = standby instanceof Plain ? { ...this.state, zone: null } : this.state;
+    await awaitSettings(standby.session, state);
     await assertState(`${standby.name}, a standby`, standby.session, state);
     this.inFlight = [this.state];
   }
@@ -228,6 +229,15 @@ export class World {
     await killTrees((await processesWith(`${this.dir}/`)).map((line) => Number.parseInt(line)));
     if (!keepsFiles) await fs.rm(this.dir, { recursive: true, force: true });
   }
+}
+
+/** A standby reloads its settings some time after it has replayed their change. */
+export async function awaitSettings(session: Session, { zone }: State): Promise<void> {
+  if (zone === null) return;
+  await eventually(
+    `a standby has TimeZone ${zone}`,
+    async () => (await session(['show timezone']))[0] === zone,
+  );
 }
 
 /** Returns the present on a primary. The pauses keep it apart from commits, because times are given in milliseconds. */
