@@ -181,7 +181,8 @@ describe('the checks of a move', function () {
     await fs.writeFile(path.join(source.dataDir, lines.ssl_ca_file), (await Promise.all(pem)).join(''), {
       mode: 0o600,
     });
-    await configure({ ...lines, ssl_key_file: lines.ssl_ca_file });
+    await configure({ ...lines, ssl_key_file: lines.ssl_ca_file, client_encoding: 'LATIN1' });
+    await fs.appendFile(path.join(source.dataDir, 'postgresql.auto.conf'), "app.tenant = 'one'\n");
     await fs.appendFile(path.join(source.dataDir, 'postgresql.conf'), "bytea_output = 'escape'\n");
     for (const file of [library, path.join(source.dataDir, lines.ssl_ca_file)])
       await giveTo(source.install, file);
@@ -203,6 +204,7 @@ describe('the checks of a move', function () {
       ssl: 'on',
     };
     assert.deepEqual(await shown(...Object.keys(expected)), Object.values(expected));
+    assert.equal((await cluster.psql(['-Atc', 'show client_encoding'])).trim(), 'LATIN1');
     const key = (await pem[1]!).split('\n')[1]!;
     const grep = promisify(execFile)('grep', ['-rlF', '-D', 'skip', '-e', key, cluster.layout.root]);
     assert.equal(
@@ -220,6 +222,7 @@ describe('the checks of a move', function () {
 
   it('name the settings that differ, while the source runs', async () => {
     await cluster.sql('alter system set max_locks_per_transaction = 70');
+    await source.sql("alter system set app.tenant = 'two'");
     await configure({
       max_connections: '150',
       max_locks_per_transaction: '80',
@@ -237,9 +240,23 @@ describe('the checks of a move', function () {
     assert.equal(status, 0, stderr);
     assertAll(stderr, [
       /has other settings.*timezone = 'Europe\/Paris'/,
+      /has other settings.*app.tenant = 'two'/,
+      /compare them yourself: the source's pg_hba.conf/,
       /left out the source's .*session_preload_libraries/,
     ]);
-    assert.doesNotMatch(stderr, /datestyle|search_path|min_wal_size/i);
+    assert.doesNotMatch(stderr, /datestyle|search_path|min_wal_size|client_encoding/i);
+  });
+
+  it('say so if replay on main is paused', async () => {
+    await cluster.sql('select pg_wal_replay_pause()');
+    await source.sql('create table public.paused ()');
+    await eventually('it stalls', async () => (await cluster.manager.follow.status()).state === 'stalled');
+    await assert.rejects(cluster.manager.follow.checkPromotion(), /stands still .* pg_wal_replay_resume/);
+    await cluster.sql('select pg_wal_replay_resume()');
+    await eventually(
+      'it continues',
+      async () => (await cluster.manager.follow.status()).state === 'streaming',
+    );
   });
 
   it('refuse a promotion after which main would not work', async () => {

@@ -26,6 +26,7 @@ const PREPARE = blocksUnder('Prepare the source', 'sql')[0]!.trim().split('\n');
 /** One storage node is enough here, and PostgreSQL's programs must not run as root. */
 const FUNCTIONS = `
 aurora() { if [ "$1 $2" = "follow start" ]; then set -- "$@" --storage-nodes 1 -p "$PORT"; fi; "$NODE" "$PROGRAM" "$@"; }
+pg_controldata() { "$BINDIR/pg_controldata" "$@"; }
 pg_ctl() { HOME="$OLD_DATA" $AS_POSTGRES "$BINDIR/pg_ctl" "$@"; }`;
 
 /** Returns the standard output and then the standard error. */

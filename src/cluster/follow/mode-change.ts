@@ -80,6 +80,12 @@ export function promoteMain({
     notice.push(...(await copyNotice(root, parseLsn(commitLsn))));
     // A cluster drops the slot when it follows this one, and until then needs the history that it holds.
     if (source && !source.isCluster) {
+      // A short run of the source, or one without TCP, looks the same from here as a server that has stayed down.
+      if (after === null && !force)
+        notice.push(
+          'warning: without --after, it is not known whether the source has run again since its shutdown. If the "Latest checkpoint location" of pg_controldata there is not before ' +
+            `${formatLsn(since)}, main lacks what it wrote then`,
+        );
       if (!force || (await releaseSlot(source)))
         notice.push(`note: the old server still has slot "${source.slot}". ${dropAdvice(source.slot)}`);
       notice.push('note: free space maps are not in the WAL; rebuild them with: aurora vacuumdb --all');

@@ -51,6 +51,9 @@ const SESSIONS_AT_ONCE = 2;
 const NO_SUCH_DATABASE = '3D000';
 const INVALID_VALUE = '22023';
 
+const UNSEEN =
+  "note: the replication role cannot see these, so compare them yourself: the source's pg_hba.conf and pg_ident.conf, and custom settings (such as app.name) that main lacks";
+
 type Values = ReadonlyMap<string, string>;
 
 /**
@@ -128,17 +131,18 @@ function stillLeftOut(files: Copy['files'], values: Values): string[] {
 /** The WAL of a plain PostgreSQL does not carry its settings. */
 async function changesOn(source: Source, values: Values): Promise<string[]> {
   try {
-    const others = [...(await runningSettings(source))].filter(([name, { value, isDefault, isSeen }]) => {
-      if (!isTaken(name, value) || OF_ITS_HOST.test(name) || OF_ITS_IDENTITY.test(name)) return false;
-      const ours = values.get(name);
-      if (ours === undefined) return !isDefault;
-      return ours.toLowerCase() !== value.toLowerCase() && (isSeen || !isDefault);
-    });
+    const custom = [...values.keys()].filter((name) => name.includes('.'));
+    const others = [...(await runningSettings(source, custom))].filter(
+      ([name, { value, isDefault, isSeen }]) => {
+        if (!isTaken(name, value) || OF_ITS_HOST.test(name) || OF_ITS_IDENTITY.test(name)) return false;
+        const ours = values.get(name);
+        if (ours === undefined) return !isDefault;
+        return ours.toLowerCase() !== value.toLowerCase() && (isSeen || !isDefault);
+      },
+    );
     const shown = others.map(([name, { value }]) => settingLine(name, value));
-    if (shown.length === 0) return [];
-    return [
-      `warning: the source has other settings, which "aurora config set" can adopt: ${shown.join(', ')}`,
-    ];
+    const differ = `warning: the source has other settings, which "aurora config set" can adopt: ${shown.join(', ')}`;
+    return [...(shown.length === 0 ? [] : [differ]), UNSEEN];
   } catch (err) {
     return [`warning: the source's settings could not be compared: ${errorMessage(err).split('\n')[0]}`];
   }
@@ -148,6 +152,7 @@ async function replayed(run: FollowingRun, end: Lsn, waitMs: number): Promise<vo
   for (const deadline = performance.now() + waitMs; ; await sleep(POLL_MS)) {
     const at = run.replica?.progress.replayed;
     if (at !== undefined && at >= end) return;
+    if (run.stall) throw new DbError('COMPUTE_NOT_READY', `${run.stall.message}. ${run.stall.hint}`);
     if (performance.now() < deadline) continue;
     throw new DbError(
       'COMPUTE_NOT_READY',

@@ -84,6 +84,11 @@ export class FollowingRun {
     return { ...status, state, code: problem.code, problem: problem.message, hint: problem.hint ?? null };
   }
 
+  /** Why a standby that runs does not show what is stored; null while it advances. */
+  get stall(): DbError | null {
+    return this.replica && this.replay.problem;
+  }
+
   /** Keeps a standby running until the run ends, and returns the reason; null after a stop. To be called once. */
   async serve(hooks: StandbyHooks): Promise<DbError | null> {
     const { signal } = this.stopping;

@@ -175,13 +175,18 @@ async function reach(
   }
 }
 
+interface ParameterStatus {
+  readonly parameterName: string;
+  readonly parameterValue: string;
+}
+
 async function open(target: ResolvedConnection): Promise<{ client: ReplicationClient; isStandby: boolean }> {
   let isStandby = false;
   const { connection } = await connect(target, {
     neverPassword: true,
     onClient: (attempt) => {
       attempt.on('error', () => undefined); // the replication client sees the same on the socket
-      attempt.connection.on('parameterStatus', (said: { parameterName: string; parameterValue: string }) => {
+      attempt.connection.on('parameterStatus', (said: ParameterStatus) => {
         if (said.parameterName === 'in_hot_standby') isStandby = said.parameterValue === 'on';
       });
     },
@@ -257,6 +262,26 @@ export async function connectToPrimary(source: Address): Promise<ReplicationClie
   if (primaries.length === 0) throw noPrimary(others);
   for (const { client } of primaries.slice(1)) client.destroy();
   return primaries[0]!.client;
+}
+
+/** The primary's client_encoding for a client that asks for none; SQL_ASCII unless it is set. Throws PSQL_CONNECT. */
+export async function defaultClientEncoding(source: Address): Promise<string> {
+  let encoding = 'SQL_ASCII';
+  const client = await connect(
+    { ...targetOf(source), wish: 'primary' },
+    {
+      neverPassword: true,
+      clientEncoding: null,
+      onClient: (attempt) => {
+        attempt.on('error', () => undefined); // a failed login is thrown
+        attempt.connection.on('parameterStatus', (said: ParameterStatus) => {
+          if (said.parameterName === 'client_encoding') encoding = said.parameterValue;
+        });
+      },
+    },
+  );
+  await client.end();
+  return encoding;
 }
 
 /** Whether a server with this synchronous_standby_names may make its commits wait for the follower. */

@@ -2,7 +2,7 @@
 import { confEntries, quotedValue } from '../files/named-files.js';
 import { FIXED_SETTINGS, refusedSetting } from '../postgres/refused-settings.js';
 import { STANDBY_VALUES } from '../postgres/settings.js';
-import { connectToPrimary, type Source } from '../replication/source.js';
+import { connectToPrimary, defaultClientEncoding, type Source } from '../replication/source.js';
 import { openSession } from './source-session.js';
 
 /** They name the source's files, peers or passwords. */
@@ -22,7 +22,9 @@ const LEFT_OUT = '#left out: ';
 const SETTINGS = `select name, case when name like 'tcp\\_%' then reset_val else current_setting(name) end as value,
     source, boot_val as initial, category ~ '^(Client Connection Defaults|Version and Platform)' as "isSeen"
   from pg_settings where context <> 'internal' and source <> 'override' and not pending_restart
-    and name not in ('application_name', 'client_encoding') and name !~ '^transaction_(isolation|read_only|deferrable)$'`;
+    and name not in ('application_name', 'client_encoding') and name !~ '^transaction_(isolation|read_only|deferrable)$'
+  union all select name, '', 'custom', null, true from unnest($1::text[]) name
+  where current_setting(name, true) is not null and name not in (select lower(name) from pg_settings)`;
 const SERVER_WIDE = ['default', 'environment variable', 'configuration file', 'command line'];
 /** A replication connection of ours sets these itself. */
 const OF_OUR_CONNECTION = ['wal_sender_timeout', 'idle_session_timeout'];
@@ -49,13 +51,19 @@ export function isTaken(name: string, value: string): boolean {
 }
 
 /**
- * The server-wide values, wherever they were set: in files outside the data directory, or on the command line. Throws
- * PSQL_CONNECT, FOLLOW_NO_SOURCE, and PostgreSQL's errors.
+ * The server-wide values, wherever they were set: in files outside the data directory, or on the command line. A custom
+ * setting can only be asked for by its name. Throws PSQL_CONNECT, FOLLOW_NO_SOURCE, and PostgreSQL's errors.
  */
-export async function runningSettings(source: Pick<Source, 'connection'>): Promise<RunningSettings> {
+export async function runningSettings(
+  source: Pick<Source, 'connection'>,
+  custom: readonly string[] = [],
+): Promise<RunningSettings> {
   const session = await openSession(source);
-  const { rows } = await session.query<Row>(SETTINGS).finally(() => session.end());
-  const running = new Map<string, RunningValue>();
+  const { rows } = await session.query<Row>(SETTINGS, [custom]).finally(() => session.end());
+  const encoding = await defaultClientEncoding(source);
+  const running = new Map<string, RunningValue>([
+    ['client_encoding', { value: encoding, isDefault: encoding === 'SQL_ASCII', isSeen: true }],
+  ]);
   // A WAL sender has the settings of no role or database.
   const sender = await connectToPrimary(source);
   try {
