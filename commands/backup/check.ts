@@ -8,7 +8,7 @@ import { printable } from '../../src/engine/printable.js';
 export default class BackupCheck extends ClusterCommand {
   static override summary = 'Check that backups are being made, and that their destination works.';
   static override description =
-    'Writes, reads, lists and deletes a test object, and checks that every object that a restore needs exists. If one is missing, the storage nodes are asked for a new base backup. Exit status: 0 if current writes could be restored, otherwise 1, including before the first base backup is complete.';
+    "Writes, reads, lists and deletes a test object, and checks that every object that a restore needs exists. If one is missing, the storage nodes are asked for a new base backup. Exit status: 0 if current writes could be restored, and the last ones of main's earlier volumes until their backups expire; otherwise 1, including before the first base backup is complete.";
   static override examples = ['<%= config.bin %> backup check -D ./aurora-data'];
   static override flags = { ...clusterFlag };
   static override enableJsonFlag = true;

@@ -2,6 +2,12 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
 import { basesJson, basesText, type BasesJson } from '../../src/cli/bases-text.js';
+import { shellWord } from '../../src/cluster/shell-word.js';
+
+interface ListJson extends BasesJson {
+  /** The URLs of the backups of main's earlier volumes, which can be listed in the same way. */
+  earlier: string[];
+}
 
 export default class BackupList extends ClusterCommand {
   static override summary = 'List the base backups, and the points in time that can be restored.';
@@ -15,11 +21,14 @@ export default class BackupList extends ClusterCommand {
   static override flags = { ...clusterFlag };
   static override enableJsonFlag = true;
 
-  async run(): Promise<BasesJson> {
+  async run(): Promise<ListJson> {
     const { args, flags } = await this.parse(BackupList);
     const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata));
     const survey = await archive.list();
     this.log(basesText(survey));
-    return basesJson(survey);
+    const earlier = (await archive.earlierMains()).map(({ url }) => url);
+    if (earlier.length > 0) this.log('\nEarlier volumes of main have backups too. List them with:');
+    for (const url of earlier) this.log(`    aurora backup list ${shellWord(url)}`);
+    return { ...basesJson(survey), earlier };
   }
 }

@@ -22,7 +22,7 @@ export default class BackupVerify extends ClusterCommand {
       helpValue: 'ID',
       exclusive: ['all'],
     }),
-    all: Flags.boolean({ description: 'all base backups' }),
+    all: Flags.boolean({ description: "all base backups, also those of main's earlier volumes" }),
     restore: Flags.boolean({
       description:
         'restore everything into a temporary directory as well, start PostgreSQL there, and check all tables and indexes',
@@ -36,8 +36,12 @@ export default class BackupVerify extends ClusterCommand {
     const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata));
     const meter = terminalProgress((line) => this.log(line));
     const verified = await archive.verify({ base: flags.base, all: flags.all, meter });
-    for (const { base, objects, bytes } of verified)
-      this.log(`base ${base} and the WAL after it are intact: ${objects} objects, ${shortBytes(bytes)}`);
+    for (const { base, volumeId, objects, bytes } of verified) {
+      const whose = volumeId === archive.catalog.volume.volumeId ? '' : ` of earlier volume ${volumeId}`;
+      this.log(
+        `base ${base}${whose} and the WAL after it are intact: ${objects} objects, ${shortBytes(bytes)}`,
+      );
+    }
     if (!flags.restore) return { verified, restored: null };
     const restored = await archive.tryRestore({
       runAs: flags['run-as'],

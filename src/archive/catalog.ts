@@ -3,7 +3,7 @@
  */
 import { DbError } from '../engine/errors.js';
 import { formatLsn, type Lsn } from '../engine/lsn.js';
-import { periodAt, type MainPeriod } from '../engine/main-periods.js';
+import { newestHistory, periodAt, type MainPeriod } from '../engine/main-periods.js';
 import { majorOf } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import type { BaseManifest } from './base/page-index.js';
@@ -11,11 +11,13 @@ import { readVolumeFacts, volumeKey, VolumeStore, type VolumeFacts } from './for
 import type { ObjectStore } from './stores/object-store.js';
 import { openStore, storePlace } from './stores/open.js';
 import { surveyBackups, type Restorable } from './survey.js';
-import { describeVolumes, historyIn, volumesIn } from './volumes.js';
+import { describeVolumes, historyIn, volumesIn, withoutBranches } from './volumes.js';
 
 export interface Catalog {
   readonly volume: VolumeFacts;
   readonly store: VolumeStore;
+  /** The URL has named this volume, so it does not stand for the earlier volumes of main. */
+  readonly isNamed?: boolean;
 }
 
 export type RestoreTarget =
@@ -48,7 +50,7 @@ export async function openCatalog(
     });
   majorOf(volume, `the backup in ${url}`);
   const key = await volumeKey(volume, passphrase);
-  return { volume, store: new VolumeStore(store, volume.volumeId, key) };
+  return { volume, store: new VolumeStore(store, volume.volumeId, key), isNamed: named !== undefined };
 }
 
 /** Throws BACKUP_SEVERAL, BACKUP_NONE. */
@@ -57,8 +59,11 @@ async function chooseVolume(
   ids: readonly string[],
   target: RestoreTarget,
 ): Promise<string> {
-  const history = await historyIn(store, ids, ids[0]!);
-  const isOneMain = ids.every((id) => history.some(({ volumeId }) => volumeId === id));
+  const mains = await withoutBranches(store, ids);
+  const history = await historyIn(store, ids, mains[0] ?? ids[0]!);
+  // Any other volume may be the main of another cluster, such as one that was restored from these backups.
+  const isOneMain =
+    history.length > 0 && mains.every((id) => history.some(({ volumeId }) => volumeId === id));
   // After a restore, one LSN names different WAL in each volume.
   const period = !isOneMain || target.kind === 'lsn' ? undefined : periodOf(history, target);
   const id = period?.volumeId ?? (ids.length === 1 ? ids[0]! : null);
@@ -92,8 +97,15 @@ export async function restorable({ store, volume }: Catalog): Promise<readonly R
   return (await surveyBackups(store, volume)).whole;
 }
 
-/** The newest base backup from which the target can be reached. Throws BACKUP_TOO_OLD, BACKUP_TOO_NEW. */
-export function chooseBase(all: readonly Restorable[], target: RestoreTarget): Restorable {
+/**
+ * The newest base backup from which the target can be reached. `volume`: whose they are. Throws BACKUP_TOO_OLD,
+ * BACKUP_TOO_NEW.
+ */
+export function chooseBase(
+  all: readonly Restorable[],
+  target: RestoreTarget,
+  volume?: VolumeFacts,
+): Restorable {
   const isBefore = ({ base }: Restorable): boolean => {
     if (target.kind === 'latest') return true;
     return target.kind === 'lsn' ? base.lsn <= target.lsn : timeOf(base) <= target.micros;
@@ -105,7 +117,7 @@ export function chooseBase(all: readonly Restorable[], target: RestoreTarget): R
     throw new DbError(
       'BACKUP_TOO_OLD',
       `the earliest point in time that can be restored is ${formatMicros(timeOf(first.base))} (${formatLsn(first.base.lsn)})`,
-      { reaction: 'usage' },
+      { reaction: 'usage', hint: volume && earlierVolumesHint(volume) },
     );
   if (target.kind === 'lsn' && target.lsn > chosen.end)
     throw new DbError(
@@ -114,6 +126,14 @@ export function chooseBase(all: readonly Restorable[], target: RestoreTarget): R
       { reaction: 'usage' },
     );
   return chosen;
+}
+
+function earlierVolumesHint({ volumeId, mainHistory }: VolumeFacts): string | undefined {
+  const history = newestHistory([mainHistory]);
+  const at = history.findIndex((period) => period.volumeId === volumeId);
+  if (at < 1) return undefined;
+  const since = formatMicros(microsOf(new Date(history[at]!.since)));
+  return `That is for volume ${volumeId}. Times before ${since} belong to earlier volumes of main, which "aurora restore URL" lists. If URL names no volume, --target-time chooses the right one.`;
 }
 
 /** The time of the base backup's state, in microseconds since 1970: its newest commit, or else its start. */

@@ -15,7 +15,7 @@ import {
   walStart,
   type SegmentForm,
 } from './format/names.js';
-import { isLoss, VolumeStore } from './format/volume.js';
+import { isLoss, VolumeStore, writeVolumeFacts } from './format/volume.js';
 import { surveyBackups } from './survey.js';
 import { readableFacts } from './volumes.js';
 
@@ -87,8 +87,13 @@ async function removeFormer(
 ): Promise<void> {
   const history = (await readableFacts(destination, mainId))?.mainHistory ?? [];
   for (const id of new Set(history.flatMap(({ volumeId }) => volumeId ?? []))) {
-    const closedAt = id === mainId ? undefined : (await readableFacts(destination, id))?.closedAt;
-    if (closedAt === undefined || !(Date.parse(closedAt) < windowBeginMs)) continue;
+    const facts = id === mainId ? null : await readableFacts(destination, id);
+    if (facts?.closedAt === undefined) continue;
+    if (!facts.isExpired) {
+      if (!(Date.parse(facts.closedAt) < windowBeginMs)) continue;
+      // First, so that no check takes the removed objects for lost ones.
+      await writeVolumeFacts(destination, { ...facts, isExpired: true });
+    }
     const store = new VolumeStore(destination, id, key);
     for (const base of idsAmong(await store.names(BASES))) {
       await store.delete(manifestName(base));

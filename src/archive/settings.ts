@@ -2,7 +2,7 @@
 import { DbError } from '../engine/errors.js';
 import type { MainPeriod } from '../engine/main-periods.js';
 import type { SegmentForm } from './format/names.js';
-import type { VolumeFacts } from './format/volume.js';
+import { NOT_CLOSED, type VolumeFacts } from './format/volume.js';
 import { openStore, type StorePlace } from './stores/open.js';
 import { lastDue } from './schedule.js';
 
@@ -77,7 +77,10 @@ export function parseBackupSettings(value: unknown): BackupSettings {
   };
 }
 
-/** Sets main's history in the copy of volume.json, from where the nodes take it to the destination. */
+/**
+ * Sets main's history in the copy of volume.json, from where the nodes take it to the destination. `history`: undefined
+ * for any other branch.
+ */
 export function withHistory(
   settings: BackupSettings,
   history: readonly MainPeriod[] | undefined,
@@ -85,7 +88,8 @@ export function withHistory(
   const { volume } = settings;
   // A main that has never changed needs none.
   const mainHistory = history && history.length > 1 ? history : undefined;
-  return volume ? { ...settings, volume: { ...volume, mainHistory, closedAt: undefined } } : settings;
+  const isBranch = history ? undefined : true;
+  return volume ? { ...settings, volume: { ...volume, mainHistory, isBranch, ...NOT_CLOSED } } : settings;
 }
 
 export function keyOf({ key }: BackupSettings): Buffer | null {

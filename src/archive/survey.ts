@@ -4,7 +4,7 @@
  * people remove objects later.
  */
 import { DbError, reworded } from '../engine/errors.js';
-import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
+import { formatLsn, lsn, parseLsn, type Lsn } from '../engine/lsn.js';
 import { assertComplete } from './base/completeness.js';
 import { LogListing } from './log/log-listing.js';
 import {
@@ -16,7 +16,7 @@ import {
   type BaseManifest,
 } from './base/page-index.js';
 import { baseLsn, BASES, PACKS, type SegmentForm } from './format/names.js';
-import { isLoss, type VolumeStore, type Written } from './format/volume.js';
+import { isLoss, type VolumeFacts, type VolumeStore, type Written } from './format/volume.js';
 import { noObject } from './stores/object-store.js';
 
 /** A range of WAL that starts at a base backup, so that any point in it can be restored. */
@@ -43,7 +43,10 @@ export interface Survey {
   readonly ids: readonly string[];
   readonly whole: readonly Restorable[];
   readonly broken: readonly BrokenBase[];
-  /** The farthest LSN in any object's name. WAL is missing when no base backup leads there. */
+  /**
+   * The farthest LSN in any object's name, or where the backups were closed. WAL is missing when no base backup leads
+   * there.
+   */
   readonly knownEnd: Lsn;
 }
 
@@ -62,7 +65,7 @@ const BASES_AT_ONCE = 8;
  */
 export async function surveyBackups(
   store: VolumeStore,
-  form: SegmentForm,
+  form: SegmentForm & Pick<VolumeFacts, 'closedLsn'>,
   { newestOnly = false, damaged = new Map() }: SurveyOptions = {},
 ): Promise<Survey> {
   // Manifests are listed first, because everything that they refer to was written before them.
@@ -104,11 +107,12 @@ export async function surveyBackups(
     found.unshift(...(await Promise.all(left.splice(newestOnly ? -1 : -BASES_AT_ONCE).map(examine))));
     if (newestOnly && 'end' in found[0]!) break;
   }
+  const closedEnd = form.closedLsn === undefined ? 0 : parseLsn(form.closedLsn);
   return {
     ids,
     whole: found.filter((one) => 'end' in one),
     broken: found.filter((one) => 'error' in one),
-    knownEnd: lsn(Math.max(log.farthest, ...ids.slice(-1).map(baseLsn))),
+    knownEnd: lsn(Math.max(log.farthest, closedEnd, ...ids.slice(-1).map(baseLsn))),
   };
 }
 

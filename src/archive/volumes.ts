@@ -7,7 +7,14 @@ import { newestHistory, type MainPeriod } from '../engine/main-periods.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { BASES, TAIL, VOLUME_OBJECT, WALS } from './format/names.js';
-import { isKeyOf, isLoss, readVolumeFacts, writeVolumeFacts, type VolumeFacts } from './format/volume.js';
+import {
+  isKeyOf,
+  isLoss,
+  NOT_CLOSED,
+  readVolumeFacts,
+  writeVolumeFacts,
+  type VolumeFacts,
+} from './format/volume.js';
 import { isName, type ObjectStore, type StoredObject } from './stores/object-store.js';
 
 /** Lists the ids of the volumes that have a volume.json. */
@@ -59,11 +66,21 @@ export async function historyIn(
   return newestHistory(copies.filter((copy) => copy.some(({ volumeId }) => volumeId === ofId)));
 }
 
+/** Leaves out the volumes that are known to be branches, and never to have been main. */
+export async function withoutBranches(store: ObjectStore, ids: readonly string[]): Promise<string[]> {
+  const found: string[] = [];
+  for (const id of ids) {
+    const facts = await knownFacts(store, id);
+    if (!facts?.isBranch || facts.mainHistory) found.push(id);
+  }
+  return found;
+}
+
 /** Changes a volume's volume.json, if it has one. Throws the errors of ObjectStore. */
 export async function amendVolumeFacts(
   store: ObjectStore,
   volumeId: string,
-  change: Pick<VolumeFacts, 'mainHistory' | 'closedAt'>,
+  change: Pick<VolumeFacts, 'mainHistory' | keyof typeof NOT_CLOSED>,
 ): Promise<void> {
   const there = await readableFacts(store, volumeId);
   if (there) await writeVolumeFacts(store, { ...there, ...change });
@@ -88,16 +105,24 @@ export interface OwnVolume extends OfMajorVersion {
 export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Promise<VolumeFacts | null> {
   const { volumeId, timeline, copy, postgresMajor } = own;
   const there = await readableFacts(store, volumeId);
-  const mainHistory = copy?.mainHistory;
+  const { mainHistory, isBranch } = copy ?? {};
   if (there) {
     const isNewer = (mainHistory?.length ?? 0) > (there.mainHistory?.length ?? 0);
-    if (!isNewer && there.closedAt === undefined) return there;
-    return writeVolumeFacts(store, { ...there, ...(isNewer && { mainHistory }), closedAt: undefined });
+    if (!isNewer && there.closedAt === undefined && there.isBranch === isBranch) return there;
+    return writeVolumeFacts(store, { ...there, ...(isNewer && { mainHistory }), isBranch, ...NOT_CLOSED });
   }
   const model = copy && (await firstObject(store, `${volumeId}/`)) ? copy : await relativeOf(store, own);
   return (
     model &&
-    writeVolumeFacts(store, { ...model, volumeId, timeline, postgresMajor, mainHistory, closedAt: undefined })
+    writeVolumeFacts(store, {
+      ...model,
+      volumeId,
+      timeline,
+      postgresMajor,
+      mainHistory,
+      isBranch,
+      ...NOT_CLOSED,
+    })
   );
 }
 
@@ -142,7 +167,11 @@ export async function readableFacts(store: ObjectStore, volumeId: string): Promi
 }
 
 /** Skips empty pages, which a versioned bucket returns where many objects were deleted. */
-async function firstObject(store: ObjectStore, prefix: string, after?: string): Promise<StoredObject | null> {
+export async function firstObject(
+  store: ObjectStore,
+  prefix: string,
+  after?: string,
+): Promise<StoredObject | null> {
   for await (const [first] of store.list(prefix, after)) if (first) return first;
   return null;
 }

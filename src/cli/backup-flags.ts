@@ -46,5 +46,5 @@ export function passphrase(): string | null {
 
 /** Opens the backups at `url` or, without one, those of the running cluster. */
 export function archiveOf(url: string | undefined, cluster: () => ClusterManager): Promise<BackupArchive> {
-  return url === undefined ? cluster().backups.archive() : BackupArchive.open(url, passphrase());
+  return url === undefined ? cluster().backups.archive(passphrase()) : BackupArchive.open(url, passphrase());
 }

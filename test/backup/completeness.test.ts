@@ -113,6 +113,15 @@ describe('the completeness of a base backup', function () {
       await assert.rejects(check(counted), incomplete(/of the \d+ blocks of its relations/));
     });
 
+  it('is lost with all databases, as when its volume was given up', async () => {
+    log.dropDatabase(rel);
+    log.flush();
+    await archive();
+    await assert.rejects(check(new BaseWriter(place, source(), null).write()), incomplete(/no databases/));
+    await writeOldBase(place, source());
+    assert.match((await surveyBackups(place, FORM)).broken.at(-1)!.error.message, /no databases/);
+  });
+
   it('needs no block that was never written', async () => {
     log.insert(rel, 500, 1, 'after a hole');
     log.create(table(3));

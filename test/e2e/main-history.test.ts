@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
+import { stretchName, stretchOf, TAIL } from '../../src/archive/format/names.js';
 import { applyRetention } from '../../src/archive/retention.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -116,6 +117,53 @@ describe("e2e: main's history", function () {
     assert.equal(await restored(`${url}/${first!.volumeId}`), 'first mistake undone');
   });
 
+  it("chooses among main's volumes although a branch has backups in the destination", async () => {
+    await rig.aurora('branch', 'create', 'dev');
+    await rig.aurora('backup', 'configure', '--to', url, '--branch', 'dev');
+    await rig.aurora('backup', 'start', '--wait', '--branch', 'dev');
+    const [first, second] = await history();
+    const { volume } = await openCatalog(
+      url,
+      null,
+      {},
+      { kind: 'time', micros: BigInt(Date.parse(times['undone']!)) * 1000n },
+    );
+    assert.deepEqual(
+      [volume.volumeId, (await openCatalog(url, null)).volume.volumeId],
+      [first!.volumeId, second!.volumeId],
+    );
+    const tooEarly = ['-D', path.join(dir, 'early'), '--target-time', '2001-01-01 10:00'];
+    await rig.refuses(/belong to earlier volumes/, 'restore', `${url}/${second!.volumeId}`, ...tooEarly);
+    await rig.refuses(/is not an OpenAurora cluster/, 'restore', '-D', path.join(dir, 'none'));
+  });
+
+  it("notices when a former main's backups lose their last WAL", async () => {
+    const former = `${url}/${(await history())[0]!.volumeId}`;
+    const restore = ['restore', url, '--storage-nodes', '1', '--target-time', times['undone']!, '-D'];
+    assert.equal(JSON.parse(await rig.aurora(...restore, path.join(dir, 'whole'), '--json')).reached, true);
+    assert.match(await rig.aurora('backup', 'verify', '--all'), /of earlier volume/);
+    assert.deepEqual(JSON.parse(await rig.aurora('backup', 'list', '--json')).earlier, [former]);
+    await rig.aurora('backup', 'check');
+
+    const { store, volume } = await openCatalog(former, null);
+    const { base } = (await restorable({ store, volume })).at(-1)!;
+    // The base backup keeps its own WAL, so that only the record of the end shows the loss.
+    for (const name of await store.names(TAIL)) {
+      const piece = stretchOf(name)!;
+      if (piece.end <= base.lsn) continue;
+      const shorter = name.replace(stretchName(piece), stretchName({ ...piece, end: base.lsn }));
+      if (piece.begin < base.lsn)
+        await store.write(shorter, (await store.read(name)).subarray(0, base.lsn - piece.begin));
+      await store.delete(name);
+    }
+    await rig.refuses(/WAL is missing/, 'backup', 'verify', former, '--all');
+    await rig.refuses(/earlier main.*WAL is missing/, 'backup', 'verify', '--all');
+    await rig.refuses(/WAL is missing/, ...restore, path.join(dir, 'short'));
+    const checked = await aurora(['backup', 'check', '-D', cluster.layout.root]);
+    assert.equal(checked.status, 1);
+    assert.match(checked.stdout, /earlier main.*WAL is missing/);
+  });
+
   it("lets a former main's backups expire with the retention", async () => {
     const former = await openCatalog(`${url}/${(await history())[0]!.volumeId}`, null);
     const main = await openCatalog(url, null);
@@ -126,5 +174,7 @@ describe("e2e: main's history", function () {
     };
     assert.deepEqual(await left(29), [true, true]);
     assert.deepEqual(await left(31), [false, true]);
+    await rig.aurora('backup', 'check');
+    assert.doesNotMatch(await rig.aurora('backup', 'verify', '--all'), /earlier/);
   });
 });

@@ -39,6 +39,8 @@ const EXTENSION_BLOCKS_MAX = 64;
 /** The aligned length of a truncation's record. */
 const TRUNCATION_BYTES = 48;
 const PARTS_PER_TURN = 1000;
+/** Up to release 0.5, the backups of a kept state continued after it was emptied. */
+const EMPTIED = 'has no databases: it was taken after its volume was given up';
 
 /** What each base backup lacks, or null. The key is its id and its time: it never changes afterwards. */
 const verdicts = new WeakMap<VolumeStore, Map<string, string | null>>();
@@ -55,6 +57,12 @@ export async function assertComplete(
   if (!known.has(key)) known.set(key, await findLack(store, form, base));
   const lack = known.get(key);
   if (!lack) return;
+  if (lack === EMPTIED)
+    throw new DbError('BACKUP_DAMAGED', `base backup ${base.id} ${EMPTIED}`, {
+      reaction: 'corrupt',
+      details: { object: manifestName(base.id), isEmptied: true },
+      hint: 'Restore from an earlier one.',
+    });
   throw new DbError('BACKUP_DAMAGED', `the backup is incomplete: ${lack}`, {
     reaction: 'corrupt',
     details: { object: manifestName(base.id) },
@@ -62,8 +70,14 @@ export async function assertComplete(
   });
 }
 
+/** Whether assertComplete() has refused a base backup that never had anything to restore. */
+export function isEmptied(err: unknown): boolean {
+  return isDbError(err) && err.details?.['isEmptied'] === true;
+}
+
 async function findLack(store: VolumeStore, form: SegmentForm, base: BaseManifest): Promise<string | null> {
   const { parts, forks } = await readContents(store, base);
+  if (forks.every(({ rel }) => rel.dbOid === 0)) return EMPTIED;
   const index = new IndexReader(store, base.index);
   /** For each fork, the block after its last one in the index. */
   const ends: number[] = [];

@@ -29,7 +29,16 @@ export interface VolumeFacts extends SegmentForm, OfMajorVersion {
   readonly mainHistory?: readonly MainPeriod[] | undefined;
   /** When its backups were closed, because another volume had replaced it. ISO 8601. */
   readonly closedAt?: string | undefined;
+  /** The end of its committed WAL then, which the archive must reach. Absent if it had no base backup. */
+  readonly closedLsn?: string | undefined;
+  /** The retention has begun to remove its closed backups. */
+  readonly isExpired?: true | undefined;
+  /** Its backups are those of a branch other than main. Releases up to 0.5 do not record that. */
+  readonly isBranch?: true | undefined;
 }
+
+/** The facts of a volume whose backups continue. */
+export const NOT_CLOSED = { closedAt: undefined, closedLsn: undefined, isExpired: undefined } as const;
 
 /** Size and checksum of a stored object, as manifests and lists of packs record them. */
 export interface Written {

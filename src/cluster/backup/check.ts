@@ -1,5 +1,7 @@
 /** Checks a cluster's backups by comparing the storage nodes' report with the objects in the store. */
-import { VolumeStore, readVolumeFacts } from '../../archive/format/volume.js';
+import type { Catalog } from '../../archive/catalog.js';
+import { aboutEarlier, earlierMains } from '../../archive/earlier-mains.js';
+import { isLoss, VolumeStore, readVolumeFacts } from '../../archive/format/volume.js';
 import { keyOf } from '../../archive/settings.js';
 import { BRIEFLY, checkStore, type StoreCheck } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
@@ -25,11 +27,11 @@ export async function checkBackups(root: string): Promise<BackupCheck> {
   // The nodes are asked first: everything that they report as archived must then be in the listing.
   const { backup: reported } = await clusterStatus(root);
   if (!reported) return { ...checked, backup: null };
-  const survey = await surveyBackups(new VolumeStore(place, volumeId, keyOf(settings)), settings.form);
+  const store = new VolumeStore(place, volumeId, keyOf(settings));
+  const survey = await surveyBackups(store, settings.form);
   const archived = reported.archivedLsn === null ? survey.knownEnd : parseLsn(reported.archivedLsn);
-  const lost = (await readVolumeFacts(place, volumeId))
-    ? shortfall(survey, archived)
-    : volumeGone(place, volumeId).message;
+  const volume = await readVolumeFacts(place, volumeId);
+  const lost = volume ? shortfall(survey, archived) : volumeGone(place, volumeId).message;
   const notes = [...checked.notes, ...survey.broken.map(brokenText), ...gapsBetween(survey.whole)];
   const isUpdate =
     reported.base && (lost !== null || !survey.whole.some(({ base }) => base.id === reported.base?.id));
@@ -39,5 +41,27 @@ export async function checkBackups(root: string): Promise<BackupCheck> {
   }
   const newest = survey.whole.at(-1)?.base;
   const base = newest ? { id: newest.id, lsn: formatLsn(newest.lsn), startedAt: newest.startedAt } : null;
-  return { url: checked.url, notes, backup: { ...reported, base, problem: reported.problem ?? lost } };
+  const earlier = volume ? await checkEarlier({ volume, store }) : { notes: [], losses: [] };
+  const problem = reported.problem ?? lost ?? earlier.losses.shift() ?? null;
+  notes.push(...earlier.notes, ...earlier.losses);
+  return { url: checked.url, notes, backup: { ...reported, base, problem } };
+}
+
+/** As for main itself, it is a loss if a volume's last commit cannot be restored. No new base backup repairs that. */
+async function checkEarlier(main: Catalog): Promise<{ notes: string[]; losses: string[] }> {
+  const notes: string[] = [];
+  const losses: string[] = [];
+  for (const one of await earlierMains(main, null)) {
+    if ('error' in one) {
+      const { message } = one.error;
+      if (isLoss(one.error)) losses.push(aboutEarlier(one, message));
+      else notes.push(aboutEarlier(one, `nothing was checked: ${message}`));
+      continue;
+    }
+    const { whole, broken, knownEnd } = one.survey;
+    notes.push(...[...broken.map(brokenText), ...gapsBetween(whole)].map((text) => aboutEarlier(one, text)));
+    const lost = shortfall(one.survey, knownEnd);
+    if (lost !== null) losses.push(aboutEarlier(one, lost));
+  }
+  return { notes, losses };
 }

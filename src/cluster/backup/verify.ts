@@ -23,6 +23,8 @@ import { freePort } from '../ports.js';
 
 export interface Verified {
   readonly base: string;
+  /** The volume whose base backup it is. */
+  readonly volumeId: string;
   readonly objects: number;
   readonly bytes: number;
 }
@@ -57,7 +59,7 @@ export async function verifyBase(
     at = lsn(at + length);
     note(length);
   }
-  return { base: base.id, objects, bytes };
+  return { base: base.id, volumeId: volume.volumeId, objects, bytes };
 }
 
 const START_MS = 600_000;

@@ -7,6 +7,7 @@ import { BRIEFLY } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
 import { amendVolumeFacts } from '../../archive/volumes.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { whileElected } from '../computes/own-writer.js';
 import { readNodeSettings, untilAnswered, writeNodeSettings } from '../hosts/members/node-settings.js';
@@ -28,19 +29,22 @@ export function closeBackups(root: string, { timeoutMs, warn, isForced }: CloseO
   return withNodes(root, 'backup', async (nodes) => {
     const { backups } = await untilAnswered(timeoutMs, () => readNodeSettings(nodes, 'quorum'));
     if (!backups?.place) return;
-    const lack = await awaitArchive(root, nodes, timeoutMs);
+    const { lack, end } = await awaitArchive(root, nodes, timeoutMs);
     if (lack !== null && !isForced)
       throw new DbError('BACKUP_FAILED', `the backups of the previous state are not complete: ${lack}`);
     if (lack !== null) warn(`warning: the backups of the previous state end early: ${lack}`);
+    const store = openStore(backups.place, BRIEFLY);
+    const record = (change: Parameters<typeof amendVolumeFacts>[2], otherwise: string): Promise<void> =>
+      amendVolumeFacts(store, nodes.members().volume.volumeId, change).catch((err: unknown) => {
+        if (!isDbError(err)) throw err;
+        warn(`warning: the backups of the previous state ${otherwise}: ${errorMessage(err)}`);
+      });
+    const closedLsn = end === null ? undefined : formatLsn(end);
+    // Before the settings too, because nothing is repeated once those are written.
+    await record({ closedLsn }, 'may not record where they end');
     const closed = { ...backups, place: null, key: null, version: Math.max(backups.version + 1, Date.now()) };
     await untilAnswered(timeoutMs, () => writeNodeSettings(nodes, { window: null, backups: closed }));
-    const closedAt = new Date().toISOString();
-    await amendVolumeFacts(openStore(backups.place, BRIEFLY), nodes.members().volume.volumeId, {
-      closedAt,
-    }).catch((err: unknown) => {
-      if (!isDbError(err)) throw err;
-      warn(`warning: the backups of the previous state will not expire: ${errorMessage(err)}`);
-    });
+    await record({ closedAt: new Date().toISOString(), closedLsn }, 'will not expire');
   });
 }
 
@@ -58,8 +62,15 @@ export async function closeGivenUp(home: string): Promise<void> {
     await closeBackups(root, { timeoutMs: GIVEN_UP_MS, warn: () => undefined, isForced: true });
 }
 
-/** Waits until the volume's last commit can be restored. Returns null, or why it cannot. */
-async function awaitArchive(root: string, nodes: NodeClients, timeoutMs: number): Promise<string | null> {
+interface Archived {
+  /** Why the last commit cannot be restored; null if it can. */
+  readonly lack: string | null;
+  /** The end of the committed WAL; null if there is no base backup. */
+  readonly end: Lsn | null;
+}
+
+/** Waits until the volume's last commit can be restored. */
+async function awaitArchive(root: string, nodes: NodeClients, timeoutMs: number): Promise<Archived> {
   const statuses = async (): Promise<NodeStatus[]> =>
     (await nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS))).flatMap(({ value }) => value ?? []);
   const committed = async (): Promise<number> =>
@@ -71,9 +82,11 @@ async function awaitArchive(root: string, nodes: NodeClients, timeoutMs: number)
   for (const deadline = performance.now() + timeoutMs; ; await sleep(POLL_MS)) {
     const all = (await statuses()).flatMap(({ backup }) => backup ?? []);
     if (all.some(({ base, lost, archivedLsn }) => base && lost === null && (archivedLsn ?? 0) >= end))
-      return null;
+      return { lack: null, end: lsn(end) };
     if (performance.now() < deadline) continue;
     const [problem] = all.flatMap((one) => one.problem ?? one.lost ?? []);
-    return problem ?? `${all.some(({ base }) => base) ? 'WAL' : 'their base backup'} is still being written`;
+    const hasBase = all.some(({ base }) => base);
+    const lack = problem ?? `${hasBase ? 'WAL' : 'their base backup'} is still being written`;
+    return { lack, end: hasBase ? lsn(end) : null };
   }
 }

@@ -21,7 +21,7 @@ import { claimTimeline } from '../../archive/timelines.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
-import { formatMicros } from '../../engine/moment.js';
+import { formatMicros, microsOf } from '../../engine/moment.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { savePendingRestore } from '../../storage/import/pending-restore.js';
 import {
@@ -84,7 +84,7 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
     const candidates = id === undefined ? survey.whole : [requireBase(survey, id)];
     const bases = candidates.map(({ base }) => base);
     const placed = await placeTarget(catalog, bases, target);
-    const chosen = chooseBase(candidates, placed.target);
+    const chosen = chooseBase(candidates, placed.target, catalog.volume);
     if ((target.kind === 'latest' || placed.endsBefore || isLogLost) && chosen.end < survey.knownEnd)
       throw logGone(chosen, survey.knownEnd);
     try {
@@ -173,11 +173,17 @@ async function restoreFrom(
     broken: survey.broken.filter(({ id }) => newer.includes(id)).map(brokenJson),
     lsn: formatLsn(lsn),
     committedAt: committedAt === 0 ? null : formatMicros(BigInt(committedAt)),
-    reached: reached && !endsBefore,
+    reached: (reached && !endsBefore) || isCompleteAt(catalog, options.target),
     clockWarning,
     timeline,
     notice: notice ?? UNLISTED_NOTICE,
   };
+}
+
+/** Whether closed backups have every commit up to a time. The restore has checked that their WAL reaches its end. */
+function isCompleteAt({ volume: { closedAt, closedLsn } }: Catalog, target: RestoreTarget): boolean {
+  if (target.kind !== 'time' || closedAt === undefined || closedLsn === undefined) return false;
+  return target.micros <= microsOf(new Date(closedAt));
 }
 
 /** A URL that openCatalog() takes. That of a directory store has its path unescaped. */

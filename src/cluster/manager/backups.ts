@@ -3,10 +3,11 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
+import type { EarlierMain } from '../../archive/earlier-mains.js';
 import type { BackupSettings } from '../../archive/settings.js';
 import type { StoreCheck } from '../../archive/stores/check.js';
 import type { Restorable, Survey } from '../../archive/survey.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { BackupCheck } from '../backup/check.js';
 import type { BackupChoice } from '../backup/configure.js';
@@ -80,20 +81,27 @@ export class Backups {
   }
 
   /** Opens the backups of this cluster, which must be running. Throws BACKUP_OFF. */
-  async archive(): Promise<BackupArchive> {
-    return new BackupArchive(await (await import('../backup/configure.js')).clusterCatalog(this.scope.root));
+  async archive(passphrase: string | null = null): Promise<BackupArchive> {
+    return new BackupArchive(
+      await (await import('../backup/configure.js')).clusterCatalog(this.scope.root),
+      passphrase,
+    );
   }
 }
 
 export interface VerifyOptions extends Pick<OperationOptions, 'meter' | 'signal'> {
   /** The id of a base backup. Default: the newest. */
   readonly base?: string;
+  /** All base backups, also those of main's earlier volumes. */
   readonly all?: boolean;
 }
 
 export class BackupArchive {
-  /** `catalog` is what ClusterManager.createFromBackup() takes. */
-  constructor(readonly catalog: Catalog) {}
+  /** `catalog` is what ClusterManager.createFromBackup() takes. `passphrase`: for earlier volumes with another key. */
+  constructor(
+    readonly catalog: Catalog,
+    private readonly passphrase: string | null = null,
+  ) {}
 
   /**
    * Opens the backups at s3://BUCKET/PREFIX or file:///PATH. If main has changed, they are those of the volume that was
@@ -105,7 +113,7 @@ export class BackupArchive {
     target?: RestoreTarget,
   ): Promise<BackupArchive> {
     const { openCatalog } = await import('../../archive/catalog.js');
-    return new BackupArchive(await openCatalog(url, passphrase, process.env, target));
+    return new BackupArchive(await openCatalog(url, passphrase, process.env, target), passphrase);
   }
 
   /** Main's history as the destination has it; empty if main has never changed, or these are a branch's backups. */
@@ -129,37 +137,33 @@ export class BackupArchive {
     });
   }
 
+  /** Surveys the backups of main's earlier volumes, unless they have expired or the URL has named one volume. */
+  async earlierMains(): Promise<EarlierMain[]> {
+    return (await import('../../archive/earlier-mains.js')).earlierMains(this.catalog, this.passphrase);
+  }
+
   /**
    * Reads base backups and their WAL as a restore would, and compares all checksums. It can be cancelled
-   * between two base backups. Throws BACKUP_NONE, BACKUP_DAMAGED, BACKUP_LOG_GONE.
+   * between two base backups. Throws BACKUP_NONE, BACKUP_DAMAGED, BACKUP_LOG_GONE, BACKUP_KEY.
    */
-  async verify({ base, all = false, meter, signal }: VerifyOptions = {}): Promise<Verified[]> {
-    const { logGone, requireBase } = await import('../../archive/survey.js');
-    const { verifyBase } = await import('../backup/verify.js');
-    const survey = await this.list();
-    const ids = base ? [base] : survey.ids.slice(all ? 0 : -1);
-    const chosen = ids.map((id) => requireBase(survey, id));
-    const newest = chosen.at(-1);
-    if (!newest)
-      throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', {
-        reaction: 'usage',
-        hint: 'List the base backups with: aurora backup list',
-      });
-    if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);
-    const verified: Verified[] = [];
-    try {
-      for (const one of chosen) {
-        assertNotCancelled(signal);
-        verified.push(
-          await verifyBase(this.catalog, one, (done, total) =>
-            meter?.report({ what: `verifying ${one.base.id}`, done, total, unit: 'objects' }),
-          ),
-        );
+  async verify(options: VerifyOptions = {}): Promise<Verified[]> {
+    const { aboutEarlier } = await import('../../archive/earlier-mains.js');
+    const own = await verifyVolume(this.catalog, await this.list(), options);
+    const earlier: Verified[] = [];
+    for (const one of options.all && !options.base ? await this.earlierMains() : [])
+      try {
+        if ('error' in one) throw one.error;
+        earlier.push(...(await verifyVolume(one.catalog, one.survey, options, { skipsEmptied: true })));
+      } catch (err) {
+        if (!isDbError(err) || options.signal?.aborted) throw err;
+        // The usual hints are about a volume that can get a new base backup.
+        const hint =
+          err.code === 'BACKUP_KEY'
+            ? err.hint
+            : `See what it can restore with: aurora backup list ${one.url}`;
+        throw reworded(err, aboutEarlier(one, err.message), { reaction: err.reaction, hint });
       }
-    } finally {
-      meter?.end();
-    }
-    return verified;
+    return [...earlier, ...own];
   }
 
   /** Restores into a temporary directory, starts PostgreSQL there, and checks all tables and indexes. */
@@ -169,4 +173,40 @@ export class BackupArchive {
     const { runAs, progress = () => undefined } = options;
     return (await import('../backup/verify.js')).tryRestore(this.catalog, { runAs, progress });
   }
+}
+
+async function verifyVolume(
+  catalog: Catalog,
+  survey: Survey,
+  { base, all = false, meter, signal }: VerifyOptions,
+  { skipsEmptied = false } = {},
+): Promise<Verified[]> {
+  const { isEmptied } = await import('../../archive/base/completeness.js');
+  const { logGone, requireBase } = await import('../../archive/survey.js');
+  const { verifyBase } = await import('../backup/verify.js');
+  const ids = base ? [base] : survey.ids.slice(all ? 0 : -1);
+  const chosen = ids.map((id) => requireBase(survey, id));
+  const newest = chosen.at(-1);
+  if (!newest)
+    throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', {
+      reaction: 'usage',
+      hint: 'List the base backups with: aurora backup list',
+    });
+  if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);
+  const verified: Verified[] = [];
+  try {
+    for (const one of chosen) {
+      assertNotCancelled(signal);
+      const report = (done: number, total: number): void =>
+        meter?.report({ what: `verifying ${one.base.id}`, done, total, unit: 'objects' });
+      try {
+        verified.push(await verifyBase(catalog, one, report));
+      } catch (err) {
+        if (!skipsEmptied || !isEmptied(err)) throw err;
+      }
+    }
+  } finally {
+    meter?.end();
+  }
+  return verified;
 }

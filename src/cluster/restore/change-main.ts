@@ -5,6 +5,7 @@
  * names were not exchanged yet.
  */
 import { removeLastPrimary } from '../../compute/failover/last-primary.js';
+import { NOT_CLOSED } from '../../archive/format/volume.js';
 import { BRIEFLY } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
 import { amendVolumeFacts } from '../../archive/volumes.js';
@@ -240,7 +241,7 @@ async function publishHistory(home: string): Promise<void> {
   const place = (await nodeSettingsOf(home, main.volumeId)).backups?.place;
   if (!place) return;
   const store = openStore(place, BRIEFLY);
-  await amendVolumeFacts(store, main.volumeId, { mainHistory: history, closedAt: undefined });
+  await amendVolumeFacts(store, main.volumeId, { mainHistory: history, ...NOT_CLOSED });
   // A new volume may have no volume.json yet, and the former one must not pass for the latest.
   await amendVolumeFacts(store, history.at(-2)!.volumeId ?? main.volumeId, { mainHistory: history });
 }

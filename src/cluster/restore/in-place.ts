@@ -10,6 +10,7 @@ import { changeMain, finishChange, withStorage } from './change-main.js';
 import { isUnfinished, readJournal, writeJournal } from './journal.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
 import { Cluster } from '../directory/cluster.js';
+import type { KeptVolume } from '../directory/cluster-info.js';
 import { KeptVolumes } from '../directory/kept-volumes.js';
 import { whileChanging } from '../directory/lock.js';
 import { localTime } from '../point-in-time/start.js';
@@ -91,11 +92,16 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
 
 /** Lists the states that earlier restores have kept, the newest last. */
 export function keptStates(root: string): KeptState[] {
-  const former = KeptVolumes.use(root, ({ all }) => all.map(({ name, keptAt }) => ({ name, keptAt })));
+  const former = keptVolumes(root).map(({ name, keptAt }) => ({ name, keptAt }));
   const branches = BranchRegistry.use(root, ({ all }) =>
     all.flatMap(({ name, keptAt }) => (keptAt === undefined ? [] : { name, keptAt })),
   );
   return [...former, ...branches].sort((a, b) => (a.keptAt < b.keptAt ? -1 : 1));
+}
+
+/** Throws what Cluster.open() throws if there is no cluster. */
+function keptVolumes(root: string): KeptVolume[] {
+  return Cluster.use(root, () => KeptVolumes.use(root, ({ all }) => all));
 }
 
 export interface ShownPeriod extends MainPeriod {
@@ -132,7 +138,7 @@ export async function giveUpKept(
   name: string,
   warn: (line: string) => void = () => undefined,
 ): Promise<void> {
-  const former = KeptVolumes.use(root, ({ all }) => all.find((other) => other.name === name));
+  const former = keptVolumes(root).find((other) => other.name === name);
   if (former) {
     await Cluster.use(root, ({ layout }) => whileChanging(layout, () => removeKept(layout, former)));
     return;

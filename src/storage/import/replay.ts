@@ -54,15 +54,6 @@ export class Replay {
     private readonly isMarked: FileMarkers['has'] | null,
   ) {
     this.store = stores[0]!;
-    if (this.store.manifest(base.lsn).databases.length === 0)
-      throw new DbError(
-        'BACKUP_DAMAGED',
-        `base backup ${base.id} has no databases: it was taken after its volume was given up`,
-        {
-          reaction: 'corrupt',
-          hint: 'Restore from an earlier one.',
-        },
-      );
     const { lastCheckpoint } = base.control;
     this.isAfterShutdown =
       lastCheckpoint?.online === false && lastCheckpoint.lsn === base.control.lastRecordLsn;
