@@ -3,9 +3,9 @@ import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
 import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags.js';
 import { shellWord } from '../src/cluster/shell-word.js';
+import { rebuildParagraphs } from '../src/cluster/upgrade/rebuilds.js';
 import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';
 import { DbError } from '../src/engine/errors.js';
-import { printable } from '../src/engine/printable.js';
 
 export default class Upgrade extends ClusterCommand {
   static override summary = 'Upgrade main to a later major version of PostgreSQL, in seconds at any size.';
@@ -68,16 +68,8 @@ function outcome(
 ): string {
   const stopped = stoppedMs === null ? '' : ` The server was stopped for ${(stoppedMs / 1000).toFixed(1)} s.`;
   const first = `Main runs PostgreSQL ${postgresMajor}.${stopped}`;
-  const rebuilds = cautions.flatMap(({ kind, database, objects }) =>
-    kind === 'reindex'
-      ? [
-          `\n\nSearches can miss rows until you run this in database "${database}":`,
-          ...objects.map((name) => `\n  REINDEX INDEX CONCURRENTLY ${name};`),
-        ]
-      : [],
-  );
   if (!isUndo)
-    return `${first}${printable(rebuilds.join(''), '\n')}
+    return `${[first, ...rebuildParagraphs(cautions)].join('\n\n')}
 
 The counters of the pg_stat views begin at zero. Extensions may offer ALTER EXTENSION ... UPDATE.
 To go back, without what is written from now on:  aurora upgrade --undo

@@ -14,7 +14,7 @@ const SURVEY: Survey = {
   prepared: [],
   subscriptions: [],
   preloaded: ['auto_explain', 'pg_cron'],
-  leftOut: { settings: [], origins: [], originsMax: 10 },
+  leftOut: { settings: [], origins: [], originsMax: 10, tablespaces: [] },
   cautions: [],
   databases: [
     {

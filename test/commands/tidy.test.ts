@@ -31,6 +31,7 @@ const BESIDE_FACADE = new Set([
   // Parsing and printing.
   ...['HOST_PARTS', 'MAIN', 'networkOf', 'shellWord', 'localTime', 'aboutMoment', 'warningsOf'],
   ...['clusterDenied', 'Interrupt', 'INIT_SQL_BYTES_MAX', 'otherHostAddress', 'clusterLayout'],
+  'rebuildParagraphs',
   // Commands that are clients of PostgreSQL.
   ...['defaultServer', 'findProgram', 'ownSession', 'runSql', 'pointInTimeStarter'],
   // Reading a plain PostgreSQL before an import, and writing one.

@@ -31,6 +31,19 @@ alter text search configuration german alter mapping for word with simple;
 alter function pg_catalog.texticlike leakproof;
 revoke select on information_schema.routines from public;
 revoke execute on function pg_sleep from public;
+revoke usage on language sql from public;
+update pg_cast set castcontext = 'a' where castsource = 'int'::regtype and casttarget = 'bool'::regtype;
+alter database template0 set application_name = 'lost_setting';
+comment on database template0 is 'lost_comment';
+create role "granting é"; create role granted; create role owning;
+alter tablespace pg_default set (random_page_cost = 1.1);
+grant create on tablespace pg_default to "granting é" with grant option;
+set role "granting é"; grant create on tablespace pg_default to granted; reset role;
+alter tablespace pg_global owner to owning;
+comment on tablespace pg_global is 'it''s shared';
+select lo_create(5000);
+comment on large object 5000 is 'kept';
+grant select on large object 5000 to granted;
 create table item (id int generated always as identity, name text not null, note text);
 insert into item (name) values ('pen');
 create table parent (id int not null, own int not null);
@@ -46,28 +59,51 @@ create index by_trigram on city using gin (name gin_trgm_ops);
 create index by_word on city using gin (to_tsvector('simple', name));
 create index by_place on city using gist (place);
 create index if_word on city (name) where to_tsvector('simple', name) @@ 'x';
-create index by_name on city (name)`;
+create index by_name on city (name);
+create function words_of(text) returns text[] immutable language plpgsql
+  as $$ begin return tsvector_to_array(to_tsvector('simple', $1)); end $$;
+create operator !!! (function = words_of, rightarg = text);
+create index by_function on city using gin (words_of(name));
+create index if_operator on city (name) where !!! name <> '{}';
+create extension fuzzystrmatch;
+create index by_sound on city (soundex(name), length(name));
+create domain vector as tsvector;
+create type pair as (n int, queries tsquery[]);
+create table nested (name text, domain vector, list vector[], pair pair,
+  own text[] generated always as (words_of(name)) stored,
+  built_in int generated always as (length(to_tsvector('simple', name))) stored,
+  unaffected int generated always as (length(name)) stored)`;
 
 const FOUND = `set enable_seqscan = off; select (select count(*) from city where name like '%Москва%'),
-  (select count(*) from city where to_tsvector('simple', name) @@ to_tsquery('simple', 'ÉVRY'))`;
+  (select count(*) from city where to_tsvector('simple', name) @@ to_tsquery('simple', 'ÉVRY')),
+  (select count(*) from city where words_of(name) @> words_of('ÉVRY'))`;
 
 const CAUTIONS = {
   'predefined-role': ['pg_signal_backend to pg_monitor'],
+  'system-change': ['database template0'],
   'postgres unlogged': ['public.emptied', 'public.emptied_id_seq'],
   'postgres invalid-index': ['public.lost_index'],
   'postgres disabled-trigger': ['lost_state on public.many'],
   'postgres extended-statistics': ['public.twice'],
   'postgres system-object': ['function pg_catalog.lost_function()', 'view information_schema.lost_view'],
   'postgres system-change': [
+    'cast (integer AS boolean)',
     'function pg_catalog.texticlike(pg_catalog.text,pg_catalog.text)',
+    'language sql',
     'text search configuration pg_catalog.german',
     'view information_schema.routines',
   ],
-  'words reindex': ['public.by_place', 'public.by_trigram', 'public.by_word', 'public.if_word'],
-  'words text-search-values': ['public.city.words'],
+  'words reindex': ['by_function', 'by_place', 'by_trigram', 'by_word', 'if_operator', 'if_word'].map(
+    (name) => `public.${name}`,
+  ),
+  'words text-search-values': [
+    'public.city.words',
+    ...['built_in', 'domain', 'list', 'own', 'pair'].map((name) => `public.nested.${name}`),
+  ],
 };
 /** The catalog rows of the objects above. */
-const NAMED = /lost_|texticlike|pg_catalog\.german|^pg_class: routines|pg_signal_backend/;
+const NAMED =
+  /lost_|texticlike|pg_catalog\.german|^pg_class: routines|pg_signal_backend|^pg_language: sql|^pg_cast: integer . boolean/;
 
 const NOT_NULL = (table: string): string =>
   `select string_agg(attname, ' ' order by attnum) from pg_attribute where attrelid = '${table}'::regclass and attnum > 0 and attnotnull`;
@@ -212,7 +248,7 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
       '2|feed|1/1234',
     );
     for (const index of CAUTIONS['words reindex']) await cluster.sql(`reindex index ${index}`, 'words');
-    assert.equal(await valueOn(cluster, FOUND, 'words'), '1|1');
+    assert.equal(await valueOn(cluster, FOUND, 'words'), '1|1|1');
     assert.equal((await restored('item', early, 'item_across'))[0], 'id name');
   });
 

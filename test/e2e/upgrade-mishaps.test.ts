@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { upgradeJournalFile } from '../../src/cluster/restore/journal.js';
+import type { Upgraded } from '../../src/cluster/upgrade/upgrade.js';
 import { aurora } from '../commands/cli.js';
 import { credentials, giveTo } from '../../src/compute/postgres/install.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
@@ -20,14 +22,13 @@ import { Hosts, whyNoHosts } from '../hosts/network.js';
 
 const WRAP = 2 ** 32;
 
-/** The line at which the command is killed, and the version that main has then. */
-const KILLS: readonly [RegExp, number][] = [
-  [/rehearsing[^]*running pg_upgrade/, OLD],
-  [/stopping the server/, OLD],
-  [/stopping the server[^]*reading the catalogs/, OLD],
-  [/stopping the server[^]*running pg_upgrade/, OLD],
-  [/stopping the server[^]*storing the new catalogs/, OLD],
-  [/is kept as branch/, NEW],
+/** The lines at which the command is killed before main has changed. */
+const KILLS: readonly RegExp[] = [
+  /rehearsing[^]*running pg_upgrade/,
+  /stopping the server/,
+  /stopping the server[^]*reading the catalogs/,
+  /stopping the server[^]*running pg_upgrade/,
+  /stopping the server[^]*storing the new catalogs/,
 ];
 
 /** Moves the counters of transactions and multixacts, which may advance by less than 2^31 at a time. */
@@ -69,14 +70,34 @@ describe('e2e: an upgrade', function () {
   it('that is killed at any step leaves one main, and is finished by the same command', async () => {
     const main = await begin({ storageNodes: 1 });
     await loadSteps(main, []);
+    await main.sql('create database words template template0 encoding utf8');
+    await main.sql(
+      `create extension amcheck; create extension ltree; create table tree (place ltree); create index by_place on tree (place)`,
+      'words',
+    );
     const dump = await dumpOf(main);
     const majorOfMain = async (): Promise<number> =>
       JSON.parse(await rig.aurora('branch', 'get', 'main', '--json')).postgresMajor;
-    for (const [line, major] of KILLS) {
+    for (const line of KILLS) {
       await rig.killedAt(line, ...UPGRADE);
-      assert.equal(await majorOfMain(), major, String(line));
+      assert.equal(await majorOfMain(), OLD, String(line));
     }
-    await rig.aurora(...UPGRADE);
+    await rig.killedAt(/is kept as branch/, ...UPGRADE);
+    const journal = await fs.readFile(upgradeJournalFile(main.layout.root));
+    const { stoppedMs, cautions = [] } = JSON.parse(await rig.aurora(...UPGRADE, '--json')) as Upgraded;
+    assert.equal(stoppedMs, null, 'main had changed already');
+    assert.deepEqual(
+      cautions.map(({ kind, objects }) => [kind, objects]),
+      [['reindex', ['public.by_place']]],
+    );
+    // As if it had been killed at its last step, for the other commands that finish it.
+    for (const args of [UPGRADE, ['start', '--silent'], ['psql', '-c', 'select']]) {
+      await fs.writeFile(upgradeJournalFile(main.layout.root), journal);
+      const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: main.layout.root } });
+      assert.equal(status, 0, stderr);
+      assert.match(stderr, /warning: database "words": .*by_place/);
+      assert.match(stdout + stderr, /"words":\n {2}REINDEX INDEX CONCURRENTLY public\.by_place;/);
+    }
     assert.equal(await majorOn(main), NEW);
     await assertWhole(main, dump);
     assert.equal(JSON.parse(await rig.aurora('branch', 'list', '--json')).branches.length, 1);

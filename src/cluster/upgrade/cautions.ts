@@ -74,16 +74,35 @@ const IN_SYSTEM_SCHEMAS = `(${Object.entries(SCHEMA_COLUMNS)
     select from pg_depend where classid = o.tableoid and objid = o.oid and deptype in ('e', 'i', 'a')
       and refclassid <> 'pg_namespace'::regclass)`;
 
+/** Only a user writes to the built-in rows of these catalogs. */
+const CONSTANT_CATALOGS = [
+  'pg_am',
+  'pg_amop',
+  'pg_amproc',
+  'pg_cast',
+  'pg_conversion',
+  'pg_opclass',
+  'pg_opfamily',
+  'pg_ts_config',
+  'pg_ts_dict',
+  'pg_ts_parser',
+  'pg_ts_template',
+];
+
 /**
  * Rows of built-in objects that were written after initdb, whose last steps make information_schema and PL/pgSQL. Privileges
- * in pg_catalog are kept, so a function that has any of its own is not listed.
+ * in pg_catalog are kept, so a function or type that has any of its own is not listed. A large object can have any OID.
  */
 const SYSTEM_CHANGES = `with written(classid, objid, xid) as (
     select 'pg_ts_config'::regclass::oid, mapcfg, xmin from pg_ts_config_map
-    union all select tableoid, oid, xmin from pg_ts_config
-    union all select tableoid, oid, xmin from pg_ts_dict
+    ${CONSTANT_CATALOGS.map((catalog) => `union all select tableoid, oid, xmin from ${catalog}`).join(' ')}
+    union all select tableoid, oid, xmin from pg_language where not lanispl
+    union all select tableoid, oid, xmin from pg_operator where greatest(oprcom, oprnegate) < 16384
+    union all select tableoid, oid, xmin from pg_type where typacl is null
+    union all select 'pg_proc'::regclass, aggfnoid, xmin from pg_aggregate
     union all select 'pg_class'::regclass, ev_class, xmin from pg_rewrite
-    union all select classoid, objoid, xmin from pg_description where classoid <> 'pg_namespace'::regclass
+    union all select classoid, objoid, xmin from pg_description
+      where classoid not in ('pg_namespace'::regclass, 'pg_largeobject'::regclass)
     union all select tableoid, oid, xmin from pg_proc where proacl is null
     union all select tableoid, oid, xmin from pg_namespace where nspname = 'information_schema'
     union all select tableoid, oid, xmin from pg_class where relkind = 'v' and relnamespace = to_regnamespace('information_schema'))
@@ -122,38 +141,80 @@ const OF_DATABASE: readonly (readonly [Kind, string])[] = [
 const PREDEFINED_ROLES = `select format('%s to %s', roleid::regrole, member::regrole) from pg_auth_members
   where oid >= 16384 and roleid::regrole::text ~ '^pg_' and member::regrole::text ~ '^pg_'`;
 
+/** template0 is compared with what initdb makes, because its row is also written by VACUUM and by pg_upgrade. */
+const SHARED_CHANGES = `select 'database template0' from pg_database d where datname = 'template0' and (
+    exists (select from pg_db_role_setting where setdatabase = d.oid)
+    or (datdba, datistemplate, datconnlimit, shobj_description(oid, 'pg_database'), datacl) is distinct from
+      (10, true, -1, 'unmodifiable empty database',
+       array[makeaclitem(0, 10, 'connect', false), makeaclitem(10, 10, 'create, temporary, connect', false)]))
+  union all select 'role ' || rolname from pg_roles where rolname ~ '^pg_' and shobj_description(oid, 'pg_authid') is not null`;
+
 /** A partition's index is named, and not its parent's, which has no pages. */
 const INDEXES = `select oid::regclass::text from pg_index join pg_class on oid = indexrelid
   where oid >= 16384 and relkind = 'i' and relpersistence = 'p' and indisvalid`;
-const inExtension = (catalog: string, name: string): string =>
+const inExtensions = (catalog: string, names: readonly string[]): string =>
   `select objid from pg_depend join pg_extension e on e.oid = refobjid
-   where refclassid = e.tableoid and classid = '${catalog}'::regclass and deptype = 'e' and extname = '${name}'`;
-/** Whether an index has an operator class of an extension, or calls one of its functions. */
-const usesExtension = (
-  name: string,
-): string => `(indclass::oid[] && array(${inExtension('pg_opclass', name)}) or exists (
-  select from pg_depend where classid = 'pg_class'::regclass and objid = indexrelid
-    and refclassid = 'pg_proc'::regclass and refobjid in (${inExtension('pg_proc', name)})))`;
+   where refclassid = e.tableoid and classid = '${catalog}'::regclass and deptype = 'e' and extname = any ('{${names.join()}}')`;
+/** Whether a stored expression calls one of the functions that a query returns, directly or by an operator. */
+const calls = (expression: string, functions: string): string =>
+  `exists (select from regexp_matches(${expression}, ':(?:op)?funcid ([0-9]+)', 'g') id where id[1]::oid in (${functions}))`;
 const ofDatabase = (test: string): string =>
   `(select ${test} from pg_database where datname = current_database())`;
 const IS_LIBC = ofDatabase(`datlocprovider = 'c'`);
 const TEXT_SEARCH_TYPES = `'{tsvector,tsquery}'::regtype[]::oid[]`;
+/** Those, and the domains, arrays, composites and ranges that contain them at any depth. */
+const WITH_TEXT_SEARCH = `with recursive part(whole, part) as (
+    select oid, typbasetype from pg_type union all select oid, typelem from pg_type
+    union all select reltype, atttypid from pg_attribute join pg_class c on c.oid = attrelid
+    union all select unnest(array[rngtypid, rngmultitypid]), rngsubtype from pg_range
+  ), found(id) as (select unnest(${TEXT_SEARCH_TYPES}) union select whole from part join found on part = id)
+  table found`;
+
+/** 18.0: text search and pg_trgm use the database's locale provider. 18.2: so does ltree, for whole characters. */
+const LTREE_CHANGES = `(not (${IS_LIBC} and ${ofDatabase('pg_encoding_max_length(encoding) = 1')})
+  and exists (select from pg_extension where extname = 'ltree'))`;
+/** These use neither text search, nor pg_trgm or ltree. */
+const UNAFFECTED_EXTENSIONS = [
+  'bloom',
+  'btree_gin',
+  'btree_gist',
+  'citext',
+  'cube',
+  'earthdistance',
+  'fuzzystrmatch',
+  'hstore',
+  'intarray',
+  'isn',
+  'pgcrypto',
+  'postgis',
+  'seg',
+  'uuid-ossp',
+  'vector',
+];
+/** The functions or operator classes that are not built in, and may fold case in another way. A body can call anything. */
+const mayChange = (catalog: string): string =>
+  `select oid from ${catalog} where oid >= 16384 and (not ${IS_LIBC} or ${LTREE_CHANGES})
+     and oid not in (${inExtensions(catalog, UNAFFECTED_EXTENSIONS)})
+     and not (${IS_LIBC} and oid in (${inExtensions(catalog, ['pg_trgm'])}))`;
+const CHANGING_FUNCTIONS = `${mayChange('pg_proc')}
+  union all select oid from pg_proc where not ${IS_LIBC} and (prorettype = any (${TEXT_SEARCH_TYPES}) or proname ~ '^ts_')`;
+const CHANGING_CLASSES = `${mayChange('pg_opclass')}
+  union all select oid from pg_opclass where not ${IS_LIBC} and opcintype = any (${TEXT_SEARCH_TYPES})`;
 
 /** From the sections "Migration" of each version's release notes, with those of its minor releases. */
 const RELEASE_NOTES: Readonly<Record<number, typeof OF_DATABASE>> = {
   18: [
-    // 18.0: text search and pg_trgm use the database's locale provider. 18.2: so does ltree, for whole characters.
     [
       'reindex',
-      `${INDEXES} and (not ${IS_LIBC} and (${usesExtension('pg_trgm')}
-         or exists (select from pg_opclass o where o.oid = any (indclass::oid[]) and opcintype = any (${TEXT_SEARCH_TYPES}))
-         or concat(indexprs, indpred) ~ (':funcresulttype (' || array_to_string(${TEXT_SEARCH_TYPES}, '|') || ') '))
-       or not (${IS_LIBC} and ${ofDatabase('pg_encoding_max_length(encoding) = 1')}) and ${usesExtension('ltree')})`,
+      `${INDEXES} and (indclass::oid[] && array(${CHANGING_CLASSES})
+         or ${calls('concat(indexprs, indpred)', CHANGING_FUNCTIONS)})`,
     ],
     [
       'text-search-values',
       `select format('%s.%I', attrelid::regclass, attname) from pg_attribute join pg_class c on c.oid = attrelid
-       where not ${IS_LIBC} and atttypid = any (${TEXT_SEARCH_TYPES}) and relkind in ('r', 'm') and relpersistence = 'p'`,
+         left join pg_attrdef on adrelid = attrelid and adnum = attnum
+       where relkind in ('r', 'm') and relpersistence = 'p' and (not ${IS_LIBC} and atttypid in (${WITH_TEXT_SEARCH})
+         or attgenerated = 's' and ${calls('adbin::text', CHANGING_FUNCTIONS)})`,
     ],
   ],
 };
@@ -186,7 +247,10 @@ export async function databaseCautions(
 
 /** Throws SQL_FAILED. */
 export async function clusterCautions(wire: Wire): Promise<UpgradeCaution[]> {
-  return cautionOf('predefined-role', null, await namesFrom(wire, PREDEFINED_ROLES));
+  return [
+    ...cautionOf('predefined-role', null, await namesFrom(wire, PREDEFINED_ROLES)),
+    ...cautionOf('system-change', null, await namesFrom(wire, SHARED_CHANGES)),
+  ];
 }
 
 export function cautionText({ database, objects, message }: UpgradeCaution): string {

@@ -7,6 +7,7 @@ import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid, storagePid } from '../directory/running.js';
 import { finishChange } from '../restore/change-main.js';
 import { upgradeJournalFile } from '../restore/journal.js';
+import { rebuildParagraphs } from './rebuilds.js';
 import { recover, type RecoverOptions } from './upgrade.js';
 
 /** Returns false if its command is still at work, or the cluster is stopped. Throws as finishChange(). */
@@ -28,7 +29,10 @@ export function finishInterrupted(options: RecoverOptions): Promise<boolean> {
       if (existsSync(upgradeJournalFile(home)))
         await whileUpgrading(
           layout,
-          locked(() => recover(cluster, options)),
+          locked(async () => {
+            const finished = await recover(cluster, options);
+            for (const text of rebuildParagraphs(finished?.cautions ?? [])) options.warn(text);
+          }),
         );
       else
         await whileChanging(

@@ -1,6 +1,7 @@
 /**
- * Keeps what pg_upgrade leaves out, and SQL can make again: the settings of ALTER ROLE ALL, and replication origins with
- * their positions. They are added to pg_upgrade's result, so they reach the volume with the other catalogs.
+ * Keeps what pg_upgrade leaves out, and SQL can make again: the settings of ALTER ROLE ALL, replication origins with
+ * their positions, and the properties of the built-in tablespaces. They are added to pg_upgrade's result, so they reach
+ * the volume with the other catalogs.
  */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
@@ -18,6 +19,18 @@ export interface LeftOut {
   readonly origins: readonly { readonly id: number; readonly name: string; readonly lsn: string | null }[];
   /** How many origins can have a position. */
   readonly originsMax: number;
+  readonly tablespaces: readonly Tablespace[];
+}
+
+/** pg_default or pg_global. Roles are given by their OIDs, which pg_upgrade keeps. */
+interface Tablespace {
+  readonly oid: number;
+  readonly owner: number;
+  readonly privileges: string | null;
+  readonly options: string | null;
+  readonly comment: string | null;
+  /** The rows of pg_shdepend that keep its roles from being dropped, as an array. */
+  readonly dependencies: string | null;
 }
 
 const FOR_ALL = 'setdatabase = 0 and setrole = 0';
@@ -25,6 +38,12 @@ const FOR_ALL = 'setdatabase = 0 and setrole = 0';
 /** pg_upgrade makes those of subscriptions itself. */
 const ORIGINS = `select roident, roname, remote_lsn from pg_replication_origin left join pg_replication_origin_status on local_id = roident
   where not exists (select from pg_subscription where roname ~ ('^pg_' || oid || '(_[0-9]+)?$')) order by 1`;
+
+const TABLESPACES = `select * from (
+    select oid, spcowner, spcacl, spcoptions, shobj_description(oid, 'pg_tablespace') as comment,
+      (select array_agg(d) from pg_shdepend d where classid = t.tableoid and objid = t.oid)
+    from pg_tablespace t where oid < 16384) built_in
+  where spcowner <> 10 or num_nonnulls(spcacl, spcoptions, comment) > 0`;
 
 /** Whatever the user's files say. */
 const SETTINGS = [
@@ -42,10 +61,19 @@ export async function readLeftOut(wire: Wire, { originsSetting }: Major): Promis
   const settings = await sql(wire, `select unnest(setconfig) from pg_db_role_setting where ${FOR_ALL}`);
   const origins = await sql(wire, ORIGINS);
   const [limit] = await sql(wire, `show ${originsSetting}`);
+  const tablespaces = await sql(wire, TABLESPACES);
   return {
     settings: settings.map(([one]) => one!),
     origins: origins.map(([id, name, lsn]) => ({ id: Number(id), name: name!, lsn: lsn ?? null })),
     originsMax: Number(limit![0]),
+    tablespaces: tablespaces.map(([oid, owner, privileges, options, comment, dependencies]) => ({
+      oid: Number(oid),
+      owner: Number(owner),
+      privileges: privileges ?? null,
+      options: options ?? null,
+      comment: comment ?? null,
+      dependencies: dependencies ?? null,
+    })),
   };
 }
 
@@ -56,7 +84,11 @@ export async function addLeftOut(
   dataDir: string,
   signal: AbortSignal,
 ): Promise<void> {
-  const statements = [...settingStatements(leftOut), ...originStatements(leftOut)];
+  const statements = [
+    ...settingStatements(leftOut),
+    ...originStatements(leftOut),
+    ...leftOut.tablespaces.flatMap(tablespaceStatements),
+  ];
   if (statements.length === 0) return;
   const options = [...SETTINGS, `${originsSetting}=${leftOut.originsMax}`].flatMap((one) => ['-c', one]);
   const server = serverCommand(install, ['--single', '-D', dataDir, ...options, 'template1'], {});
@@ -70,7 +102,7 @@ export async function addLeftOut(
     const reason = (cause as { stderr?: string }).stderr?.trim() || errorMessage(cause);
     throw new DbError(
       'UPGRADE_FAILED',
-      `could not keep the settings of ALTER ROLE ALL and the replication origins: ${reason}`,
+      `could not keep the settings of ALTER ROLE ALL, the replication origins and the built-in tablespaces: ${reason}`,
       { reaction: 'usage', hint: 'Nothing was changed. Remove the cause, and run the command again.', cause },
     );
   }
@@ -103,7 +135,26 @@ function originStatements({ origins }: LeftOut): string[] {
   ];
 }
 
+/** The rows are copied, because GRANT would record another grantor. */
+function tablespaceStatements({
+  oid,
+  owner,
+  privileges,
+  options,
+  comment,
+  dependencies,
+}: Tablespace): string[] {
+  return [
+    `update pg_tablespace set spcowner = ${owner}, spcacl = ${literal(privileges)}, spcoptions = ${literal(options)} where oid = ${oid}`,
+    `insert into pg_shdepend select * from unnest(${literal(dependencies)}::pg_shdepend[])`,
+    ...(comment === null
+      ? []
+      : [`insert into pg_shdescription values (${oid}, 'pg_tablespace'::regclass, ${literal(comment)})`]),
+  ];
+}
+
 /** In single-user mode, the end of a line is that of the statement. */
-function literal(text: string): string {
+function literal(text: string | null): string {
+  if (text === null) return 'null';
   return `E'${text.replace(/['\\]/g, '$&$&').replaceAll('\n', '\\n')}'`;
 }

@@ -30,7 +30,7 @@ import { freeName } from '../restore/in-place.js';
 import { upgradeJournalFile, writeJournal } from '../restore/journal.js';
 import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
-import type { UpgradeCaution } from './cautions.js';
+import { cautionText, type UpgradeCaution } from './cautions.js';
 import { optionObstacles } from './compute-settings.js';
 import { whileDisksHaveRoom } from './disk-watch.js';
 import { askOtherHosts } from './hosts.js';
@@ -75,6 +75,8 @@ interface UpgradeJournal {
   readonly running: readonly string[];
   /** The volume that they were stopped on. */
   readonly mainId?: string;
+  /** Set by an upgrade before the names are exchanged, so that the command that finishes it can report them. */
+  readonly upgraded?: { readonly postgresMajor: number; readonly cautions: readonly UpgradeCaution[] };
   /** Only from release 0.5, which had no other journal for the exchange. */
   readonly exchange?: { readonly formerId: string; readonly nextId: string };
 }
@@ -124,7 +126,9 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     await deleteBranch({ root: home, name, progress: warn });
     const done = onlyChecks
       ? unchanged(cluster)
-      : await exchange(cluster, { reason: 'upgrade', branch: name }, options, () => makeBranch('main'));
+      : await exchange(cluster, { reason: 'upgrade', branch: name, cautions }, options, () =>
+          makeBranch('main'),
+        );
     return { ...done, cautions };
   });
 }
@@ -200,10 +204,18 @@ function withCluster(
   );
 }
 
-/** Stops main, and gives its name to the branch that `prepare` returns. `branch` names that if it is a new one. */
+interface Change {
+  readonly reason: 'upgrade' | 'undo-upgrade';
+  /** The name of the next main, if it is a new branch. */
+  readonly branch?: string;
+  /** Those of an upgrade. The list is complete once the next main is prepared. */
+  readonly cautions?: readonly UpgradeCaution[];
+}
+
+/** Stops main, and gives its name to the branch that `prepare` returns. */
 async function exchange(
   cluster: Cluster,
-  { reason, branch }: { reason: 'upgrade' | 'undo-upgrade'; branch?: string },
+  { reason, branch, cautions }: Change,
   options: UndoOptions,
   prepare: () => Promise<Branch>,
 ): Promise<Upgraded> {
@@ -214,13 +226,16 @@ async function exchange(
   const running = computes.map(({ name }) => name);
   await warnOfLoss(cluster, { warn, timeoutMs });
   stop.throwIfAborted();
-  await record(home, { branch, running, mainId: volume.volumeId });
+  const journal = { branch, running, mainId: volume.volumeId };
+  await record(home, journal);
   const begun = performance.now();
   if (running.length > 0) progress('stopping the server');
   await stopInOrder(layout, volume, computes, { root: home, mode: 'fast', timeoutMs, wait: true });
   // The election fences a primary that could not be reached, and decides which of its last commits count.
   const epoch = await whileWritten(home, timeoutMs, async (own) => own?.core.epoch);
   const next = await prepare();
+  const { postgresMajor } = majorOf(next);
+  if (cautions) await record(home, { ...journal, upgraded: { postgresMajor, cautions } });
   return whileChanging(layout, async () => {
     stop.throwIfAborted();
     const keptAs = freeName(home);
@@ -237,7 +252,7 @@ async function exchange(
       progress,
     });
     const stoppedMs = running.length > 0 ? Math.round(startedAtMs - begun) : null;
-    return { postgresMajor: majorOf(next).postgresMajor, keptAs, running: isRunning, stoppedMs, notice };
+    return { postgresMajor, keptAs, running: isRunning, stoppedMs, notice };
   });
 }
 
@@ -279,7 +294,7 @@ async function assertNoWriterSince(
 
 /**
  * Ends what the journals say is under way: main runs again, on whichever volume has the name. Null unless that is the
- * new one. The caller holds the lock for upgrades.
+ * new one; the cautions of an upgrade are then repeated as warnings. The caller holds the lock for upgrades.
  */
 export async function recover(cluster: Cluster, options: RecoverOptions): Promise<Upgraded | null> {
   const { home, timeoutMs, progress, warn } = options;
@@ -303,10 +318,15 @@ export async function recover(cluster: Cluster, options: RecoverOptions): Promis
     await deleteBranch({ root: home, name: journal.branch, progress: warn }).catch((err: unknown) => {
       if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err;
     });
+  const now = unchanged(cluster);
+  const cautions = journal.upgraded?.postgresMajor === now.postgresMajor ? journal.upgraded.cautions : null;
+  for (const caution of cautions ?? []) warn(`warning: ${cautionText(caution)}`);
   await rm(upgradeJournalFile(home));
-  if (formerId === null) return null;
-  const kept = BranchRegistry.use(home, ({ all }) => all.find(({ volumeId }) => volumeId === formerId));
-  return { ...unchanged(cluster), keptAs: kept?.name ?? null };
+  // An upgrade may have been killed after its change of main was complete.
+  const keptId = formerId ?? (cautions ? journal.mainId : null);
+  if (!keptId) return null;
+  const kept = BranchRegistry.use(home, ({ all }) => all.find(({ volumeId }) => volumeId === keptId));
+  return { ...now, keptAs: kept?.name ?? null, ...(cautions && { cautions }) };
 }
 
 /** Records an exchange that release 0.5 has left unfinished as this release would have. */
