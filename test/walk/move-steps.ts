@@ -109,7 +109,7 @@ async function followsOrSaysWhy(world: World, source: Plain, cluster: Cluster): 
       said = text;
       return !ok && (JSON.parse(stdout) as { state?: string }).state !== 'connecting' && 'stopped';
     };
-    const result = await eventually('the follower goes on, or stops', probe, RECOVERY_MS).catch(
+    const result = await eventually('the follower continues, or stops', probe, RECOVERY_MS).catch(
       (cause: unknown) => {
         throw new Error(`commits do not become readable, and the status does not say so: ${said}`, { cause });
       },

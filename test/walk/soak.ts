@@ -4,7 +4,7 @@
  *   npm run soak -- walk                                an hour
  *   npm run soak -- walk --seed 7 --episodes 1          repeats one episode
  *   npm run soak -- walk --spread --minutes 20          on spread clusters
- *   npm run soak -- walk --continue --keep              goes on after a finding, and keeps its files
+ *   npm run soak -- walk --continue --keep              continues after a finding, and keeps its files
  *   npm run soak -- walk --program DIR/bin/run.js       tests another release
  *   npm run soak -- walk --steps 'crash,nodes,crash'    takes these steps in each episode
  */

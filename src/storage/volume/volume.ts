@@ -504,7 +504,7 @@ export class Volume {
     if (!this.node.disk.full || (isSpread && readableLsn - appliedLsn <= FULL_INGEST_BYTES))
       return readableLsn;
     // A full disk should not spend its last space on more pages, which can be rebuilt from the WAL at any time. Those
-    // that a crash or a reopening has lost are built again, in memory, because computes go on reading them.
+    // that a crash or a reopening has lost are built again, in memory, because computes continue to read them.
     return lsn(Math.min(readableLsn, formerLsn));
   }
 
