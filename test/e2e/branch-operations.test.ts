@@ -6,6 +6,7 @@ import os from 'node:os';
 import path from 'node:path';
 import pg from 'pg';
 import { rootOfBranch } from '../../src/cluster/branches/branch-directory.js';
+import { createBranch, makeFrom } from '../../src/cluster/branches/create.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { renameBranch, setExpiration } from '../../src/cluster/branches/delete.js';
 import type { ListedBranch } from '../../src/cluster/branches/list.js';
@@ -192,6 +193,23 @@ describe('a branch in use', function () {
     await eventually('expired branches are gone', () => left().join() === 'job-1,job-child');
     await run('branch', 'delete', 'job-child');
     assert.deepEqual(left(), []);
+  });
+
+  it('can be deleted after its set-up was killed at the last step', async () => {
+    const { root } = cluster.layout;
+    const before = names();
+    const from = { name: 'main', moment: null };
+    const unfinished = {
+      root,
+      from,
+      expiresAt: null,
+      progress: assert.fail,
+      leaveUnfinished: async () => {},
+    };
+    const init = await createBranch({ ...unfinished, name: 'trial' });
+    await makeFrom(root, init.root, { ...unfinished, name: 'trial_new' });
+    await run('branch', 'delete', 'trial');
+    assert.deepEqual(names(), before);
   });
 
   it('is deleted by "branch expire" if no node has done so yet', async () => {

@@ -43,6 +43,7 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
   await followBranches(home);
   return Cluster.use(home, ({ layout }) =>
     whileChanging(layout, async () => {
+      await removeUnfinishedChild(home, name);
       const { branch, isShared } = BranchRegistry.use(home, (registry) => {
         if (name === MAIN)
           throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch', { reaction: 'usage' });
@@ -132,12 +133,23 @@ function expired(home: string): Branch[] {
 
 /** Frees a name that a killed creation or deletion still holds. The caller holds the lock of changes. */
 export async function removeRemains(home: string, name: string): Promise<void> {
+  await removeUnfinishedChild(home, name);
   const remains = BranchRegistry.use(home, (registry) => {
     const branch = registry.find(name);
     if (!branch || branch.state === 'ready' || registry.sharing(branch.volumeId).length > 0) return null;
     return isBeingSetUp(clusterLayout(registry.directory(branch))) ? null : branch;
   });
   if (remains && remains.keptAt === undefined) await removeBranch(home, remains);
+}
+
+/**
+ * A set-up ends by making a child of its volume (set-up.ts), under the lock of changes. The caller holds that lock, so
+ * such a child was left by a command that was killed.
+ */
+async function removeUnfinishedChild(home: string, name: string): Promise<void> {
+  const unfinished = BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state === 'creating'));
+  const parent = unfinished.find((branch) => branch.name === name);
+  for (const child of unfinished) if (child.parentId === parent?.volumeId) await removeBranch(home, child);
 }
 
 /** Throws CLUSTER_ELSEWHERE when another host has a compute of it that runs or sleeps. */
