@@ -105,6 +105,7 @@ export class FailingWrites {
 
 /** A sweep takes minutes, so it reports several failures at once. */
 const ERRORS_MAX = 8;
+const SPARE_TRIALS = 4;
 
 export interface SweepOptions {
   /** The number of trials without THOROUGH. SEED chooses them. */
@@ -129,9 +130,18 @@ export async function failEachWrite(
   const chosen = given ? [JSON.parse(given) as Failure] : THOROUGH ? all : [];
   if (chosen.length === 0)
     while (chosen.length < samples && all.length > 0) chosen.push(...all.splice(random.below(all.length), 1));
-  const next = chosen.values();
   const errors: Error[] = [];
   let hits = 0;
+  // Timers decide some writes, so a trial may end before the one that is to fail. Others are then drawn.
+  function* failures(): Generator<Failure> {
+    yield* chosen;
+    const mayDraw = (): boolean => hits === 0 && errors.length === 0 && !given && !THOROUGH;
+    for (let spare = SPARE_TRIALS; spare > 0 && all.length > 0 && mayDraw(); spare--) {
+      chosen.push(...all.splice(random.below(all.length), 1));
+      yield chosen.at(-1)!;
+    }
+  }
+  const next = failures();
   const lane = async (): Promise<void> => {
     for (const failure of next) {
       if (errors.length >= ERRORS_MAX) return;

@@ -320,7 +320,7 @@ function waitsForZeros(rec: WalRecord | undefined, decoder: WalStreamDecoder): b
 }
 
 /** Effects and the control state parse whole files that records carry, each with its own code. */
-const EFFECT_CODES = /^(REDO_[A-Z_]+|RELMAP_BAD|TWOPHASE_BAD|ORIGIN_BAD)$/;
+const EFFECT_CODES = /^(REDO_[A-Z_]+|RELMAP_BAD|TWOPHASE_BAD|ORIGIN_BAD|WAL_LEVEL_MINIMAL)$/;
 
 function keyOf({ spcOid, dbOid, relNumber, fork, blkno }: BlockRef): string {
   return `${spcOid}/${dbOid}/${relNumber}/${fork}/${blkno}`;
