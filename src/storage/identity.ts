@@ -203,7 +203,7 @@ export class Identity {
         db.exec("UPDATE identity SET value = value || ' '");
         db.exec('UPDATE identity SET value = rtrim(value)');
         identity.write('generation', generation);
-        if (!identity.get.get('scrub')) identity.scrub.save({ atMs: Date.now(), comparedLsn: INVALID_LSN });
+        if (generation === 1) identity.scrub.save({ atMs: Date.now(), comparedLsn: INVALID_LSN });
       })();
     } catch (err) {
       db.close();
@@ -322,7 +322,9 @@ export class Identity {
   /** The last scrub of this volume's pages. */
   get scrub(): ScrubMemory {
     return {
-      load: () => this.read<LastScrub>('scrub'),
+      // An earlier release has kept no record, so a scrub is due.
+      load: () =>
+        this.get.get('scrub') ? this.read<LastScrub>('scrub') : { atMs: 0, comparedLsn: INVALID_LSN },
       save: (last) => this.write('scrub', last),
     };
   }
