@@ -1,17 +1,8 @@
 import { Flags } from '@oclif/core';
 import { serveApi } from '../src/api/server/serve.js';
+import { addressFlag } from '../src/cli/address-flag.js';
 import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
 import { daemonLogger, logCrashes, LogOutput } from '../src/net/daemon/daemon-log.js';
-import { endpointOf } from '../src/storage/config.js';
-
-const addressFlag = Flags.custom<{ host: string; port: number }>({
-  helpValue: 'HOST:PORT',
-  parse: async (input) => {
-    const address = endpointOf(input);
-    if (!address) throw new Error(`invalid address "${input}": use HOST:PORT, such as 127.0.0.1:8080`);
-    return address;
-  },
-});
 
 export default class Api extends AuroraCommand {
   static override summary = 'Serve the HTTP API, with which other hosts manage branches.';
@@ -40,7 +31,7 @@ The API is the part of Neon's API v2 that CI jobs use, at /api/v2. The commands 
     }),
     gateway: addressFlag({
       description:
-        "a gateway for all branches, for connection URIs to name (default: each branch's own port)",
+        "a gateway for all branches, for connection URIs to name (default: one that runs here, or else each branch's own port)",
     }),
     'gateway-domain': Flags.string({
       description: "that gateway's --domain, for the hosts of endpoints (default: each branch's own port)",

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { Flags } from '@oclif/core';
+import { addressFlag } from '../src/cli/address-flag.js';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
 import {
   accessByFlags,
@@ -34,7 +35,7 @@ export default class Gateway extends AuroraCommand {
 
 It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.
 
-With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway.
+With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway. While it runs, the URLs of branches lead to it.
 
 With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and PostgreSQL's protocol over WebSocket. That port needs --ssl-cert unless --listen is a loopback address.`;
   static override examples = [
@@ -68,6 +69,11 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
     branches: Flags.boolean({
       description: 'serve all branches, to clients that name one',
       exclusive: ['branch', 'join'],
+    }),
+    advertise: addressFlag({
+      description:
+        'with --branches: its address in the URLs of branches (default: --domain or --listen, and --port)',
+      dependsOn: ['branches'],
     }),
     'ssl-cert': Flags.string({
       description: 'with --branches: file with the certificate for clients (default: no TLS)',
@@ -189,6 +195,10 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
             source: branchesByDirectory(this.requireCluster(flags.pgdata), say),
             certificate: certFile === undefined ? null : new GatewayCertificate(certFile, keyFile!, say),
             domain: flags.domain?.replace(/^\*?\./, '') ?? null,
+            announce: {
+              runDir: clusterLayout(this.requireCluster(flags.pgdata)).run,
+              advertise: flags.advertise ?? null,
+            },
             sql:
               sqlPort === undefined
                 ? undefined

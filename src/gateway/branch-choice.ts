@@ -107,7 +107,9 @@ function meaningsOf(branches: readonly KnownBranch[], { by, text }: Naming): Kno
   const labelled = branches.filter(
     ({ label, name, isMain }) => label === unpooled || (isMain && name === text),
   );
-  return labelled.length > 0 ? labelled : branches.filter(({ name }) => name.toLowerCase() === wanted);
+  if (labelled.length > 0) return labelled;
+  const named = (one: string): KnownBranch[] => branches.filter(({ name }) => name.toLowerCase() === one);
+  return named(wanted).length > 0 ? named(wanted) : named(unpooled);
 }
 
 /**

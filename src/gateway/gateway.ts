@@ -6,6 +6,7 @@ import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { announce, type Announcement } from './announcement.js';
 import { namingsInHost, namingsInStartup, type KnownBranch } from './branch-choice.js';
 import { BranchRoutes, type BranchSource } from './branch-routes.js';
 import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
@@ -36,6 +37,8 @@ export interface AllBranches {
   readonly domain: string | null;
   /** Absent: there is no port for SQL over HTTP and WebSocket. */
   readonly sql?: SqlOptions | undefined;
+  /** Absent: the URLs that the cluster hands out do not lead to this gateway. */
+  readonly announce?: Pick<Announcement, 'advertise'> & { readonly runDir: string };
 }
 
 export interface GatewayOptions extends RouteOptions {
@@ -147,6 +150,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       throw err;
     }
     gateway.route.open();
+    gateway.announce();
     return gateway;
   }
 
@@ -195,6 +199,21 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     for (const client of this.clients) client.destroy();
     await sqlClosed;
     await this.closeRoutes();
+  }
+
+  /** The announcement lasts while new sessions are accepted. */
+  private announce(): void {
+    const { host, branches, say } = this.options;
+    if (!branches?.announce) return;
+    const { runDir, advertise } = branches.announce;
+    const listen = { host, port: (this.servers[0]!.address() as net.AddressInfo).port };
+    try {
+      const hasSqlPort = branches.sql !== undefined;
+      const withdraw = announce(runDir, { listen, advertise, domain: branches.domain, hasSqlPort });
+      this.stopping.signal.addEventListener('abort', withdraw);
+    } catch (err) {
+      say(`the URLs of branches do not lead to this gateway: ${errorMessage(err)}`);
+    }
   }
 
   private async serveSql({ certificate, domain }: AllBranches, sql: SqlOptions): Promise<void> {

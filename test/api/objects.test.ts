@@ -1,6 +1,5 @@
 /** The times and hosts in the API's objects. `npm run test:long -- neon` checks whole answers against Neon's types. */
 import assert from 'node:assert/strict';
-import { urlHostOf } from '../../src/api/project/addresses.js';
 import { branchObject, endpointObject } from '../../src/api/project/objects.js';
 import type { BranchEntry } from '../../src/cluster/branches/entries.js';
 
@@ -39,11 +38,6 @@ describe("the API's objects", () => {
         what,
       );
     }
-  });
-
-  it("put a branch's label before a gateway's host in URLs only if that host is its domain", () => {
-    const hostFor = (host: string): string => urlHostOf({ host, port: 6432, domain: 'db.test' }, 'ep-1');
-    assert.deepEqual(['db.test', '10.0.0.1'].map(hostFor), ['ep-1.db.test', '10.0.0.1']);
   });
 
   it("name a gateway as an endpoint's host only if that host leads to the branch", () => {

@@ -72,6 +72,10 @@ describe('the branch of a client', () => {
     assert.equal(choice(name('größe/x#1'), label('EP-5')), 'größe/x#1');
     assert.equal(choice(label('ep-1-pooler')), 'dev');
     assert.equal(choice(label('fix')), 'Fix');
+    assert.equal(choice(label('fix-pooler')), 'Fix');
+    assert.equal(choice(label('main-pooler')), 'main');
+    const pooler = { ...BRANCHES[1]!, name: 'dev-pooler', label: 'ep-9' };
+    assert.equal(chooseBranch([...BRANCHES, pooler], [label('dev-pooler')]), pooler);
     assert.equal(choice(name('QA')), 'QA');
     assert.equal(choice(label('ep-1')), 'dev', 'a name cannot take over the label of another branch');
     assert.equal(choice(label('main')), 'main');

@@ -1,11 +1,10 @@
 /** The URL and password that a key gets for a branch. */
-import type { Access, AccessOptions } from '../../cluster/branches/access.js';
+import { gatewayOf, type Access, type AccessOptions } from '../../cluster/branches/access.js';
 import type { BranchEntry } from '../../cluster/branches/entries.js';
-import { DEFAULT_DATABASE, urlsOf } from '../../cluster/branches/url.js';
+import { DEFAULT_DATABASE, throughGateway, urlsOf } from '../../cluster/branches/url.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import type { RoleOptions } from '../../cluster/manager/roles.js';
 import { DbError } from '../../engine/errors.js';
-import { urlHostOf } from './addresses.js';
 import type { Project } from './project.js';
 import type { Caller } from './rights.js';
 
@@ -22,7 +21,7 @@ export async function accessFor(
   project: Project,
   caller: Caller,
   branch: BranchEntry,
-  wanted: AccessOptions,
+  wanted: AccessOptions & { readonly isPooled?: boolean | undefined },
 ): Promise<Access> {
   const { cluster } = project;
   const running = (): Promise<ClusterManager> => cluster.forRunningBranch(branch.name);
@@ -36,7 +35,12 @@ export async function accessFor(
   const access = await cluster.branches.access(branch.name, { role, database });
   if (access === null)
     throw new DbError('CLUSTER_NO_COMPUTE', `this host knows no server of branch "${branch.name}"`);
-  return routed(project, branch, password === undefined ? access : withPassword(access, password));
+  return routed(
+    project,
+    branch,
+    password === undefined ? access : withPassword(access, password),
+    wanted.isPooled,
+  );
 }
 
 export function withPassword({ connection }: Access, password: string | null): Access {
@@ -44,9 +48,14 @@ export function withPassword({ connection }: Access, password: string | null): A
   return { ...urlsOf(changed), connection: changed };
 }
 
-/** With a gateway the URLs lead there. `connection` has no field for the label, so it stays the server's own. */
-export function routed({ options: { gateway } }: Project, { label }: BranchEntry, access: Access): Access {
+/** The URLs lead to the gateway of --gateway, or else to one that runs here. `isPooled`: if the request says so. */
+export function routed(
+  { cluster, options }: Project,
+  { label }: BranchEntry,
+  access: Access,
+  isPooled?: boolean,
+): Access {
+  const gateway = options.gateway ?? gatewayOf(cluster.root);
   if (!gateway) return access;
-  const address = { host: urlHostOf(gateway, label), port: gateway.port };
-  return { ...access, ...urlsOf({ ...access.connection, ...address }, label) };
+  return throughGateway(access, { ...gateway, isPooled: isPooled ?? gateway.isPooled }, label);
 }

@@ -127,7 +127,9 @@ export function addEndpointRoutes(api: Api, project: Project): void {
           endpoint_id: Type.Optional(Text),
           database_name: Type.Optional(Text),
           role_name: Type.Optional(Text),
-          pooled: Type.Optional(Type.Boolean({ description: 'Without effect.' })),
+          pooled: Type.Optional(
+            Type.Boolean({ description: 'Whether a host below the domain of a gateway has "-pooler".' }),
+          ),
           aurora_start: Type.Optional(
             Type.Boolean({ description: 'Start a stopped branch. Default: true.' }),
           ),
@@ -142,7 +144,7 @@ export function addEndpointRoutes(api: Api, project: Project): void {
       if (ofEndpoint !== undefined && ofEndpoint !== id)
         throw notFound('endpoint of that branch', endpointId!);
       return project.withBranch(caller, id, async (branch) => {
-        const wanted = { role: query.role_name, database: query.database_name };
+        const wanted = { role: query.role_name, database: query.database_name, isPooled: query.pooled };
         if (start) {
           const { roles, databases } = await cluster.forRunningBranch(branch.name);
           // Main is never started, and has a URI also while it is stopped.

@@ -1,11 +1,21 @@
 /** How clients reach a branch: the address of its primary, and the role, password and database of its URL. */
+import { announcedGateways, type Announcement } from '../../gateway/announcement.js';
+import { isLoopback } from '../../net/tls.js';
 import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { homeOf } from './branch-directory.js';
 import { assertIdentifier, openPassword } from './own-password.js';
-import { BranchRegistry, MAIN } from './registry.js';
-import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from './url.js';
+import { BranchRegistry, labelOf, MAIN } from './registry.js';
+import {
+  DEFAULT_DATABASE,
+  throughGateway,
+  urlsOf,
+  type Connection,
+  type GatewayAddress,
+  type Urls,
+} from './url.js';
 
 export interface Access extends Urls {
   readonly connection: Connection;
@@ -46,12 +56,34 @@ export function runsHere(root: string): boolean {
   );
 }
 
+/** Returns the running gateway for all branches that URLs should name, if there is one. */
+export function gatewayOf(home: string): GatewayAddress | null {
+  const announced = announcedGateways(clusterLayout(home).run);
+  if (announced.length === 0) return null;
+  const ownHost = Cluster.use(home, ({ manifest }) => manifest.volume.network?.advertise ?? '127.0.0.1');
+  return announced.flatMap((one) => addressOfGateway(one, ownHost) ?? [])[0] ?? null;
+}
+
+/** `ownHost`: this host's address in the cluster. Null: other hosts reach the branches, but not this gateway. */
+export function addressOfGateway(
+  { listen, advertise, domain, hasSqlPort }: Announcement,
+  ownHost: string,
+): GatewayAddress | null {
+  const naming = { domain: domain ?? undefined, isPooled: hasSqlPort };
+  if (advertise) return { ...advertise, ...naming };
+  if (isLoopback(listen.host) && !isLoopback(ownHost)) return null;
+  if (!isLoopback(listen.host) && domain !== null) return { host: domain, port: listen.port, ...naming };
+  const host = ['0.0.0.0', '::'].includes(listen.host) ? ownHost : listen.host;
+  // @vercel/postgres accepts this name, but not the address.
+  return { host: host === '127.0.0.1' ? 'localhost' : host, port: listen.port };
+}
+
 /** `root`: the directory of the branch or of main. Throws USAGE_NAME, VOLUME_SEALED. */
 export function accessAt(root: string, address: Address, wanted: AccessOptions = {}): Access {
   if (wanted.role !== undefined) assertIdentifier('role', wanted.role);
   if (wanted.database !== undefined) assertIdentifier('database', wanted.database);
   const home = homeOf(root);
-  const { volumeId, superuser } = Cluster.use(root, ({ manifest }) => manifest.volume);
+  const { volumeId, superuser, isBranch } = Cluster.use(root, ({ manifest }) => manifest.volume);
   const entry = BranchRegistry.use(home, ({ volumes }) =>
     volumes.find((one) => one.volumeId === volumeId && one.name !== MAIN),
   );
@@ -62,5 +94,8 @@ export function accessAt(root: string, address: Address, wanted: AccessOptions =
     password: entry?.password?.role === role ? openPassword(home, entry.password) : null,
     database: wanted.database ?? entry?.database ?? DEFAULT_DATABASE,
   };
-  return { ...urlsOf(connection), connection };
+  const access = { ...urlsOf(connection), connection };
+  const gateway = gatewayOf(home);
+  const branch = isBranch ? entry : { name: MAIN, volumeId };
+  return gateway && branch ? throughGateway(access, gateway, labelOf(branch)) : access;
 }

@@ -20,6 +20,30 @@ export interface Urls {
   readonly jdbcUrl: string;
 }
 
+/** Where clients reach a gateway for all branches. */
+export interface GatewayAddress {
+  readonly host: string;
+  readonly port: number;
+  /** Its --domain; absent: no host name names a branch. */
+  readonly domain?: string | undefined;
+  /** Host names below the domain get "-pooler", without which the pool of @vercel/postgres refuses a URL. */
+  readonly isPooled?: boolean | undefined;
+}
+
+/**
+ * Makes the URLs lead through a gateway. They have both its port and the option, so a tool that drops either fails:
+ * the gateway has no default branch, and PostgreSQL refuses the option. `connection` stays the server's own.
+ */
+export function throughGateway<T extends { readonly connection: Connection }>(
+  access: T,
+  { host, port, domain, isPooled }: GatewayAddress,
+  label: string,
+): T & Urls {
+  // Neon's driver replaces the first label of the host, so the domain itself would lead it out of the domain.
+  const named = host === domain ? `${label}${isPooled ? '-pooler' : ''}.${domain}` : host;
+  return { ...access, ...urlsOf({ ...access.connection, host: named, port }, label) };
+}
+
 /**
  * `label` names the branch to a gateway that serves all branches; `host` and `port` are then the gateway's.
  * There are no other parameters, because drivers send those that they do not know to the server as settings.
