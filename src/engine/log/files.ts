@@ -69,6 +69,8 @@ export class LogFiles {
     /** Called when a file has been closed permanently, with its final offset. */
     private readonly onEnded: (place: Place) => void,
     files: readonly { readonly sequence: number; readonly startLsn: Lsn | null }[] = [],
+    /** The newest file that has frames. */
+    public lastUsed = 0,
   ) {
     this.begun = [...files];
     // A file from before a restart is never appended to: its tail may hold a torn write, which the next
@@ -144,6 +146,7 @@ export class LogFiles {
       }
       await this.writeDurably(fd, buffers, this.offset);
       this.offset = at;
+      this.lastUsed = this.sequence;
       return places;
     } catch (err) {
       throw new DbError('LOG_WRITE_FAILED', `cannot write WAL in ${this.dir}: ${errorMessage(err)}`, {
@@ -183,11 +186,12 @@ export class LogFiles {
 
   /**
    * The newest file that was created when the WAL ended at or before `at`. If it becomes the first file, the
-   * WAL still holds everything from `at` on.
+   * WAL still holds everything from `at` on. A file whose first write is missing does not count, because it
+   * lacks the epoch history.
    */
   firstFor(at: Lsn): { sequence: number; startLsn: Lsn } | null {
     for (const { sequence, startLsn } of [...this.begun].reverse())
-      if (startLsn !== null && startLsn <= at) return { sequence, startLsn };
+      if (sequence <= this.lastUsed && startLsn !== null && startLsn <= at) return { sequence, startLsn };
     return null;
   }
 

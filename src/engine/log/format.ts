@@ -44,7 +44,7 @@
  * Deliberately not used: compression, and preallocated files, although they make a sync 10% cheaper. After a
  * power cut, any sectors of a write into zeros may be missing. Such a write could not be told from one that
  * was complete, perhaps acknowledged, and has been corrupted since. When the file ends with the write, the
- * two can be distinguished.
+ * two can be distinguished. Persistent memory is the exception; see scanFrames().
  */
 import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
@@ -63,8 +63,8 @@ export const FRAME_OVERHEAD = FRAME_HEADER + FRAME_TRAILER;
  * bounds that cost too.
  */
 export const MAX_PAYLOAD = 256 * 1024;
-/** The unit in which a torn write may be missing. */
-export const SECTOR = 512;
+/** The smallest unit in which a torn write may be missing: that of persistent memory. A disk's is a sector. */
+export const WORD = 8;
 
 const FILE_MAGIC = Buffer.from('AURLOG\0\x01', 'latin1');
 const HEADER_COPY = 512;

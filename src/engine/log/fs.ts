@@ -1,6 +1,7 @@
 /** File access for the WAL: the interface that it uses, and the implementation on Node.js. */
 import fs from 'node:fs';
 import { promisify } from 'node:util';
+import { isPersistentMemory } from '../persistent-memory.js';
 import { replaceFile } from '../replace-file.js';
 
 /** The few file operations the WAL needs. Tests substitute a failing disk; errors are Node's, with `code`. */
@@ -24,6 +25,8 @@ export interface LogFs {
   unlink(path: string): Promise<void>;
   /** Replaces a file atomically, also across a crash. */
   replaceFile(path: string, bytes: Buffer): Promise<void>;
+  /** Whether the directory is on persistent memory, where a power failure may lose any words of a write. */
+  isPersistentMemory(dir: string): Promise<boolean>;
 }
 
 /** Writes up to this size are made on the calling thread. */
@@ -65,4 +68,5 @@ export const nodeFs: LogFs = {
   readSync: (fd, into, position) => fs.readSync(fd, into, 0, into.length, position),
   unlink: (path) => fs.promises.unlink(path),
   replaceFile,
+  isPersistentMemory,
 };

@@ -19,8 +19,8 @@ import {
   parseFileHeader,
   parseFrameHeader,
   parseFrameTrailer,
-  SECTOR,
   syncedBefore,
+  WORD,
   type FileHeader,
   type FrameInfo,
 } from './format.js';
@@ -52,6 +52,8 @@ export interface Recovered {
    * damaged.
    */
   readonly files: readonly { readonly sequence: number; readonly startLsn: Lsn | null }[];
+  /** The newest file that has frames, and with them the epoch history; 0 if there is none. */
+  readonly lastUsed: number;
   /** Offset in the last file after its last good frame; what follows was never acknowledged. */
   readonly lastOffset: number;
   /** A write that a crash left incomplete, now ignored. */
@@ -98,6 +100,7 @@ export async function recoverLog(
   let lastOffset = 0;
   let unsettled: UnsettledTail = { offset: 0, bytes: Buffer.alloc(0) };
   let bytesScanned = 0;
+  const losesWords = await fs.isPersistentMemory(dir);
   for (const [i, { file, header, sequence }] of files.entries()) {
     if (covered && sequence <= covered.upTo.sequence) continue;
     const next = files[i + 1];
@@ -111,6 +114,7 @@ export async function recoverLog(
       salt,
       from: HEADER_AREA,
       sealed: next?.header !== undefined && next.header !== null,
+      losesWords,
     });
     let synced = 0;
     for (const item of replayFrames(scanned, extents.end, next?.header?.startLsn ?? null)) {
@@ -142,12 +146,15 @@ export async function recoverLog(
     }
   }
   const lastSequence = files.at(-1)!.sequence;
+  const endOf = (i: number): number =>
+    i + 1 < files.length ? (files[i + 1]!.header?.prevEnd ?? Infinity) : lastOffset;
   return {
     startLsn: extents.start,
     history,
     extents,
     lastSequence,
     files: files.map((f) => ({ sequence: f.sequence, startLsn: f.header?.startLsn ?? null })),
+    lastUsed: files.filter((_, i) => endOf(i) > HEADER_AREA).at(-1)?.sequence ?? 0,
     lastOffset,
     tornTail,
     leftover,
@@ -354,19 +361,26 @@ interface ScanOptions {
    * damage, not a torn write.
    */
   readonly sealed: boolean;
-  /** Offset in the file of buf[0], for sector boundaries. Default 0. */
+  /** Any words of the last write may be missing, not only its end. Default false. */
+  readonly losesWords?: boolean;
+  /** Offset in the file of buf[0], for word boundaries. Default 0. */
   readonly base?: number;
 }
 
 /**
  * Walks frames and distinguishes a torn tail from damage. A torn write can only be the last one: the file
- * ends inside a frame, or, where the file system had grown the file first, only zeros follow from a sector
+ * ends inside a frame, or, where the file system had grown the file first, only zeros follow from a word
  * boundary inside a frame on. A complete frame ends in its trailer, which is not zero. Anything else that
  * fails its checks was once complete, perhaps acknowledged, and so is damage; after it the scan looks for the
  * next header. Always ends with exactly one EndOfFrames.
+ *
+ * Persistent memory stores the words of a write in any order, so zeros may be anywhere in the last one. There a
+ * bad frame is also torn if it has a word of zeros, and no later frame says that it had been synced. Corruption
+ * of that one write may look the same, but such memory has error correction, and fails a read that it cannot
+ * correct. A disk gets no such benefit of the doubt.
  */
 export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanned, void> {
-  const { salt, sealed, base = 0 } = options;
+  const { salt, sealed, losesWords = false, base = 0 } = options;
   let at = options.from;
   let lastBegin: Lsn | null = null;
   while (at < buf.length) {
@@ -382,7 +396,8 @@ export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanne
         continue;
       }
     }
-    if (!sealed && (!whole || zerosFromSector(buf, at, end, base))) {
+    const hasHoles = losesWords && hasZeroWord(buf, at, end, base) && isInLastWrite(buf, at, salt, base);
+    if (!sealed && (!whole || hasHoles || zerosFromWord(buf, at, end, base))) {
       yield { kind: 'end', at, torn: true };
       return;
     }
@@ -400,13 +415,30 @@ export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanne
   yield { kind: 'end', at: buf.length, torn: false };
 }
 
-/** True when all bytes from some sector boundary below `end` to the end of the buffer are zero. */
-function zerosFromSector(buf: Buffer, at: number, end: number, base: number): boolean {
+/** True when all bytes from some word boundary below `end` to the end of the buffer are zero. */
+function zerosFromWord(buf: Buffer, at: number, end: number, base: number): boolean {
   let last = buf.length - 1;
   while (last >= at && buf[last] === 0) last--;
   if (last < at) return true;
-  const boundary = Math.ceil((base + last + 1) / SECTOR) * SECTOR - base;
+  const boundary = Math.ceil((base + last + 1) / WORD) * WORD - base;
   return boundary < Math.min(end, buf.length);
+}
+
+/** Whether any word is zero, as far as it lies within [at, end). */
+function hasZeroWord(buf: Buffer, at: number, end: number, base: number): boolean {
+  for (let word = at - ((base + at) % WORD); word < end; word += WORD)
+    if (buf.subarray(Math.max(at, word), Math.min(end, word + WORD)).every((byte) => byte === 0)) return true;
+  return false;
+}
+
+/** Whether all intact headers after `at` were written before the frame at `at` had been synced. */
+function isInLastWrite(buf: Buffer, at: number, salt: number, base: number): boolean {
+  let next = at;
+  while ((next = findHeader(buf, next + 1, salt, null)) < buf.length) {
+    const synced = syncedBefore(buf, next);
+    if (synced === 0 || synced > base + at) return false;
+  }
+  return true;
 }
 
 /**

@@ -105,6 +105,7 @@ export class LogStore {
       // Everything in the index lies before that position.
       (upTo) => this.index.save({ ...owner, upTo, history: this.durableEntries, extents: this.extents }),
       found.files,
+      found.lastUsed,
     );
     this.index = new IndexKeeper(fs, options.indexFile);
     this.extents = found.extents;
@@ -144,6 +145,7 @@ export class LogStore {
       extents: new Extents(startLsn),
       lastSequence: 0,
       files: [],
+      lastUsed: 0,
       lastOffset: 0,
       tornTail: null,
       leftover: null,
@@ -464,6 +466,7 @@ export class LogStore {
       lastSequence,
       lastOffset,
       files: this.files.found,
+      lastUsed: this.files.lastUsed,
       tornTail: null,
       leftover: null,
       unsettled: { offset: lastOffset, bytes: Buffer.alloc(0) },

@@ -102,6 +102,7 @@ export class FaultyFs implements LogFs {
   readSync = nodeFs.readSync;
   unlink = nodeFs.unlink;
   replaceFile = nodeFs.replaceFile;
+  isPersistentMemory = nodeFs.isPersistentMemory;
 
   async syncDir(dir: string): Promise<void> {
     this.check('syncDir', dir);
