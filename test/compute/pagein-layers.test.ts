@@ -9,7 +9,7 @@ import { circles } from '../helpers/imports.js';
 
 const LIBRARY = fileURLToPath(new URL('../../src/compute/pagein/library', import.meta.url));
 /** From the top; "." has layers.h. */
-const LAYERS = ['activator', 'calls', 'sleep', 'wal', 'files', 'cache', 'agent', 'base', '.'];
+const LAYERS = ['activator', 'calls', 'sleep', 'wal', 'files', 'cache', 'pool', 'agent', 'base', '.'];
 
 interface Symbols {
   readonly used: string[];

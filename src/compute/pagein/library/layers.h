@@ -18,6 +18,8 @@
  *            storage's page. Reading a present block costs no lock and no extra system call.
  *   cache/   The marks in a map, and the sweeper, which evicts blocks. A block leaves the disk only if the
  *            same page will come back, and page-rule.h alone decides that.
+ *   pool/    The reader of the page pool. A hit is the page that the agent would have sent; anything else,
+ *            whatever the pool holds, is a miss.
  *   agent/   The client of the page agent. A request is retried until its deadline or the postmaster's death,
  *            and ends with a complete reply or with a reason.
  *   base/    The C library's own functions, paths, and PostgreSQL's symbols and layouts. It knows nothing of

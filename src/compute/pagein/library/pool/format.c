@@ -1,0 +1,131 @@
+#include "format.h"
+
+#include <string.h>
+
+#if defined(__x86_64__)
+#include <cpuid.h>
+#include <nmmintrin.h>
+#define CRC_TARGET "sse4.2"
+#define crc_of_word(crc, word) ((uint32_t) _mm_crc32_u64(crc, word))
+static bool has_crc_instruction(void)
+{
+    unsigned a, b, c, d;
+    return __get_cpuid(1, &a, &b, &c, &d) && (c & bit_SSE4_2);
+}
+#elif defined(__aarch64__)
+#include <sys/auxv.h>
+#define CRC_TARGET "+crc"
+#define crc_of_word(crc, word)                                                                               \
+    ({                                                                                                       \
+        uint32_t next;                                                                                       \
+        __asm__("crc32cx %w0, %w1, %x2" : "=r"(next) : "r"(crc), "r"(word));                                 \
+        next;                                                                                                \
+    })
+static bool has_crc_instruction(void) { return getauxval(AT_HWCAP) & HWCAP_CRC32; }
+#endif
+
+#define CRC32C_POLYNOMIAL 0x82f63b78u
+#define SET_BYTES (POOL_WAYS * sizeof(struct pool_entry))
+
+#ifdef CRC_TARGET
+__attribute__((target(CRC_TARGET))) static uint32_t crc_of_words(uint32_t crc, const uint8_t *at,
+                                                                 size_t words)
+{
+    for (uint64_t word; words > 0; words--, at += sizeof word) {
+        memcpy(&word, at, sizeof word);
+        crc = crc_of_word(crc, word);
+    }
+    return crc;
+}
+#endif
+
+uint32_t pool_crc(const void *bytes, size_t size)
+{
+    const uint8_t *at = bytes, *end = at + size;
+    uint32_t crc = ~0u;
+#ifdef CRC_TARGET
+    static int is_quick = -1;
+    if (is_quick < 0) is_quick = has_crc_instruction();
+    if (is_quick) {
+        crc = crc_of_words(crc, at, size / 8);
+        at += size / 8 * 8;
+    }
+#endif
+    for (; at < end; at++) {
+        crc ^= *at;
+        for (int bit = 0; bit < 8; bit++) crc = crc >> 1 ^ (crc & 1 ? CRC32C_POLYNOMIAL : 0);
+    }
+    return ~crc;
+}
+
+static uint32_t set_of(struct pool_key key, uint32_t sets)
+{
+    uint32_t within = key.block % POOL_RUN;
+    key.block /= POOL_RUN;
+    /* The product makes the hash nonlinear: otherwise two relations would collide in all their runs. */
+    uint32_t hash = pool_crc(&key, sizeof key) * 0x9e3779b1u;
+    return (uint32_t) (((uint64_t) (hash ^ hash >> 15) + within) % sets);
+}
+
+static uint64_t page_offset(uint32_t sets, uint32_t set, uint32_t way)
+{
+    uint64_t directory_blocks = ((uint64_t) sets * SET_BYTES + BLOCK_SIZE - 1) / BLOCK_SIZE;
+    return (1 + directory_blocks + (uint64_t) way * sets + set) * BLOCK_SIZE;
+}
+
+static bool is_hit(const struct pool_entry *entry, const struct pool_name *name)
+{
+    return memcmp(&entry->key, &name->key, sizeof name->key) == 0 && entry->from <= name->at &&
+           entry->to >= name->since && entry->crc == pool_crc(entry, offsetof(struct pool_entry, crc));
+}
+
+/* Adds an extent to a list, or joins it to the last one. Returns the list's new length. */
+static int add_extent(struct pool_extent *list, int length, struct pool_extent extent)
+{
+    struct pool_extent *last = length > 0 ? &list[length - 1] : NULL;
+    if (last && last->offset + last->size == extent.offset &&
+        (char *) last->into + last->size == extent.into) {
+        last->size += extent.size;
+        return length;
+    }
+    list[length] = extent;
+    return length + 1;
+}
+
+uint32_t pool_read(const struct pool_source *source, const struct pool_name *names, uint32_t count,
+                   char *pages, bool *found)
+{
+    static struct pool_entry entries[RUN_MAX][POOL_WAYS];
+    struct pool_extent extents[RUN_MAX];
+    uint32_t sets[RUN_MAX], crcs[RUN_MAX], hits = 0;
+    int length = 0;
+    memset(found, 0, count * sizeof *found);
+    if (source->sets == 0) return 0;
+    for (uint32_t i = 0; i < count; i++) {
+        sets[i] = set_of(names[i].key, source->sets);
+        struct pool_extent extent = {BLOCK_SIZE + (uint64_t) sets[i] * SET_BYTES, SET_BYTES, entries[i]};
+        length = add_extent(extents, length, extent);
+    }
+    if (!source->read(source->context, extents, length)) return 0;
+    length = 0;
+    for (uint32_t i = 0; i < count; i++)
+        for (uint32_t way = 0; way < POOL_WAYS && !found[i]; way++) {
+            if (!is_hit(&entries[i][way], &names[i])) continue;
+            found[i] = true;
+            hits++;
+            if (!pages) continue;
+            crcs[i] = entries[i][way].page_crc;
+            struct pool_extent extent = {page_offset(source->sets, sets[i], way), BLOCK_SIZE,
+                                         pages + (size_t) i * BLOCK_SIZE};
+            length = add_extent(extents, length, extent);
+        }
+    if (length == 0) return hits;
+    bool is_read = source->read(source->context, extents, length);
+    for (uint32_t i = 0; i < count; i++) {
+        if (!found[i] || (is_read && pool_crc(pages + (size_t) i * BLOCK_SIZE, BLOCK_SIZE) == crcs[i]))
+            continue;
+        found[i] = false;
+        hits--;
+    }
+    return hits;
+}
