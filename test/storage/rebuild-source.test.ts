@@ -66,6 +66,20 @@ describe('a run of pages that only damaged peers hold', () => {
   });
 });
 
+describe('a rebuild that meets a page which no peer can read', () => {
+  it('begins again at the LSN of a damaged peer that stays behind', () => {
+    const peers = source({ 1: { damaged: true }, 3: { damaged: true, applied: 500 } });
+    assert.equal(peers.stuckBefore(lsn(1000)), null, 'one look does not show that it stays there');
+    assert.equal(peers.stuckBefore(lsn(1000)), '3');
+    assert.equal(peers.stuckBefore(lsn(500)), null);
+  });
+
+  it('waits for a sound peer that is behind', () => {
+    const peers = source({ 1: { damaged: true }, 3: { applied: 500 } });
+    assert.deepEqual([peers.stuckBefore(lsn(1000)), peers.stuckBefore(lsn(1000))], [null, null]);
+  });
+});
+
 describe('pages that were set aside', () => {
   const wanted = (peers: Record<string, Said>, unreadable = true): boolean =>
     source(peers).needsWhatIsAside(unreadable);

@@ -28,6 +28,8 @@ export class RebuildSource {
   private leaseTtlMs = 0;
   private leasedAtMs = -Infinity;
   private readonly leaseName: string;
+  /** The applied LSNs of the candidates at the last call of stuckBefore(). */
+  private lastApplied = new Map<string, Lsn>();
 
   constructor(
     private readonly peers: () => Peers,
@@ -81,6 +83,20 @@ export class RebuildSource {
     const without = connected.filter(({ status }) => status.appliedLsn === 0);
     if (all.length > 0 && without.length === all.length) return true;
     return pageUnreadable && (without.length > 0 || this.healthy().length === 0);
+  }
+
+  /**
+   * Called after a page could be read nowhere. Returns a damaged peer that has not reached `at`, and has not advanced
+   * since the last call; null if there is none. A rebuild that begins again takes an LSN that this peer has.
+   */
+  stuckBefore(at: Lsn): string | null {
+    const candidates = this.candidates();
+    const stuck = candidates.find(
+      ({ id, status }) =>
+        status.rebuild !== null && status.appliedLsn < at && status.appliedLsn === this.lastApplied.get(id),
+    );
+    this.lastApplied = new Map(candidates.map(({ id, status }) => [id, status.appliedLsn]));
+    return stuck?.id ?? null;
   }
 
   private serving(able: (status: ConnectedPeer['status']) => boolean): ConnectedPeer[] {

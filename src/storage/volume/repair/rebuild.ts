@@ -152,7 +152,11 @@ export class Rebuild {
   /** Starts a rebuild of damaged pages from a peer's. */
   pagesDamaged(why: string): void {
     if (this.pagesMissing) this.copyDamage = why;
-    else this.damage ??= why;
+    else if (this.damage === null) {
+      // The rebuild may wait long for a peer, and until then its own messages do not name the cause.
+      this.logger.error(`the pages of this node are damaged: ${why}`);
+      this.damage = why;
+    }
     this.wake();
   }
 
@@ -366,6 +370,9 @@ export class Rebuild {
     if (isNeeded && this.parts.pages.appliedLsn === 0) await this.takeBack(errorMessage(err));
     if (this.rescued.givesUpAfter(err, failures) && this.current)
       this.startOver('the groups that only damaged nodes hold cannot be copied');
+    if (!this.current || !this.pagesMissing || !isDbError(err, 'PAGE_STORE_DAMAGED')) return;
+    const behind = this.source.stuckBefore(this.current.lsn);
+    if (behind !== null) this.startOver(`node ${behind} may have the unreadable page, as of an earlier LSN`);
   }
 
   /** Begins again in an empty store, unless the damaged one has turned out to have pages. */
