@@ -100,7 +100,7 @@ uint32_t pool_read(const struct pool_source *source, const struct pool_name *nam
     uint32_t sets[RUN_MAX], crcs[RUN_MAX], hits = 0;
     int length = 0;
     memset(found, 0, count * sizeof *found);
-    if (source->sets == 0) return 0;
+    if (source->sets == 0 || count == 0) return 0;
     for (uint32_t i = 0; i < count; i++) {
         sets[i] = set_of(names[i].key, source->sets);
         struct pool_extent extent = {BLOCK_SIZE + (uint64_t) sets[i] * SET_BYTES, SET_BYTES, entries[i]};
