@@ -10,11 +10,15 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
+  symlinkSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { readLogs } from '../../src/cluster/status/log-files.js';
 import { LogOutput } from '../../src/net/daemon/daemon-log.js';
 
 const MODULE = pathToFileURL(
@@ -49,6 +53,51 @@ describe("a daemon's log", function () {
       rmSync(file);
       output.write('d');
       assert.equal(existsSync(file), false);
+    } finally {
+      rmSync(dir, { recursive: true });
+    }
+  });
+
+  it('is rotated when it is full, without a line lost to its readers, unless its name is a link', async () => {
+    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-log-'));
+    try {
+      const [file, link] = [path.join(dir, 'log'), path.join(dir, 'link')];
+      const full = 64 * 1024 * 1024;
+      const output = new LogOutput(file);
+      const fill = (): void => {
+        truncateSync(file, full - 4);
+        output.write('\n\n\n\n');
+      };
+      const read = async (count: number, more: (() => void)[]): Promise<string[]> => {
+        const seen: string[] = [];
+        const show = async (lines: { text: string }[]): Promise<boolean> => {
+          seen.push(...lines.map(({ text }) => text));
+          more.shift()?.();
+          return seen.at(-1) !== 'b';
+        };
+        await readLogs([{ name: 'log', file }], {
+          count,
+          follow: true,
+          signal: AbortSignal.timeout(20_000),
+          show,
+        });
+        return seen;
+      };
+      truncateSync(file, full - 5);
+      output.write('\n\n\n');
+      assert.deepEqual(await read(0, [() => ['a\n', 'b\n'].forEach((line) => output.write(line))]), [
+        'a',
+        'b',
+      ]);
+      assert.deepEqual([statSync(`${file}.1`).size, readFileSync(file, 'utf8')], [full, 'b\n']);
+      assert.deepEqual(await read(2, []), ['a', 'b']);
+      fill();
+      output.write('c\n');
+      assert.deepEqual([existsSync(`${file}.2`), readFileSync(file, 'utf8')], [false, 'c\n']);
+      fill();
+      symlinkSync(file, link);
+      new LogOutput(link).write('d\n');
+      assert.deepEqual([existsSync(`${link}.1`), statSync(file).size], [false, full + 2]);
     } finally {
       rmSync(dir, { recursive: true });
     }

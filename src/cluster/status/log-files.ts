@@ -101,8 +101,21 @@ class LogFileTail {
 
   constructor(readonly log: LogFile) {}
 
-  /** The last `count` lines; reading continues from there. */
+  /** The last `count` lines, from before the last rotation too; reading continues from there. */
   async last(count: number): Promise<string[]> {
+    const lines = await this.lastOfFile(count);
+    if (lines.length >= count) return lines;
+    const former = new LogFileTail({ ...this.log, file: `${this.log.file}.1` });
+    try {
+      const earlier = await former.lastOfFile(count - lines.length);
+      // The log may have been rotated since it was opened.
+      return former.inode === this.inode ? lines : [...earlier, ...lines];
+    } finally {
+      await former.close();
+    }
+  }
+
+  private async lastOfFile(count: number): Promise<string[]> {
     if (!(await this.open())) return [];
     const { size } = await this.handle!.stat();
     let at = size;

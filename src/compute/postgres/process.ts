@@ -1,10 +1,10 @@
 /** The PostgreSQL server as a child process of the compute daemon, and its log file. */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { closeSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs';
+import { closeSync, openSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { isRotated } from '../../net/daemon/daemon-log.js';
+import { mustReopen } from '../../net/daemon/daemon-log.js';
 import { notWaitedFor } from '../../net/time/waiting.js';
 import { serverCommand, type PgInstall } from './install.js';
 import { endLateSenders } from './late-senders.js';
@@ -168,9 +168,6 @@ function isReady(dataDir: string, pid: number): boolean {
   return Number(lines[0]) === pid && READY_STATUS.has((lines[7] ?? '').trim());
 }
 
-/** When PostgreSQL's log reaches this size, it is renamed to FILE.1 and a new FILE is started. */
-const ROTATE_BYTES = 64 * 1024 * 1024;
-
 /**
  * PostgreSQL's log file. PostgreSQL writes through us, so that we know its last errors and the file cannot
  * grow without limit. If the file cannot be written, only those lines are lost.
@@ -179,20 +176,14 @@ class ServerLog {
   /** Why the log is not written, if it is not. */
   problem: string | null = null;
   private fd: number | null = null;
-  private bytes = 0;
 
-  constructor(
-    private readonly file: string,
-    private readonly rotateBytes = ROTATE_BYTES,
-  ) {}
+  constructor(private readonly file: string) {}
 
   write(chunk: Buffer): void {
     try {
-      if (this.fd !== null && isRotated(this.fd, this.file)) this.close();
-      if (this.fd === null) this.open();
-      else if (this.bytes > this.rotateBytes) this.rotate();
-      writeSync(this.fd!, chunk);
-      this.bytes += chunk.length;
+      if (this.fd !== null && mustReopen(this.fd, this.file)) this.close();
+      this.fd ??= openSync(this.file, 'a', 0o600);
+      writeSync(this.fd, chunk);
       this.problem = null;
     } catch (err) {
       this.problem = errorMessage(err);
@@ -202,16 +193,5 @@ class ServerLog {
   close(): void {
     if (this.fd !== null) closeSync(this.fd);
     this.fd = null;
-  }
-
-  private open(): void {
-    this.fd = openSync(this.file, 'a', 0o600);
-    this.bytes = fstatSync(this.fd).size;
-  }
-
-  private rotate(): void {
-    this.close();
-    renameSync(this.file, `${this.file}.1`);
-    this.open();
   }
 }

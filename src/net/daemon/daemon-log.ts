@@ -1,5 +1,14 @@
 /** Logging for the daemons: JSON lines to a file or to standard output, without ever blocking the daemon. */
-import { closeSync, fstatSync, mkdirSync, openSync, statSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  fstatSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  statSync,
+  writeSync,
+} from 'node:fs';
 import path from 'node:path';
 import pino, { type DestinationStream, type Logger } from 'pino';
 import { LOG_FILE_VARIABLE } from './pid-file.js';
@@ -27,6 +36,8 @@ export function daemonLogger(
 
 /** Limit of the lines kept while they cannot be written. */
 const BACKLOG_BYTES = 256 * 1024;
+/** When a log reaches this size, it is renamed to FILE.1, and a new FILE is started. */
+const ROTATE_BYTES = 64 * 1024 * 1024;
 
 /**
  * The destination of a daemon's log. Each line is written at once, so that none is missing after a crash. A
@@ -69,7 +80,7 @@ export class LogOutput implements DestinationStream {
 
   private followRotation(): void {
     try {
-      if (this.file === undefined || !isRotated(this.fd, this.file)) return;
+      if (this.file === undefined || !mustReopen(this.fd, this.file)) return;
       const former = this.fd;
       this.fd = openSync(this.file, 'a', 0o600);
       // Standard output stays open: another thread's file would get its number.
@@ -89,10 +100,22 @@ export function logCrashes(logger: Logger): void {
 }
 
 /**
+ * Rotates the open log `fd` if it is full, and returns whether it has been rotated, here or by someone else. A link
+ * such as /dev/stdout is never renamed. Throws the file system's error.
+ */
+export function mustReopen(fd: number, file: string): boolean {
+  if (isRotated(fd, file)) return true;
+  if (fstatSync(fd).size < ROTATE_BYTES || !lstatSync(file, { throwIfNoEntry: false })?.isFile())
+    return false;
+  renameSync(file, `${file}.1`);
+  return true;
+}
+
+/**
  * Returns whether the open log `fd` has been rotated: it was renamed, or `file` is another file now. A log
  * that was only deleted is not recreated, because its directory may be being deleted.
  */
-export function isRotated(fd: number, file: string): boolean {
+function isRotated(fd: number, file: string): boolean {
   const [open, named] = [fstatSync(fd), statSync(file, { throwIfNoEntry: false })];
   return named === undefined ? open.nlink > 0 : named.ino !== open.ino || named.dev !== open.dev;
 }
