@@ -68,6 +68,9 @@ export const PLACEMENT_FEATURE = 'placement';
 /** PromiseWithModes and StartEpochWithModes: the volume can follow another server (engine/quorum/mode.ts). */
 export const FOLLOWING_FEATURE = 'following';
 
+/** CheckBackupStore: a node tries out a destination for backups. */
+export const BACKUP_CHECK_FEATURE = 'backup-check';
+
 /** A name is never changed, and not removed while a release that asks for it may still be in use. */
 export const FEATURES: readonly Feature[] = [
   BLOCKS_FEATURE,
@@ -89,6 +92,7 @@ export const FEATURES: readonly Feature[] = [
   TIMELINES_FEATURE,
   PLACEMENT_FEATURE,
   FOLLOWING_FEATURE,
+  BACKUP_CHECK_FEATURE,
 ];
 
 /** Any string, because a peer's feature may be newer than this file. */

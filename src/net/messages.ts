@@ -487,6 +487,11 @@ const backupSettings = json<BackupSettingsJson | null>();
 export const ConfigureBackup = message(200, 'ConfigureBackup', { settings: backupSettings });
 export const GetBackupSettings = message(201, 'GetBackupSettings', {});
 export const BackupSettingsOf = message(202, 'BackupSettings', { settings: backupSettings });
+/**
+ * Tries out a destination (a StorePlace), in which the sender has put the object `marker`. Answered with Done. Only
+ * for nodes that have BACKUP_CHECK_FEATURE.
+ */
+export const CheckBackupStore = message(203, 'CheckBackupStore', { place: json<object>(), marker: str });
 
 // Branches, volumes that share the pages of another (storage/node/volumes). Only for nodes that have
 // BRANCH_FEATURE.

@@ -382,6 +382,11 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetBackupSettings, {}, m.BackupSettingsOf, timeoutMs)).settings;
   }
 
+  /** Only for nodes that have BACKUP_CHECK_FEATURE. Throws BACKUP_*. */
+  async checkBackupStore(check: m.BodyOf<typeof m.CheckBackupStore>, timeoutMs?: number): Promise<void> {
+    await this.request(m.CheckBackupStore, check, m.Done, timeoutMs);
+  }
+
   /**
    * Tells the node to keep a sealed invitation, or drop it (ttlMs 0). Only for nodes that have HOSTS_FEATURE.
    */

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
 import { S3Store } from './s3/s3.js';
+import { openStore, type StorePlace } from './open.js';
 import { listAll, type ObjectStore } from './object-store.js';
 
 /**
@@ -14,6 +15,19 @@ export interface StoreCheck {
   readonly url: string;
   /** Harmless oddities of the store, to show to the user. */
   readonly notes: readonly string[];
+}
+
+/**
+ * Checks a store in which another process has put the object `marker`. The same path may be another directory for this
+ * one: on another host, in a container, or with a private /tmp. Throws as checkStore, and USAGE_BACKUP_URL.
+ */
+export async function checkSharedStore(place: Partial<StorePlace> | null, marker: string): Promise<void> {
+  const store = openStore({ url: String(place?.url), access: place?.access ?? null }, BRIEFLY);
+  await checkStore(store);
+  if ((await store.head(marker)) === null)
+    throw new DbError('BACKUP_STORE_REFUSED', `its ${store.url} is not the one that this command sees`, {
+      reaction: 'usage',
+    });
 }
 
 /** Throws the same errors as ObjectStore; BACKUP_STORE_REFUSED when the store misbehaves. */

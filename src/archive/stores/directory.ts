@@ -37,7 +37,11 @@ export class DirectoryStore implements ObjectStore {
         await this.syncNames(path.dirname(name));
         return false;
       }
-      await fs.mkdir(directory, { recursive: true, mode: 0o700 });
+      await fs.mkdir(directory, { recursive: true, mode: 0o700 }).catch(async (err: unknown) => {
+        // On a read-only file system, a recursive mkdir reports that the directory does not exist.
+        if (isAbsent(err)) await fs.access(this.root, fs.constants.W_OK);
+        throw err;
+      });
       const handle = await fs.open(unfinished, 'wx', 0o600);
       try {
         await handle.writeFile(bytes);

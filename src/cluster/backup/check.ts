@@ -3,14 +3,16 @@ import type { Catalog } from '../../archive/catalog.js';
 import { aboutEarlier, earlierMains } from '../../archive/earlier-mains.js';
 import { isLoss, VolumeStore, readVolumeFacts } from '../../archive/format/volume.js';
 import { keyOf } from '../../archive/settings.js';
-import { BRIEFLY, checkStore, type StoreCheck } from '../../archive/stores/check.js';
+import { BRIEFLY, type StoreCheck } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
 import { brokenText, gapsBetween, shortfall, surveyBackups } from '../../archive/survey.js';
 import { volumeGone } from '../../archive/volumes.js';
 import { formatLsn, parseLsn } from '../../engine/lsn.js';
 import type { BackupReport } from '../status/backup.js';
+import { withNodes } from '../status/node-clients.js';
 import { clusterStatus } from '../status/status.js';
 import { backupsInUse, startBase } from './configure.js';
+import { checkDestination } from './destination-check.js';
 
 export interface BackupCheck extends StoreCheck {
   readonly backup: BackupReport | null;
@@ -23,7 +25,7 @@ export interface BackupCheck extends StoreCheck {
 export async function checkBackups(root: string): Promise<BackupCheck> {
   const { settings, volumeId } = await backupsInUse(root);
   const place = openStore(settings.place, BRIEFLY);
-  const checked = await checkStore(place);
+  const checked = await withNodes(root, 'backup', (nodes) => checkDestination(nodes, settings.place, true));
   // The nodes are asked first: everything that they report as archived must then be in the listing.
   const { backup: reported } = await clusterStatus(root);
   if (!reported) return { ...checked, backup: null };

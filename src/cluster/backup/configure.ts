@@ -2,10 +2,11 @@
  * Sends backup settings to a cluster's storage nodes, which store them and pass them on to nodes that are
  * down.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { prepareVolume, readVolumeFacts, VolumeStore } from '../../archive/format/volume.js';
 import type { Catalog } from '../../archive/catalog.js';
 import { keyOf, parseBackupSettings, withHistory, type BackupSettings } from '../../archive/settings.js';
-import { BRIEFLY, checkStore, type StoreCheck } from '../../archive/stores/check.js';
+import type { StoreCheck } from '../../archive/stores/check.js';
 import { openStore, storePlace } from '../../archive/stores/open.js';
 import { recoverVolumeFacts, volumeGone } from '../../archive/volumes.js';
 import { DbError } from '../../engine/errors.js';
@@ -13,6 +14,7 @@ import type { MainPeriod } from '../../engine/main-periods.js';
 import { BACKUP_FEATURE, lacking } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { checkDestination } from './destination-check.js';
 
 /** Changes to the settings. An undefined field keeps its value, or gets the default. */
 export interface BackupChoice {
@@ -23,6 +25,11 @@ export interface BackupChoice {
   readonly maxLagBytes?: number | undefined;
   readonly encrypt?: boolean;
   readonly passphrase?: string | null;
+  /**
+   * These are a service's settings, which are applied at every start. They do not start over in a destination that has
+   * become empty, and are not sent to nodes that have them.
+   */
+  readonly isRepeated?: boolean;
 }
 
 /** Every night at 03:00. */
@@ -36,12 +43,14 @@ export async function configureBackup(
   history?: readonly MainPeriod[],
 ): Promise<StoreCheck & { settings: BackupSettings }> {
   return withNodes(root, 'backup', async (nodes) => {
-    const before = await newestSettings(nodes);
+    const known = await knownSettings(nodes);
+    const before = newestOf(known);
     const to = choice.to ?? before?.place?.url;
     if (to === undefined) throw noBackups();
     const place = storePlace(to);
     const store = openStore(place);
-    const checked = await checkStore(openStore(place, BRIEFLY));
+    const isInUse = Boolean(before?.place) && openStore(before!.place!).url === store.url;
+    const checked = await checkDestination(nodes, place, isInUse);
     const { volume } = nodes.members();
     const { segmentSize, checkpoint } = await nodes.askOne(
       async (client) => client.controlState({ lsn: (await client.status()).appliedLsn }),
@@ -51,7 +60,7 @@ export async function configureBackup(
     const { volumeId, systemId: systemIdentifier, superuser, postgresMajor } = volume;
     const { passphrase = null, schedule = before ? before.schedule : SCHEDULE } = choice;
     let { encrypt = false } = choice;
-    if (before?.place && openStore(before.place).url === store.url) {
+    if (before && isInUse) {
       const own = {
         volumeId,
         systemIdentifier,
@@ -62,7 +71,7 @@ export async function configureBackup(
       };
       const isThere = (await recoverVolumeFacts(store, own)) !== null;
       // Only --to may start over in an empty destination, and encrypted backups stay encrypted.
-      if (!isThere && choice.to === undefined) throw volumeGone(store, volumeId);
+      if (!isThere && (choice.to === undefined || choice.isRepeated)) throw volumeGone(store, volumeId);
       encrypt ||= !isThere && before.key !== null;
     }
     const { facts, key } = await prepareVolume(
@@ -82,7 +91,11 @@ export async function configureBackup(
       maxLagBytes: choice.maxLagBytes ?? before?.maxLagBytes ?? null,
       baseAfterMs: before?.baseAfterMs ?? 0,
     };
-    return { ...checked, settings: await sendSettings(nodes, withHistory(wanted, history)) };
+    const settings = withHistory(wanted, history);
+    const asSent: unknown = JSON.parse(JSON.stringify(settings));
+    if (choice.isRepeated && known.every((one) => isDeepStrictEqual(one, asSent)))
+      return { ...checked, settings };
+    return { ...checked, settings: await sendSettings(nodes, settings) };
   });
 }
 
@@ -138,6 +151,18 @@ function noBackups(): DbError {
 }
 
 async function newestSettings(nodes: NodeClients): Promise<BackupSettings | null> {
+  return newestOf(await knownSettings(nodes));
+}
+
+function newestOf(known: readonly (BackupSettings | null)[]): BackupSettings | null {
+  return known.reduce(
+    (newest, one) => (!one || (newest && newest.version > one.version) ? newest : one),
+    null,
+  );
+}
+
+/** Returns the settings of each node that answers. */
+async function knownSettings(nodes: NodeClients): Promise<(BackupSettings | null)[]> {
   const members = await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
   const heard = members.flatMap(({ id, value }) => (value ? [{ id, status: value }] : []));
   const older = lacking(BACKUP_FEATURE, heard);
@@ -152,12 +177,7 @@ async function newestSettings(nodes: NodeClients): Promise<BackupSettings | null
   const answers = await nodes.ask(async (client: StorageClient) => [
     await client.backupSettings(ASK_TIMEOUT_MS),
   ]);
-  return answers
-    .flatMap(({ value }) => (value?.[0] ? [parseBackupSettings(value[0])] : []))
-    .reduce<BackupSettings | null>(
-      (newest, one) => (newest && newest.version > one.version ? newest : one),
-      null,
-    );
+  return answers.flatMap(({ value }) => value ?? []).map((one) => one && parseBackupSettings(one));
 }
 
 /** Sends the settings to all nodes that answer; these pass them on. */

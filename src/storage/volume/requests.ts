@@ -2,6 +2,7 @@
  * The requests that a volume answers: for each message the roles that may send it, and the service that
  * handles it.
  */
+import { checkSharedStore } from '../../archive/stores/check.js';
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
 import { DbError } from '../../engine/errors.js';
 import type { LogStore } from '../../engine/log/index.js';
@@ -318,6 +319,10 @@ function archiveRoutes({ backup }: RequestParts): Route[] {
       answer(reply);
     }),
     route(m.GetBackupSettings, PEERS_AND_TOOLS, (_, reply) => answer(reply)),
+    route(m.CheckBackupStore, TOOLS, async ({ place, marker }, reply) => {
+      await checkSharedStore(place, marker);
+      reply.send(m.Done, {});
+    }),
   ];
 }
 
