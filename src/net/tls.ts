@@ -37,6 +37,11 @@ export function daysUntil(end: Date): number {
   return (end.getTime() - Date.now()) / 86_400_000;
 }
 
+/** Returns the expiry of the first certificate. Throws OpenSSL's error. */
+export function notAfterOf(certificate: string | Buffer): Date {
+  return new Date(new X509Certificate(certificate).validTo);
+}
+
 export function identityUri(identity: TlsIdentity): string {
   return URI_PREFIX + identity;
 }
@@ -94,6 +99,14 @@ export class TlsCredentials {
 
   get notAfter(): Date {
     return new Date(this.loaded.certificate.validTo);
+  }
+
+  /** The expiry of the CA. Of several in the file, the last to expire counts: the others are being replaced. */
+  get authorityNotAfter(): Date {
+    const all = this.loaded.pem.ca
+      .toString()
+      .match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
+    return new Date(Math.max(...(all ?? [this.loaded.pem.ca]).map((pem) => notAfterOf(pem).getTime())));
   }
 
   /** Reads the files again when they have changed. Throws USAGE_TLS, and then keeps the previous ones. */

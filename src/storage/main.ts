@@ -24,6 +24,7 @@ import { NODE_PID_FILE } from './directories.js';
 import { StorageNode } from './node/node.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
 import { IDENTITY_FILE } from './identity.js';
+import { CertificateRenewal } from './node/certificate-renewal.js';
 import { ExpiryAlarm } from './node/expiry-alarm.js';
 import { OwnCommands } from './node/own-commands.js';
 import { countStart } from './node/restart-count.js';
@@ -81,7 +82,9 @@ export async function run(args: readonly string[]): Promise<number> {
     return code.startsWith('USAGE_') ? 2 : 1;
   }
   const alarm = commands && new ExpiryAlarm(commands, logger);
+  const renewal = commands && new CertificateRenewal(commands, logger);
   const stopCommands = (): void => {
+    renewal?.stop();
     alarm?.stop();
     commands?.stop();
   };

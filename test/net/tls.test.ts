@@ -2,6 +2,7 @@
 // member only, nothing falls back to plain text, and a man in the middle
 // who holds a good certificate of the cluster can relay bytes but no proof.
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -18,6 +19,7 @@ import {
 import { isDbError } from '../../src/engine/errors.js';
 import {
   TlsCredentials,
+  daysUntil,
   isLoopback,
   requireTls,
   type TlsFiles,
@@ -288,6 +290,37 @@ describe('net: TLS connections', () => {
     rmSync(path.join(dir, 'ca.key'));
     await ensureMember(dir, 'node:1', ['127.0.0.1']);
     await assert.rejects(ensureMember(dir, 'node:2', ['127.0.0.1']), code('CLUSTER_NO_CA'));
+  });
+
+  it('extend a CA that would expire before a new certificate, and still trust what it had signed', async () => {
+    const own = await CertificateAuthority.create(path.join(root, 'aged'), 'vol');
+    const before = await member('node:1', own);
+    const { caFile } = before.files;
+    const former = new X509Certificate(readFileSync(caFile));
+    const files = await withClockAhead(3400, () => own.issue('tool', []));
+    const after = TlsCredentials.load(files);
+    assert.equal(Math.round(daysUntil(before.authorityNotAfter)), 3650);
+    assert.equal(Math.round(daysUntil(after.authorityNotAfter)), 3400 + 3650);
+    assert.equal(Math.round(daysUntil(after.notAfter)), 3400 + 365);
+    assert.notEqual(new X509Certificate(readFileSync(caFile)).serialNumber, former.serialNumber);
+    // Each side has only its own ca.crt.
+    const server = tls.createServer({ ...before.context, requestCert: true }).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const client = tls.connect({
+      ...after.context,
+      host: '127.0.0.1',
+      port: (server.address() as net.AddressInfo).port,
+    });
+    try {
+      const [[accepted]] = await Promise.all([
+        once(server, 'secureConnection'),
+        once(client, 'secureConnect'),
+      ]);
+      assert.deepEqual([(accepted as tls.TLSSocket).authorized, client.authorized], [true, true]);
+    } finally {
+      client.destroy();
+      server.close();
+    }
   });
 
   it('know which addresses only this machine can reach', () => {

@@ -11,9 +11,12 @@ export class Certificates {
     return (await import('../tls/tool.js')).listCertificates(this.scope.root);
   }
 
-  /** Gives each member on this host a new key and certificate, and lists them. Throws CLUSTER_NO_CA. */
-  async renew(): Promise<MemberCertificate[]> {
-    return (await import('../tls/tool.js')).renewCertificates(this.scope.root);
+  /**
+   * Gives each member on this host a new key and certificate, and lists them. `onlyDue`: only those in the last third
+   * of their lifetime. Throws CLUSTER_NO_CA.
+   */
+  async renew({ onlyDue = false } = {}): Promise<MemberCertificate[]> {
+    return (await import('../tls/tool.js')).renewCertificates(this.scope.root, onlyDue);
   }
 
   /**

@@ -7,6 +7,7 @@ import type * as X509 from '@peculiar/x509';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { makeDirectories } from '../directory/new-directory.js';
+import { certificateLifetimeMs, isDue } from '../../net/renewal.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 
 /**
@@ -19,9 +20,6 @@ import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
  * Keys are ECDSA P-256. All but ca.crt are readable by their owner only.
  */
 const CA_DAYS = 3650;
-const MEMBER_DAYS = 365;
-/** A start renews certificates that have less than this fraction of their lifetime left. */
-const RENEW_BELOW = 1 / 3;
 const DAY_MS = 86_400_000;
 /** Certificates are backdated by this much, for hosts whose clocks are behind. */
 const EARLY_MS = 3_600_000;
@@ -44,7 +42,7 @@ export class CertificateAuthority {
   private constructor(
     readonly dir: string,
     private readonly x509: typeof X509,
-    private readonly certificate: X509.X509Certificate,
+    private certificate: X509.X509Certificate,
     private readonly key: webcrypto.CryptoKey,
   ) {}
 
@@ -96,16 +94,61 @@ export class CertificateAuthority {
    * names at which a node is reached.
    */
   async issue(identity: TlsIdentity, hosts: readonly string[], dir = this.dir): Promise<TlsFiles> {
-    const { x509 } = this;
-    const keys = await newKeys();
-    const usages = [x509.ExtendedKeyUsage.clientAuth];
-    if (identity.startsWith('node:')) usages.unshift(x509.ExtendedKeyUsage.serverAuth);
+    const { clientAuth, serverAuth } = this.x509.ExtendedKeyUsage;
+    const usages = identity.startsWith('node:') ? [serverAuth, clientAuth] : [clientAuth];
+    const pem = await this.sign(identity.replace(':', ' '), usages, hosts, [identityUri(identity)]);
+    const files = memberFiles(dir, identity);
+    makeDirectories(dir, 0o700);
+    replaceFileNow(files.certFile, pem, { isShared: true });
+    const ca = path.join(this.dir, 'ca.crt');
+    if (files.caFile !== ca) replaceFileNow(files.caFile, readFileSync(ca, 'utf8'), { mode: 0o644 });
+    return files;
+  }
+
+  /** Returns a new certificate and key that PostgreSQL and gateways can show to clients. It is not a member's. */
+  issueForClients(hosts: readonly string[]): Promise<string> {
+    return this.sign('OpenAurora', [this.x509.ExtendedKeyUsage.serverAuth], hosts, []);
+  }
+
+  /**
+   * Gives the CA a new lifetime. Its key and name stay, so each host can do this by itself, and all
+   * certificates are valid under the old ca.crt and the new.
+   */
+  private async extend(): Promise<void> {
+    const { dir, x509, key } = this;
+    const { subject, notBefore, publicKey, extensions } = this.certificate;
     const certificate = await x509.X509CertificateGenerator.create({
-      subject: `CN=${identity.replace(':', ' ')}`,
+      subject,
+      issuer: subject,
+      notBefore,
+      notAfter: new Date(Date.now() + CA_DAYS * DAY_MS),
+      serialNumber: serial(),
+      signingAlgorithm: KEY,
+      publicKey,
+      signingKey: key,
+      extensions,
+    });
+    replaceFileNow(path.join(dir, 'ca.crt'), certificate.toString('pem'), { mode: 0o644, isShared: true });
+    this.certificate = certificate;
+  }
+
+  /** Returns a new certificate and its key as PEM. A CA that would expire before it is extended first. */
+  private async sign(
+    name: string,
+    usages: X509.ExtendedKeyUsageType[],
+    hosts: readonly string[],
+    uris: readonly string[],
+  ): Promise<string> {
+    const { x509 } = this;
+    const notAfter = new Date(Date.now() + certificateLifetimeMs());
+    if (this.certificate.notAfter < notAfter) await this.extend();
+    const keys = await newKeys();
+    const certificate = await x509.X509CertificateGenerator.create({
+      subject: `CN=${name}`,
       issuer: this.certificate.subject,
       // This host's clock may be ahead of those that check the certificate.
       notBefore: this.certificate.notBefore,
-      notAfter: new Date(Math.min(Date.now() + MEMBER_DAYS * DAY_MS, this.certificate.notAfter.getTime())),
+      notAfter,
       serialNumber: serial(),
       signingAlgorithm: KEY,
       publicKey: keys.publicKey,
@@ -116,18 +159,13 @@ export class CertificateAuthority {
         new x509.ExtendedKeyUsageExtension(usages),
         new x509.SubjectAlternativeNameExtension([
           ...hosts.map((value) => ({ type: isIP(value) ? ('ip' as const) : ('dns' as const), value })),
-          { type: 'url' as const, value: identityUri(identity) },
+          ...uris.map((value) => ({ type: 'url' as const, value })),
         ]),
         await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
         await x509.AuthorityKeyIdentifierExtension.create(this.certificate.publicKey),
       ],
     });
-    const files = memberFiles(dir, identity);
-    makeDirectories(dir, 0o700);
-    replaceFileNow(files.certFile, `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`);
-    const ca = path.join(this.dir, 'ca.crt');
-    if (files.caFile !== ca) replaceFileNow(files.caFile, readFileSync(ca, 'utf8'), { mode: 0o644 });
-    return files;
+    return `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`;
   }
 }
 
@@ -166,7 +204,7 @@ export async function ensureMember(
 ): Promise<TlsFiles> {
   const files = memberFiles(dir, identity);
   const found = existsSync(files.certFile) ? describeCertificate(files.certFile) : null;
-  if (found && !isDue(found) && hosts.every((host) => found.hosts.includes(shortForm(host)))) return files;
+  if (found && serves(found, hosts)) return files;
   try {
     return await (await CertificateAuthority.open(dir)).issue(identity, hosts);
   } catch (err) {
@@ -176,10 +214,10 @@ export async function ensureMember(
   }
 }
 
-/** Throws USAGE_TLS. */
-export function describeCertificate(file: string): MemberCertificate {
+/** `pem`: the file's content, if it is at hand. Throws USAGE_TLS. */
+export function describeCertificate(file: string, pem?: string): MemberCertificate {
   try {
-    const certificate = new X509Certificate(readFileSync(file));
+    const certificate = new X509Certificate(pem ?? readFileSync(file));
     const names = (certificate.subjectAltName ?? '').split(', ');
     const after = (prefix: string): string[] =>
       names.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
@@ -200,8 +238,12 @@ export function hostNames(host: string): string[] {
   return [...new Set([host, 'localhost', '127.0.0.1'])];
 }
 
-function isDue({ notAfter }: MemberCertificate): boolean {
-  return notAfter.getTime() - Date.now() < MEMBER_DAYS * DAY_MS * RENEW_BELOW;
+/** Whether a certificate names all of `hosts`, and need not be renewed yet. */
+export function serves(
+  found: Pick<MemberCertificate, 'notAfter' | 'hosts'>,
+  hosts: readonly string[],
+): boolean {
+  return !isDue(found.notAfter) && hosts.every((host) => found.hosts.includes(shortForm(host)));
 }
 
 async function newKeys(): Promise<webcrypto.CryptoKeyPair> {

@@ -2,6 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, isDbError } from '../../engine/errors.js';
+import { isDue } from '../../net/renewal.js';
 import { daysUntil, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { CertificateAuthority, describeCertificate, type MemberCertificate } from './certificates.js';
 import { type ClusterLayout } from '../directory/layout.js';
@@ -12,13 +13,10 @@ import { certificateEnd } from '../../net/node-problems.js';
 /** Lists this host's certificates. Throws CLUSTER_NO_TLS. */
 export function listCertificates(root: string): MemberCertificate[] {
   const { layout, volume } = tlsCluster(root);
-  return certificateFiles(layout.tls, volume.tls).map(describeCertificate);
+  return certificateFiles(layout.tls, volume.tls).map((file) => describeCertificate(file));
 }
 
-/**
- * Warns about this host's certificates that expire soon. Only a start renews them, and daemons may run for
- * years.
- */
+/** Warns about this host's certificates that expire soon. */
 export function certificateWarnings(dir: string, tls: VolumeInfo['tls']): string[] {
   return certificateFiles(dir, tls).flatMap((file) => {
     try {
@@ -43,14 +41,15 @@ function certificateFiles(dir: string, tls: VolumeInfo['tls']): string[] {
 }
 
 /**
- * Issues new keys and certificates for all members, for the same addresses. Running daemons load them within
- * seconds. Throws CLUSTER_NO_CA.
+ * Issues new keys and certificates for the same addresses, for all members or for those that are due. Running
+ * daemons load them within seconds. Throws CLUSTER_NO_CA.
  */
-export async function renewCertificates(root: string): Promise<MemberCertificate[]> {
+export async function renewCertificates(root: string, onlyDue = false): Promise<MemberCertificate[]> {
   const { layout } = ownAuthority(root);
   const authority = await CertificateAuthority.open(layout.tls);
-  for (const { identity, hosts } of listCertificates(root))
-    if (identity !== '') await authority.issue(identity as TlsIdentity, hosts);
+  for (const { identity, hosts, notAfter } of listCertificates(root))
+    if (identity !== '' && (!onlyDue || isDue(notAfter)))
+      await authority.issue(identity as TlsIdentity, hosts);
   return listCertificates(root);
 }
 
