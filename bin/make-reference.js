@@ -21,6 +21,10 @@ const ENVIRONMENT = [
   [['AURORA_STORAGE_SETTINGS'], 'Settings for storage nodes that are started now, as a JSON object.'],
   [['AURORA_COMPUTE_SETTINGS'], 'Settings for computes that are started now, as a JSON object.'],
   [['AURORA_BACKUP_PASSPHRASE'], 'Passphrase that encrypts and decrypts backups.'],
+  [
+    ['AURORA_CERTIFICATE_DAYS'],
+    "Lifetime of the certificates that the cluster's CA issues from now on (default: 365). They are renewed in its last third.",
+  ],
   [['AURORA_REDO_VERIFY'], '`on` or `off`: overrides `redoVerify` of storage nodes that are started now.'],
   [
     ['AURORA_NODE_OPTIONS'],
@@ -148,6 +152,16 @@ function environment() {
   );
 }
 
+function gatewayMetrics() {
+  const metrics = valueOf(declared('GATEWAY_METRICS', treeOf('src/gateway/metrics.ts')).initializer);
+  const rows = Object.entries(metrics).map(([name, { help, labelNames = [] }]) => [
+    code(`aurora_gateway_${name}`),
+    labelNames.map(code).join(', '),
+    prose(help),
+  ]);
+  return table(['Name', 'Labels', 'What it is'], rows);
+}
+
 function errors() {
   const { initializer } = declared('ERROR_CODES', treeOf('src/engine/error-codes.ts'));
   const kinds = initializer.properties.map((kind) => {
@@ -166,6 +180,7 @@ Commands and their flags are in \`aurora COMMAND --help\` and \`man aurora-COMMA
 - [Settings of the storage daemon](#settings-of-the-storage-daemon)
 - [Settings of the compute daemon](#settings-of-the-compute-daemon)
 - [Environment variables](#environment-variables)
+- [Metrics of the gateway](#metrics-of-the-gateway)
 - [Error codes](#error-codes)
 
 ## Settings of the storage daemon
@@ -189,6 +204,12 @@ ${settings('src/compute/config.ts', 'ComputeConfig', (constant) => ({ ...constan
 ## Environment variables
 
 ${environment()}
+
+## Metrics of the gateway
+
+They are at \`/metrics\` on its \`--http-port\`, with the [expiry times of its certificates](OPERATIONS.md#tls-and-the-secret). The label \`purpose\` is \`write\` or \`read\`.
+
+${gatewayMetrics()}
 
 ## Error codes
 

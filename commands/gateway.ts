@@ -63,7 +63,8 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
       ...PORT,
     }),
     'http-port': Flags.integer({
-      description: 'port for /health (200 when there is a primary), /live and /ready (default: none)',
+      description:
+        'port for /health (200 when there is a primary), /live, /ready and /metrics (default: none)',
       ...PORT,
     }),
     branches: Flags.boolean({

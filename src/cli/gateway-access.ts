@@ -49,6 +49,8 @@ export function accessByDirectory(dir: string): VolumeAccess {
       secret,
       tls,
       ownHost,
+      // A branch may be reset, and need not run on every host.
+      ...(!manifest.volume.isBranch && { ownComputes: () => computesOf(dir) }),
       sleeper: () => sleeperOf(branch?.current?.root ?? dir),
       ...(branch && { branchVolume: (isUrgent: boolean) => branch.volumeId(isUrgent) }),
       nodes: manifest.storageNodes.map(({ host, port }) => ({ host, port })),
@@ -76,6 +78,10 @@ export function branchesByDirectory(dir: string, say: (line: string) => void): B
     ports: (branch) =>
       Cluster.use(rootOf(branch), ({ manifest }) => manifest.computes.map(({ port }) => port)),
   };
+}
+
+function computesOf(dir: string): string[] {
+  return Cluster.use(dir, ({ manifest }) => manifest.computes.map(({ name }) => name));
 }
 
 /** Finds the primary of a directory, if it has an activator. */

@@ -96,6 +96,7 @@ export function statusText(report: ClusterReport): string {
   for (const node of report.storage) trouble(`storage ${node.id}`, node);
   for (const compute of [...report.computes, ...report.past]) trouble(`compute ${compute.name}`, compute);
   for (const clock of report.wrongClocks) trouble(`host ${clock.host}`, { state: '', ...clock });
+  for (const shortfall of report.shortfalls ?? []) lines.push(chalk.red(printable(shortfall)));
   for (const warning of report.certificateWarnings) lines.push(chalk.yellow(printable(warning)));
   if (report.running) lines.push(`\n${connectLine(report)}`);
   return lines.join('\n');

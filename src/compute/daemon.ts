@@ -20,7 +20,7 @@ import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { requestedMajor, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { RefusalLog } from '../net/refusal-log.js';
-import { addTlsMetrics } from '../net/metrics.js';
+import { addClientTlsMetric, addTlsMetrics } from '../net/metrics.js';
 import { IsolationWatch } from './failover/isolation.js';
 import { Beacon } from './failover/beacon.js';
 import { DiskWatch } from './failover/disk-watch.js';
@@ -34,8 +34,8 @@ import { OtherComputes } from './failover/other-computes.js';
 import { assertDemotable, assertPromotable, changeMode, type PromotionTerms } from './follow/mode-change.js';
 import { checkPromotion } from './follow/promotion-checks.js';
 import { FollowingRun } from './follow/run.js';
-import { writeSource } from './replication/source.js';
-import { computeMetrics } from './control/metrics.js';
+import { readSource, writeSource } from './replication/source.js';
+import { clientCertificateEnd, computeMetrics } from './control/metrics.js';
 import { PrimaryDuties } from './primary/duties.js';
 import { removeLastPrimary, writeLastPrimary } from './failover/last-primary.js';
 import { exchangeReleases } from './failover/releases.js';
@@ -111,6 +111,7 @@ export class ComputeDaemon {
         resigned: this.lifecycle.resigned,
         successor: this.lifecycle.successor,
         isDiskFull: this.disk?.isFull ?? false,
+        isLeaving: this.lifecycle.isLeaving,
       }),
     );
     this.others = new OtherComputes(context, this.beacon);
@@ -141,6 +142,7 @@ export class ComputeDaemon {
     const metrics = (): Registry => {
       const registry = computeMetrics(() => daemon.present, context);
       addTlsMetrics(registry, 'aurora_compute_', tls);
+      addClientTlsMetric(registry, 'aurora_compute_', () => clientCertificateEnd(config));
       return registry;
     };
     const refusals = new RefusalLog(log, 'control request');
@@ -153,6 +155,7 @@ export class ComputeDaemon {
           reload: (from) => daemon.reload(from),
           promote: () => daemon.promote(),
           handOver: (successor) => daemon.handOver(successor),
+          leave: () => daemon.dispatch({ type: 'leave' }),
           follow: () => daemon.follow(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
           unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
@@ -164,6 +167,7 @@ export class ComputeDaemon {
             return { ...(await inventoryOf(install, icuLocales)), refusal };
           },
           source: {
+            isKnown: async () => (await readSource(config.followDir)) !== null,
             restart: async () => daemon.following?.follower.restart(),
             forget: () => daemon.forgetSource(),
             promote: (terms, keepsSlot) => daemon.promoteVolume(terms, keepsSlot),

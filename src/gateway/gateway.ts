@@ -12,7 +12,7 @@ import { BranchRoutes, type BranchSource } from './branch-routes.js';
 import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
 import { Client } from './client.js';
 import { connectForTls, greet } from './encryption.js';
-import type { VolumeAccess } from './nodes.js';
+import type { StorageNodes, VolumeAccess } from './nodes.js';
 import { Route, type RouteOptions } from './route.js';
 import type { Purpose, Routing, Target } from './routing.js';
 import {
@@ -104,6 +104,16 @@ interface Connected extends Picked {
 interface GatewayEvents {
   /** A session has ended, or a client has gone. */
   left: [];
+  /** A client has connected to the port for this purpose. */
+  accepted: [Purpose];
+  /** A client's bytes are passed on to a server from now on. */
+  routed: [Purpose];
+  /** A client gets no session. */
+  refused: [Refusal];
+  /** A client has waited for this many seconds, with or without success, because there was no server for it. */
+  waited: [Purpose, number];
+  /** A client was disconnected because of an error in the gateway. */
+  dropped: [];
 }
 
 /** One running gateway. */
@@ -114,6 +124,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   private sqlServer: SqlServer | null = null;
   private readonly clients = new Set<Socket>();
   private readonly sessions = new Set<Session>();
+  private waiting = 0;
   /** Servers of the sessions whose keys were seen. */
   private readonly keys = new Map<string, Target>();
   /** Fires when new sessions are no longer accepted. */
@@ -158,8 +169,19 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     return this.route.routing;
   }
 
-  get ownNodeProblems(): string[] {
-    return this.route.nodes.ownProblems;
+  /** Those of main, or of the only branch that it serves. */
+  get nodes(): Pick<StorageNodes, 'ownProblems' | 'answering' | 'readQuorum'> {
+    return this.route.nodes;
+  }
+
+  /** The HTTP server of the SQL port; null without one. */
+  get sqlListener(): Server | null {
+    return this.sqlServer?.listener ?? null;
+  }
+
+  /** Number of clients that are waiting for a server. */
+  get waitingCount(): number {
+    return this.waiting;
   }
 
   get isStopping(): boolean {
@@ -245,7 +267,9 @@ export class Gateway extends EventEmitter<GatewayEvents> {
 
   private accept(socket: Socket, purpose: Purpose): void {
     socket.on('error', () => socket.destroy()); // its client has gone; 'close' follows
+    this.emit('accepted', purpose);
     if (this.clients.size >= this.options.connectionsMax + REFUSED_MAX) {
+      this.emit('refused', TOO_MANY);
       socket.destroy();
       return;
     }
@@ -259,6 +283,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       ? this.serveByName(client, purpose, this.branchRoutes)
       : this.serve(client, purpose);
     serving.catch((err: unknown) => {
+      this.emit('dropped');
       this.options.say(`a client was dropped: ${errorMessage(err)}`);
       socket.destroy();
     });
@@ -273,13 +298,13 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     }
     // A cancel request is accepted even over the limit, because it may free a connection.
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
-    if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
+    if (tooMany) return this.refuse(client, TOO_MANY);
     const { route } = this;
     const found = await this.findServer(client.left, purpose, null, async () => ({
       route,
       server: route.choose(purpose),
     }));
-    if (found === null || 'sqlstate' in found) return client.refuse(found ?? NO_SERVER[purpose], OPENING_MS);
+    if (found === null || 'sqlstate' in found) return this.refuse(client, found ?? NO_SERVER[purpose]);
     await this.converse(client, purpose, found, client.handOn());
   }
 
@@ -294,19 +319,24 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     }
     const { client, opening, certificate, serverName } = greeted;
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
-    if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
+    if (tooMany) return this.refuse(client, TOO_MANY);
     const startup = namingsInStartup(opening.packet);
-    if (startup === null) return client.refuse(MALFORMED, OPENING_MS);
+    if (startup === null) return this.refuse(client, MALFORMED);
     const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
-    if ('sqlstate' in named) return client.refuse(named, OPENING_MS);
+    if ('sqlstate' in named) return this.refuse(client, named);
     const found = await this.findServer(client.left, purpose, certificate, async (isFirst) => {
       const branch = isFirst ? named : await routes.follow(named);
       return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
     });
     if (found === null || 'sqlstate' in found)
-      return client.refuse(found ?? noServerOf(named, purpose), OPENING_MS);
+      return this.refuse(client, found ?? noServerOf(named, purpose));
     const rest = client.handOn().subarray(opening.packet.length);
     await this.converse(client, purpose, found, Buffer.concat([startup.packet, rest]));
+  }
+
+  private refuse(client: Client, refusal: Refusal): Promise<void> {
+    if (!client.left.aborted) this.emit('refused', refusal);
+    return client.refuse(refusal, OPENING_MS);
   }
 
   /**
@@ -330,13 +360,24 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         try {
           const socket = server && (await reach(server, certificate, over));
           if (socket) return 'sqlstate' in socket ? socket : { route, server, socket };
-          await within(RETRY_MS, [over], (signal) => next(route, 'routing', signal));
+          await this.waitForRouting(route, purpose, over);
         } finally {
           route.waiting--;
         }
       }
       return this.isStopping ? STOPPING : null;
     });
+  }
+
+  private async waitForRouting(route: Route, purpose: Purpose, over: AbortSignal): Promise<void> {
+    const begunMs = performance.now();
+    this.waiting++;
+    try {
+      await within(RETRY_MS, [over], (signal) => next(route, 'routing', signal));
+    } finally {
+      this.waiting--;
+      this.emit('waited', purpose, (performance.now() - begunMs) / 1000);
+    }
   }
 
   /** `first`: the client's bytes so far. */
@@ -358,6 +399,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     };
     socket.on('data', findKey);
     for (const sessions of [this.sessions, route.sessions]) sessions.add(session);
+    this.emit('routed', purpose);
     try {
       const passing = passOn(client.socket, socket, first);
       route.silence.asked(session);

@@ -2,7 +2,14 @@
  * The storage nodes' reports on the computes, polled several times a second over one connection to each node.
  */
 import { EventEmitter } from 'node:events';
-import { FRESH_MS, type NodeReport } from '../engine/computes/policy.js';
+import {
+  DEFAULT_FAILOVER_TIMES,
+  FRESH_MS,
+  isHeard,
+  mergeReports,
+  primaryOf,
+  type NodeReport,
+} from '../engine/computes/policy.js';
 import type { ComputesView } from '../engine/computes/types.js';
 import { isDbError, type DbError } from '../engine/errors.js';
 import { quorumOf } from '../engine/quorum/membership.js';
@@ -29,6 +36,8 @@ export interface VolumeAccess {
   readonly nodes: readonly Endpoint[];
   /** The address of the storage nodes on the gateway's own host, if there are any. */
   readonly ownHost?: string | undefined;
+  /** Lists the computes on the gateway's own host. */
+  readonly ownComputes?: (() => readonly string[]) | undefined;
   /**
    * Finds a primary of this host that may be asleep: nodes forget it when they restart, or close an idle
    * branch.
@@ -50,7 +59,7 @@ interface Answer {
   readonly via: StorageClient;
   /** Answers on this connection so far. */
   readonly count: number;
-  /** The node is no learner, and is not being rebuilt. */
+  /** The node is no learner, and neither main nor a branch is being rebuilt. */
   readonly isWhole: boolean;
   /** The node knows a placement, so it needs no vote to be of use. */
   readonly isSpread: boolean;
@@ -90,6 +99,8 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   private isMain = false;
   /** A restore has made a fixed volume main, so its servers are no longer the ones that clients want. */
   hasBecomeMain = false;
+  /** A read quorum has answered at some time. Until then, a node that is behind cannot be told from one that is not. */
+  private hasHadQuorum = false;
   private timer: NodeJS.Timeout | null = null;
   private branchLookupMs = -Infinity;
 
@@ -145,12 +156,19 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     return errors[0]?.message ?? null;
   }
 
-  /** Reasons why storage nodes of this host do not count for the quorum. */
+  /** Reasons why this host does not do its part, so that no other may be taken away. */
   get ownProblems(): string[] {
+    return [...this.ownNodeProblems, ...this.ownComputeProblems];
+  }
+
+  /** Reasons why storage nodes of this host do not count for the quorum. */
+  private get ownNodeProblems(): string[] {
     const { ownHost } = this.access;
     if (ownHost === undefined) return [];
     if (!this.configuration) return ['no storage node has reported the members yet'];
+    if (!this.hasHadQuorum) return ['too few storage nodes have answered so far'];
     const own = this.configuration.members.filter(({ host }) => host === ownHost);
+    if (own.length === 0) return ['no storage node of this host is a member'];
     return own.flatMap(({ id, voter }) => {
       const answer = this.answers.get(id);
       if (!answer || performance.now() - answer.atMs > FRESH_MS) return `storage node ${id} does not answer`;
@@ -158,6 +176,22 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         return `storage node ${id} is being rebuilt from its peers`;
       return answer.hasCaughtUp ? [] : `storage node ${id} is catching up with the WAL`;
     });
+  }
+
+  /**
+   * Reasons why no compute of this host could take over. A replica cannot start without a running primary, whose host
+   * may be waiting for this one to become ready, so that is not held against it.
+   */
+  private get ownComputeProblems(): string[] {
+    const own = this.access.ownComputes?.() ?? [];
+    const heard = mergeReports(this.reports()).filter((compute) => isHeard(compute, DEFAULT_FAILOVER_TIMES));
+    const primary = primaryOf(heard);
+    const ours = heard.filter(({ name }) => own.includes(name));
+    const mayWait = primary === null || primary.state === 'asleep' || primary.resigned === 'stopped';
+    if (own.length === 0 || mayWait || ours.some(({ state }) => state === 'running')) return [];
+    return own.map(
+      (name) => `compute "${name}" is ${ours.find((one) => one.name === name)?.state ?? 'not running'}`,
+    );
   }
 
   /** The last answers of the nodes that vote. */
@@ -251,7 +285,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         // At a connection's first status the other nodes may not have answered yet.
         hasCaughtUp = count > 0 && status.scl >= committed;
         commitLsn = status.commitLsn;
-        isWhole = voter && rebuild === null;
+        isWhole = voter && rebuild === null && !status.branchesToCopy;
         isSpread = status.placementVersion !== undefined;
         const { configuration } = membership;
         if (configuration && configuration.generation > (this.configuration?.generation ?? 0)) {
@@ -275,6 +309,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         hasCaughtUp,
         commitLsn,
       });
+      this.hasHadQuorum ||= this.configuration !== null && this.answering >= this.readQuorum;
       this.emit('update');
     } catch (err) {
       // A silent node stops counting: its last answer ages, and its connection is opened again.

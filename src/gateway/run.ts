@@ -37,7 +37,7 @@ export async function runGateway(options: RunOptions): Promise<void> {
     const gateway = await Gateway.start(options);
     let health: Awaited<ReturnType<typeof serveHealth>> | null = null;
     try {
-      if (httpPort !== null) health = await serveHealth(gateway, host, httpPort);
+      if (httpPort !== null) health = await serveHealth(gateway, options, httpPort);
       await notifySupervisor('listening');
       say(`listening on ${host}, port ${port} for writers and ${readPort} for readers`);
       const sql = options.branches?.sql;
@@ -68,18 +68,22 @@ const CONNECTIONS_MAX = 64;
 
 /**
  * Serves the gateway's health by HTTP. GET /health: 200 when there is a writer, else 503. GET /live: 200
- * while the gateway accepts clients, who may then have to wait for a writer. GET /ready: as /live, while the
- * storage nodes of this host count for the quorum, so that another host may be taken away. Throws
+ * while the gateway accepts clients, who may then have to wait for a writer. GET /ready: as /live, while this
+ * host's storage nodes count for the quorum and its compute runs, so that another host may be taken away.
+ * GET /metrics: for Prometheus. Throws
  * CLUSTER_PORT_IN_USE, GATEWAY_LISTEN.
  */
-async function serveHealth(gateway: Gateway, host: string, port: number): Promise<http.Server> {
+async function serveHealth(gateway: Gateway, options: GatewayOptions, port: number): Promise<http.Server> {
+  const metrics = (await import('./metrics.js')).metricsHandler(gateway, options);
   const limits = { headersTimeout: 5000, requestTimeout: 5000, connectionsCheckingInterval: 1000 };
   const server = http.createServer(limits, (request, response) => {
     const [pathname = ''] = (request.url ?? '').split('?', 1);
+    const isRead = /^(GET|HEAD)$/.test(request.method ?? '');
+    if (isRead && pathname === '/metrics') return void metrics(response);
     const { writer, readers } = gateway.routing;
     const reasons = reasonsAgainst(gateway, pathname);
     const ready = reasons.length === 0;
-    const known = /^\/(health|live|ready)$/.test(pathname) && /^(GET|HEAD)$/.test(request.method ?? '');
+    const known = /^\/(health|live|ready)$/.test(pathname) && isRead;
     response.writeHead(known ? (ready ? 200 : 503) : 404, { 'content-type': 'application/json' });
     response.end(
       known
@@ -92,17 +96,20 @@ async function serveHealth(gateway: Gateway, host: string, port: number): Promis
             restarts: workerRestarts() ?? NO_RESTARTS,
           })
         : JSON.stringify({
-            error: { code: 'USAGE_NO_ROUTE', message: 'the available paths are /health, /live and /ready' },
+            error: {
+              code: 'USAGE_NO_ROUTE',
+              message: 'the available paths are /health, /live, /ready and /metrics',
+            },
           }),
     );
   });
   server.maxConnections = CONNECTIONS_MAX;
-  await listen(server, host, port, '--http-port');
+  await listen(server, options.host, port, '--http-port');
   return server;
 }
 
 function reasonsAgainst(gateway: Gateway, pathname: string): string[] {
   if (gateway.isStopping) return ['the gateway is stopping'];
-  if (pathname === '/ready') return gateway.ownNodeProblems;
+  if (pathname === '/ready') return gateway.nodes.ownProblems;
   return pathname === '/live' || gateway.routing.writer !== null ? [] : ['there is no writer'];
 }

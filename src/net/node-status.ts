@@ -79,6 +79,8 @@ export interface NodeStatus {
   mainBranch?: MainBranchStatus;
   /** A hash of the node's list of branches; absent if there never was one. */
   branches?: string;
+  /** The number of branches that it is still copying from its peers; absent if there are none. */
+  branchesToCopy?: number | undefined;
   /** The groups of pages that it holds of this volume. Absent if it holds every page. */
   holdings?: HeldGroups;
   /** The groups that it copied after `gcLsn`, and lacks the earlier history of. Absent if there are none. */

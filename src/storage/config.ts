@@ -97,8 +97,10 @@ export interface StorageConfig {
   tls: TlsFiles | null;
   /** Allows unencrypted connections on an address that other machines can reach. */
   allowPlaintext: boolean;
-  /** Another port, on loopback and without TLS, for /metrics and /healthz only; null = none. */
+  /** Another port, without TLS, for /metrics and /healthz only; null = none. */
   metricsPort: number | null;
+  /** The address of that port; 0.0.0.0 means all. It serves plain HTTP to anybody, and accepts no commands. */
+  metricsHost: string;
   /**
    * host:port at which others reach this node, if it differs from the address it listens on; '' = the same.
    */
@@ -204,6 +206,7 @@ export const STORAGE_DEFAULTS = {
   tls: null,
   allowPlaintext: false,
   metricsPort: null,
+  metricsHost: '127.0.0.1',
   quorum: { voters: 3, write: 2, read: 2 },
   pages: {},
   ingest: { sliceMs: 2, readBytes: 1024 * 1024, batchBytes: 4 * 1024 * 1024, lingerMs: 50 },
@@ -285,6 +288,11 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
   check(typeof config.mainVolumeId === 'string', 'mainVolumeId', "a volume's id or an empty string");
   check(isPort(config.port), 'port', 'an integer from 0 to 65535');
   check(config.metricsPort === null || isPort(config.metricsPort), 'metricsPort', 'a port number or null');
+  check(
+    typeof config.metricsHost === 'string' && config.metricsHost !== '',
+    'metricsHost',
+    'a non-empty string',
+  );
   check(typeof config.allowPlaintext === 'boolean', 'allowPlaintext', 'true or false');
   config.tls = tlsFilesOf(config.tls, (file) => path.resolve(baseDir, file));
   requireTls('host', config.host, config.tls, config.allowPlaintext);

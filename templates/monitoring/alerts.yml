@@ -121,10 +121,50 @@ groups:
         annotations:
           summary: "Committed WAL has not been archived for ten minutes"
           description: "aurora backup check shows the cause"
+      # The second half is for backups that have never had a base backup.
       - alert: AuroraBackupBaseOld
-        expr: time() - max(aurora_backup_base_timestamp_seconds) > 2 * 86400
+        expr: >-
+          time() - max(aurora_backup_base_timestamp_seconds) > 2 * 86400
+          or (max(aurora_backup_configured) == 1 unless max(aurora_backup_base_timestamp_seconds))
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The newest base backup is more than two days old"
+          summary: "There is no base backup of the last two days"
           description: "aurora backup check shows the cause"
+      # The cluster's own certificates are renewed four months before they expire, so this means that renewal is failing.
+      - alert: AuroraCertificateExpiring
+        expr: >-
+          aurora_storage_tls_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+          or aurora_compute_tls_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+          or aurora_gateway_tls_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within two weeks"
+          description: "Run aurora cert renew on its host, or replace a certificate of your own"
+      - alert: AuroraAuthorityExpiring
+        expr: >-
+          aurora_storage_tls_authority_not_after_timestamp_seconds - time() < 60 * 86400
+          or aurora_compute_tls_authority_not_after_timestamp_seconds - time() < 60 * 86400
+          or aurora_gateway_tls_authority_not_after_timestamp_seconds - time() < 60 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate authority that {{ $labels.instance }} trusts expires within two months"
+          description: "Run aurora cert renew on its host, or give it the current ca.crt"
+      - alert: AuroraClientCertificateExpiring
+        expr: >-
+          aurora_compute_ssl_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+          or aurora_gateway_ssl_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate that {{ $labels.instance }} shows to clients expires within two weeks"
+          description: "Replace the files of --ssl-cert and --ssl-key"
+      - alert: AuroraGatewayRefusing
+        expr: sum by (instance) (rate(aurora_gateway_refusals_total{sqlstate=~"53300|57P03"}[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The gateway {{ $labels.instance }} is full, or has no server for its clients"
+          description: "aurora status shows whether there is a primary; otherwise raise --max-connections"

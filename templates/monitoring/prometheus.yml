@@ -18,3 +18,8 @@ scrape_configs:
   - job_name: aurora-compute
     static_configs:
       - targets: ["127.0.0.1:9188"]
+
+  # The --http-port of each gateway; "aurora serve" has it at 6480.
+  - job_name: aurora-gateway
+    static_configs:
+      - targets: ["127.0.0.1:6480"]

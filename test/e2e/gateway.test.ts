@@ -13,6 +13,7 @@ import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { GatewayProcess } from '../helpers/gateway-process.js';
+import { metric } from '../helpers/prometheus.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 
 const run = promisify(execFile);
@@ -66,6 +67,11 @@ describe('the gateway', function () {
     assert.equal(await isReplica(await connect(gateway.ports.read)), true);
     const { status, body } = await gateway.health();
     assert.deepEqual([status, body.writer?.name], [200, 'primary']);
+    const page = await gateway.metrics();
+    for (const name of ['connections_total', 'sessions', 'sessions_total', 'servers'])
+      for (const purpose of ['write', 'read'])
+        assert.equal(metric(page, `aurora_gateway_${name}{purpose="${purpose}"}`), 1, name);
+    assert.equal(metric(page, 'aurora_gateway_writer{compute="primary"}'), 1);
   });
 
   it('passes large results and half-closed connections on', async () => {
@@ -209,6 +215,10 @@ describe('the gateway', function () {
       // psql asks for encryption first.
       const psql = run('psql', ['-XAtc', 'select 1', '-h', '127.0.0.1', '-p', `${write}`, 'postgres']);
       await assert.rejects(psql, /FATAL: {2}the cluster has no primary at present/);
+      const page = await impatient.metrics();
+      assert.equal(metric(page, 'aurora_gateway_refusals_total{sqlstate="57P03"}'), 3);
+      assert.equal(metric(page, 'aurora_gateway_servers{purpose="write"}'), 0);
+      assert.ok(metric(page, 'aurora_gateway_wait_seconds_total{purpose="write"}') > 0);
     } finally {
       const { status, stderr } = await impatient.stop();
       assert.deepEqual([status, stderr], [0, '']);

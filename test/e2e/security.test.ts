@@ -20,6 +20,7 @@ import { TlsCredentials } from '../../src/net/tls.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
+import { GatewayProcess } from '../helpers/gateway-process.js';
 import { isExported, lintMetrics, monitoredMetrics } from '../helpers/prometheus.js';
 import { computeDaemonName, storageDaemonName, runningPid } from '../../src/cluster/directory/running.js';
 import { thorough } from '../helpers/thorough.js';
@@ -187,6 +188,8 @@ describe('a cluster with TLS, from outside', function () {
     const [status, health] = await answerOf({ socketPath: control, path: '/healthz' });
     assert.deepEqual([status, JSON.parse(health)], [200, { status: 'ok', reasons: [], state: 'running' }]);
     texts.push(['compute', (await answerOf({ socketPath: control, path: '/metrics' }))[1]]);
+    const gateway = await GatewayProcess.start(cluster.layout.root);
+    texts.push(['gateway', await gateway.metrics().finally(() => gateway.stop())]);
     for (const [who, text] of texts) {
       assert.deepEqual(lintMetrics(text), [], who);
       seen.set(`metrics of ${who}`, text);

@@ -45,6 +45,10 @@ export class GatewayProcess {
     return { status: response.status, body: (await response.json()) as never };
   }
 
+  async metrics(): Promise<string> {
+    return (await fetch(`http://127.0.0.1:${this.ports.http}/metrics`)).text();
+  }
+
   async stop(): Promise<CliResult> {
     this.child?.kill('SIGTERM');
     return this.ended;

@@ -79,7 +79,7 @@ export function lintMetrics(text: string): string[] {
       if (!/^(nodejs|process)_/.test(name)) problems.push(`${name}: not of this program`);
       continue;
     }
-    if (!/^aurora_(storage|compute|gossip|vacuum|disk|backup)_[a-z0-9_]+$/.test(name))
+    if (!/^aurora_(storage|compute|gossip|vacuum|disk|backup|gateway)_[a-z0-9_]+$/.test(name))
       problems.push(`${name}: an odd name`);
     if (!['counter', 'gauge', 'histogram', 'summary'].includes(type)) problems.push(`${name}: type ${type}`);
     if ((type === 'counter') !== name.endsWith('_total')) problems.push(`${name}: a ${type}`);

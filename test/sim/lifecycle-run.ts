@@ -59,6 +59,8 @@ class DaemonModel {
   private readonly switchovers: string[] = [];
   /** The order that ends this daemon: the last stop, or else the first sleep or change of main. */
   private ending: 'stop' | 'sleep' | 'main-changed' | null = null;
+  /** Its host was leaving before it was told to end, and it has not been told to sleep or to follow main. */
+  private hasLeftFirst = false;
   private stepsAfterStop = 0;
   private isPromotionDue = false;
   private isPromoted = false;
@@ -101,12 +103,14 @@ class DaemonModel {
     if (world.chance(this.isCancelled ? 0.4 : 0.06)) return { type: 'stop', mode: world.pick(MODES) };
     if (world.chance(this.state.phase === 'fenced' ? 0.5 : 0.03))
       return { type: 'main-changed', volumeId: 'v' };
-    return world.pick<Order>([
+    const order = world.pick<Order>([
       { type: 'promote', why: 'the primary is gone', isSwitchover: Math.floor(world.now) % 2 === 1 },
       { type: 'switchover' },
       { type: 'change-mode', to: world.pick(['primary', 'following'] as const) },
       { type: 'disk-full', successor: world.pick(['r', null]) },
     ]);
+    const isIdle = order.type === 'disk-full' && order.successor === null;
+    return isIdle && Math.floor(world.now) % 2 === 1 ? { type: 'leave' } : order;
   }
 
   private successorChecked(): Order {
@@ -116,6 +120,8 @@ class DaemonModel {
 
   private order(order: Order): void {
     const before = this.state;
+    if (order.type === 'leave' && !this.ending) this.hasLeftFirst = true;
+    if (order.type === 'sleep' || order.type === 'main-changed') this.hasLeftFirst = false;
     if (order.type === 'stop') this.ending = 'stop';
     else if (order.type === 'sleep' || order.type === 'main-changed') this.ending ??= order.type;
     const refusal = this.dispatch(order);
@@ -300,8 +306,13 @@ class DaemonModel {
     assert.ok(!this.isPromotionDue || this.ending, 'a promotion is not lost');
     const code = failure && isDbError(failure.error) ? failure.error.code : 'none';
     this.sim.reached.add(`exit ${code}`);
+    if (this.hasLeftFirst)
+      assert.notEqual(resigned, 'stopped', 'a replica may take over from a host that leaves');
     if (!failure)
-      return assert.ok(role === 'replica' || resigned === 'stopped', 'a primary resigns at a stop');
+      return assert.ok(
+        role === 'replica' || resigned === 'stopped' || this.state.isLeaving,
+        'a primary resigns at a stop',
+      );
     assert.ok(!this.ending || code === 'EPOCH_FENCED', 'only fencing makes a stop fail');
     if (code === 'EPOCH_FENCED')
       assert.ok(this.ending || phase !== 'asleep', 'a fenced compute does not sleep');

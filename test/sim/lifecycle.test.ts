@@ -46,6 +46,7 @@ const EVENTS: Record<LifecycleEvent['type'], true> = {
   ended: true,
   failed: true,
   stop: true,
+  leave: true,
   sleep: true,
   'main-changed': true,
   promote: true,

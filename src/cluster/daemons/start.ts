@@ -21,6 +21,7 @@ import { lostAddress, moveToNetwork } from './move-to-network.js';
 import { hostNames } from '../tls/certificates.js';
 import { shellWord } from '../shell-word.js';
 import { memberTls } from '../tls/access.js';
+import { sslSettings } from '../tls/ssl-file.js';
 import { addressText } from '../../net/routes.js';
 import type { TlsFiles } from '../../net/tls.js';
 import { storageDaemonName, computeDaemonName, computePid, storagePid } from '../directory/running.js';
@@ -434,7 +435,7 @@ export function computeConfig(
     pgBindir: volume.pgBindir,
     pgBindirs: volume.pgBindirs,
     runAs: volume.runAs,
-    settings: { ...checkingSettings(volume), ...settings, ...own.settings },
+    settings: { ...checkingSettings(volume), ...sslSettings(layout, volume), ...settings, ...own.settings },
     cacheBytes: own.cacheBytes ?? volume.cacheBytes ?? null,
     ...(own.suspendAfterMs !== undefined && { suspendAfterMs: own.suspendAfterMs }),
     electTimeoutMs: options.timeoutMs,

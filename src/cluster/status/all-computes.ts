@@ -2,7 +2,7 @@
  * The computes of a cluster on all of its hosts. Local ones are in the manifest, and answer on their control
  * sockets. The storage nodes know the others, and relay requests to them.
  */
-import { mergeReports, primaryOf } from '../../engine/computes/policy.js';
+import { mergeReports, primaryOf, type NodeReport } from '../../engine/computes/policy.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { controlSocketPath } from '../../compute/control/status.js';
@@ -53,7 +53,7 @@ export class Computes {
       return { ...compute, host, isHere: true, isRunning: pid !== null, pid };
     });
     if (!network) return here;
-    const known = await this.reported();
+    const known = mergeReports(await this.reports());
     const elsewhere = known
       .filter(({ name }) => !here.some((compute) => compute.name === name))
       .map(({ name, role, host, port, ageMs, resigned, state }): AnyCompute => {
@@ -136,12 +136,11 @@ export class Computes {
     return answerOf<T>(status, body);
   }
 
-  private async reported(): Promise<ReturnType<typeof mergeReports>> {
+  /** Returns the heartbeats that each storage node has, of those nodes that answer. */
+  async reports(): Promise<NodeReport[]> {
     const answers = await this.nodes.askAllSettled((client) => client.computes(ASK_TIMEOUT_MS));
-    return mergeReports(
-      answers.flatMap(({ id: nodeId, value: view }) =>
-        view ? [{ nodeId, sinceMs: 0, heardForMs: 0, view }] : [],
-      ),
+    return answers.flatMap(({ id: nodeId, value: view }) =>
+      view ? [{ nodeId, sinceMs: 0, heardForMs: 0, view }] : [],
     );
   }
 }

@@ -29,6 +29,7 @@ import { certificateWarnings } from '../tls/tool.js';
 import { Computes, type AnyCompute } from './all-computes.js';
 import { backupReport, type BackupReport } from './backup.js';
 import { withClock, wrongClocks, type WrongClock } from './clocks.js';
+import { readExpected, shortfallsOf } from './expected.js';
 import { takeOverMembers } from './follow-members.js';
 import { historyOf, wholeHistory, type HistoryReport } from './history.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
@@ -177,6 +178,8 @@ export interface ClusterReport {
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */
   missingCopies: string[];
+  /** Storage nodes that have not finished joining, and hosts or backups that the settings of `aurora serve` name in vain. */
+  shortfalls?: string[];
   /** Only in a spread cluster, while some node answers. */
   placement?: PlacementSummary;
   wrongClocks: WrongClock[];
@@ -286,11 +289,13 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
+  const shortfalls = live.length > 0 ? shortfallsOf(readExpected(layout), reports) : [];
   return {
     directory: layout.root,
     running,
     cannotCommit: whyNoCommits(reports, computeReports, volume.writeQuorum),
     missingCopies: missingCopies(reports),
+    ...(shortfalls.length > 0 && { shortfalls }),
     ...(spread && { placement: spread.summary }),
     wrongClocks: wrongClocks(volume.network?.advertise ?? '127.0.0.1', [...reports, ...computeReports]),
     volume: {

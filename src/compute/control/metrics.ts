@@ -1,5 +1,9 @@
 /** The table of a compute daemon's Prometheus metrics: names, help texts, and where each value is read. */
+import { isAbsolute } from 'node:path';
 import { Counter, Gauge, Registry, collectDefaultMetrics, type Metric } from 'prom-client';
+import { readIfThere } from '../../engine/absent-files.js';
+import { notAfterOf } from '../../net/tls.js';
+import type { ComputeConfig } from '../config.js';
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';
 import type { PageAgentCounters } from '../pagein/page-agent.js';
 import { backPressureOf } from './report.js';
@@ -271,4 +275,11 @@ function commitHistogram(current: () => CommitLatency | undefined): Metric {
     return { name, help, type: 'histogram', values };
   };
   return { name, get } as unknown as Metric;
+}
+
+/** Returns the expiry of the certificate that PostgreSQL is given on its command line, as `aurora serve` does. */
+export function clientCertificateEnd({ settings }: Pick<ComputeConfig, 'settings'>): Date | null {
+  const { ssl, ssl_cert_file: file = '' } = settings;
+  const pem = ssl === 'on' && isAbsolute(file) ? readIfThere(file) : null;
+  return pem?.includes('BEGIN CERTIFICATE') ? notAfterOf(pem) : null;
 }

@@ -61,6 +61,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     role: present.role,
     release: RELEASE,
     features: [PLACEMENT_FEATURE],
+    canLeave: true,
     clockMs: Date.now(),
     pid: process.pid,
     postgresPid: postgres?.running ? postgres.pid : null,
@@ -152,6 +153,7 @@ export function heartbeatOf(
   more: Pick<ComputeHeartbeat, 'checkpointAfter' | 'resigned' | 'successor'> & {
     lastEpoch: number;
     isDiskFull: boolean;
+    isLeaving: boolean;
   },
 ): ComputeHeartbeat {
   const { config } = context;
@@ -170,7 +172,7 @@ export function heartbeatOf(
     replayLsn: writer?.commitLsn ?? progress?.replayed ?? INVALID_LSN,
     lagMs: Math.min(Math.round(progress?.lagMs ?? 0), 0xffff_ffff),
     priority: config.failover.priority,
-    failover: config.failover.enabled && !more.isDiskFull,
+    failover: config.failover.enabled && !more.isDiskFull && !more.isLeaving,
     xmin: progress?.feedback.xmin ?? 0,
     catalogXmin: progress?.feedback.catalogXmin ?? 0,
     checkpointAfter: more.checkpointAfter,

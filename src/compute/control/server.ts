@@ -29,6 +29,8 @@ export interface Controlled {
   promote(): void;
   /** Stops a primary cleanly and lets replica `successor` take over. Does not wait for that. */
   handOver(successor: string): Promise<void>;
+  /** Announces that its host is about to stop: see Lifecycle.isLeaving. Absent from point-in-time computes. */
+  leave?(): void;
   /** Switches to the branch that is main now, if that has changed. Does not wait for the switch. */
   follow(): Promise<void>;
   /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
@@ -39,6 +41,8 @@ export interface Controlled {
   inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
   /** Orders about the server that the volume follows. Absent from point-in-time computes. */
   readonly source?: {
+    /** Whether this host has a source, without which its compute could not continue as the follower. */
+    isKnown(): Promise<boolean>;
     /** Connects again, with the source that this host has now. */
     restart(): Promise<void>;
     /** Removes this host's source, and ends the stream. */
@@ -70,8 +74,8 @@ const CONNECTIONS_MAX = 64;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
- * GET /status, /activity, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
- * /promote, /handover?to=, /follow, /forget?name=, /source/restart, /source/forget,
+ * GET /status, /activity, /source, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
+ * /promote, /handover?to=, /leave, /follow, /forget?name=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
@@ -194,6 +198,10 @@ export class ControlServer {
       await this.daemon.handOver(new URLSearchParams(query).get('to') ?? '');
       return json(200, { handingOver: true });
     }
+    if (control && route === 'POST /leave' && this.daemon.leave) {
+      this.daemon.leave();
+      return json(200, { leaving: true });
+    }
     if (control && route === 'POST /follow') {
       await this.daemon.follow();
       return json(200, { following: true });
@@ -211,6 +219,7 @@ export class ControlServer {
       return json(200, await this.daemon.inventory(asked.get('major') ?? '', asked.getAll('locale')));
     }
     const source = control ? this.daemon.source : undefined;
+    if (source && route === 'GET /source') return json(200, { isKnown: await source.isKnown() });
     if (source && route === 'POST /source/promote') {
       const asked = new URLSearchParams(query);
       const after = asked.has('after') ? parseLsn(asked.get('after')!) : null;

@@ -20,6 +20,8 @@ export interface ComputeStatus {
   release?: string;
   /** Those features of storage nodes (net/features.ts) that need its support. Absent from older releases. */
   features?: readonly string[];
+  /** It knows POST /leave, so its host can hand over before it stops. Absent from older releases. */
+  canLeave?: true;
   /** The time of day on its host. Absent from older releases. */
   clockMs?: number;
   pid: number;

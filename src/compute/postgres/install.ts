@@ -202,7 +202,7 @@ export interface RunAs {
 }
 
 /** Null when we are not root; otherwise the account that PostgreSQL shall run as. Throws CLUSTER_NO_USER. */
-async function chooseAccount(wanted: string | undefined): Promise<RunAs | null> {
+export async function chooseAccount(wanted: string | undefined): Promise<RunAs | null> {
   if (process.getuid?.() !== 0) return null;
   const passwd = await fs.readFile('/etc/passwd', 'utf8');
   const accounts = new Map(

@@ -34,7 +34,7 @@ export interface ComputeHeartbeat {
   readonly lagMs: number;
   /** A replica with a higher priority is promoted first. */
   readonly priority: number;
-  /** Whether it may be promoted automatically: its settings allow it, and its disk is not full. */
+  /** Whether it may be promoted automatically: its settings allow it, its disk is not full, and its host is not stopping. */
   readonly failover: boolean;
   /** The oldest transactions that a replica's queries may still need, epoch * 2^32 + xid; 0 = none. */
   readonly xmin: number;

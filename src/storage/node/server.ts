@@ -73,8 +73,8 @@ export class NodeServer {
   /** Returns the port. Throws NET_PORT_IN_USE. */
   async listen(): Promise<number> {
     const port = await this.server.listen();
-    const { metricsPort } = this.parts.config;
-    if (metricsPort !== null) await this.httpPort.listen(metricsPort);
+    const { metricsPort, metricsHost } = this.parts.config;
+    if (metricsPort !== null) await this.httpPort.listen(metricsPort, metricsHost);
     return port;
   }
 
@@ -163,13 +163,13 @@ class HttpPort {
   }
 
   /** Throws NET_PORT_IN_USE, NET_LISTEN. */
-  async listen(port: number): Promise<void> {
+  async listen(port: number, host: string): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.server.once('error', (cause: NodeJS.ErrnoException) => {
         const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
         reject(new DbError(code, `metrics port ${port}: ${cause.message}`, { reaction: 'usage', cause }));
       });
-      this.server.listen(port, '127.0.0.1', () => resolve());
+      this.server.listen(port, host, () => resolve());
     });
   }
 

@@ -20,6 +20,12 @@ export class Draft {
     this.effects.push(...effects);
   }
 
+  /** No replica may take over from a primary that is stopped on purpose, unless its host is leaving. */
+  resign(): void {
+    const { isLeaving, asleepSince, followsMain } = this.state;
+    if (!isLeaving || asleepSince !== null || followsMain) this.state.resigned = 'stopped';
+  }
+
   log(level: 'info' | 'warn', fields: Record<string, string>, message: string): void {
     this.emit({ type: 'log', level, fields, message });
   }
@@ -71,13 +77,13 @@ export class StepDraft extends Draft {
     return loop === null;
   }
 
-  /** Ends the daemon without an error. A primary resigns first, so that no replica takes over. */
+  /** Ends the daemon without an error. A primary resigns first. */
   finish(): void {
     if (this.state.role === 'replica') {
       this.emit({ type: 'end-failover-watch' });
       return this.goTo({ kind: 'exit', failure: null });
     }
-    this.state.resigned = 'stopped';
+    this.resign();
     this.goTo({ kind: 'announce-stop' });
   }
 

@@ -59,6 +59,7 @@ export function initialLifecycle(settings: LifecycleSettings): Lifecycle {
     problem: null,
     stopMode: null,
     asleepSince: null,
+    isLeaving: false,
     followsMain: false,
     lastEpoch: 0,
     claimedAbove: 0,

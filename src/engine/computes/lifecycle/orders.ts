@@ -38,6 +38,9 @@ export function follow(draft: Draft, order: Order): void {
     case 'stop':
       state.followsMain = false;
       return shutDown(draft, order.mode, null);
+    case 'leave':
+      state.isLeaving = true;
+      return draft.emit({ type: 'heartbeat' });
     case 'sleep':
       return shutDown(draft, 'fast', order.at);
     case 'main-changed':
@@ -85,8 +88,7 @@ function shutDown(draft: Draft, mode: ShutdownMode, asleepSince: string | null):
   state.phase = sleeps ? 'asleep' : 'stopping';
   state.asleepSince = asleepSince;
   if (state.role === 'primary') {
-    // No replica may take over from a primary that is stopped on purpose.
-    state.resigned = 'stopped';
+    draft.resign();
     draft.emit({ type: 'broadcast' });
   } else if (sleeps) draft.emit({ type: 'heartbeat' });
   draft.emit({ type: 'cancel-steps' });

@@ -79,6 +79,8 @@ export interface Lifecycle {
   readonly stopMode: ShutdownMode | null;
   /** ISO 8601; null unless the daemon ends in order to sleep. */
   readonly asleepSince: string | null;
+  /** Its host is about to stop: it is no candidate for promotion, and a replica may take over when it has stopped. */
+  readonly isLeaving: boolean;
   /** The daemon ends because main has changed, and another daemon in this process serves the new volume. */
   readonly followsMain: boolean;
   /** The epoch of this compute's last run as the primary. */
@@ -123,6 +125,7 @@ export interface Observation {
 /** A request from a user or a watch. It may arrive during any step. */
 export type Order =
   | { readonly type: 'stop'; readonly mode: ShutdownMode }
+  | { readonly type: 'leave' }
   /** `at` is the time of day, in ISO 8601. */
   | { readonly type: 'sleep'; readonly at: string }
   | { readonly type: 'main-changed'; readonly volumeId: string }

@@ -49,6 +49,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     balancer: volume === node.home ? node.balancer.status : undefined,
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
+    branchesToCopy: node.branches.ready.filter(({ row }) => row.inRepair).length || undefined,
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,
     // The volume
