@@ -6,6 +6,7 @@
  *   node bin/jobs.js bench|soak|long [NAME [ARGUMENT...] | --list]
  */
 import { spawnSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { BENCHMARKS, LONG_TIER, SOAKS } from './tiers.js';
 
@@ -20,7 +21,11 @@ function run({ tests, program, command, env, args = [] }, given) {
     env: { ...env, ...process.env },
   });
   if (error) throw error;
-  return status ?? 1;
+  const check = process.env.AURORA_POOL_CHECK;
+  const differences = check && existsSync(check) ? readFileSync(check, 'utf8') : '';
+  if (differences === '') return status ?? 1;
+  console.error(`Pages from the pool differed from storage's (${check}):\n${differences}`);
+  return 1;
 }
 
 const [kind, given, ...args] = process.argv.slice(2);

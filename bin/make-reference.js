@@ -42,6 +42,14 @@ const ENVIRONMENT = [
     ['AURORA_WARM_START'],
     '`off`: computes that are started now always start cold; `keepCache` defaults to false, and `prewarmBytes` to 0.',
   ],
+  [
+    ['AURORA_POOL_SIZE', 'AURORA_POOL_DIR'],
+    'For storage nodes that are started now: the size of the [page pool](MEMORY.md), such as `2GB` (`0`: none), and its directory.',
+  ],
+  [
+    ['AURORA_POOL_CHECK'],
+    'A file. Daemons that are started now compare every page from the pool with the page that storage builds, and append differences to it. For tests.',
+  ],
   [['AURORA_RESTART'], '`off`: storage nodes and gateways that are started now stay down when they die.'],
   [
     ['AURORA_DEATHS', 'AURORA_GATEWAY_WORKER'],

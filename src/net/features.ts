@@ -62,6 +62,9 @@ export const APPEND_CHANNEL_FEATURE = 'lane';
  */
 export const TIMELINES_FEATURE = 'timelines';
 
+/** NamePages. */
+export const POOL_FEATURE = 'pool';
+
 /** GetPlacement, AnnouncePlacement and GetGroupSizes: the node can hold a share of the pages (engine/placement). */
 export const PLACEMENT_FEATURE = 'placement';
 
@@ -93,6 +96,7 @@ export const FEATURES: readonly Feature[] = [
   PLACEMENT_FEATURE,
   FOLLOWING_FEATURE,
   BACKUP_CHECK_FEATURE,
+  POOL_FEATURE,
 ];
 
 /** Any string, because a peer's feature may be newer than this file. */

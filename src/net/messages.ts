@@ -235,6 +235,19 @@ export const Pages = message(65, 'Pages', { bytes: rest });
 export const GetSlruPages = message(66, 'GetSlruPages', { slru: str, pageno: u32, count: u32, lsn });
 export const GetRelationSize = message(67, 'GetRelationSize', { ...relFields, lsn });
 export const RelationSize = message(68, 'RelationSize', { exists: bool, nblocks: u32 });
+/** The names of the pages around a block, in the pool of the node's host. Only for nodes that have POOL_FEATURE. */
+export const NamePages = message(86, 'NamePages', { ...relFields, blkno: u32, lsn });
+/** See RegionNames in engine/pages/pooled-pages.ts. `path` is the pool's file; '': there is none. */
+export const PageNames = message(87, 'PageNames', {
+  path: str,
+  poolId: bytes,
+  sets: u32,
+  isPooled: bool,
+  blocks: u32,
+  pooled: u32,
+  inherited: u32,
+  names: bytes,
+});
 export const GetControlState = message(69, 'GetControlState', { lsn });
 export const ControlStateAt = message(70, 'ControlStateAt', { state: json<ControlState>() });
 export const GetManifest = message(71, 'GetManifest', { lsn });

@@ -198,6 +198,12 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetSlruPages, run, m.Pages, timeoutMs)).bytes;
   }
 
+  /** Null if the node has no pool. Throws PAGE_NOT_APPLIED without waiting. */
+  async namePages(page: Omit<PageRun, 'count'>, timeoutMs?: number): Promise<NamedRegion | null> {
+    const reply = await this.request(m.NamePages, page, m.PageNames, timeoutMs);
+    return reply.path === '' ? null : reply;
+  }
+
   /** Blocks of the fork, or null when it does not exist at that LSN. */
   async relationSize(fork: Omit<PageRun, 'blkno' | 'count'>): Promise<number | null> {
     const reply = await this.request(m.GetRelationSize, fork, m.RelationSize);
@@ -572,3 +578,5 @@ export function encodeAppend(request: Omit<AppendRequest, 'bytes'>, pieces: read
   const head = m.encodeFrame(m.Append, { ...request, bytes: NO_BYTES });
   return Buffer.concat([head, ...pieces], head.length + length);
 }
+
+export type NamedRegion = m.BodyOf<typeof m.PageNames>;

@@ -127,6 +127,19 @@ export interface StorageConfig {
     read: number;
   };
   pages: PageStoreOptions;
+  /** The pool of built pages, which a cluster's nodes and computes on one host share. */
+  pool: {
+    /**
+     * The most that the pool takes; 0 = no pool. null: an eighth of the memory, but at most 4 GiB and a quarter of
+     * its file system. The default is AURORA_POOL_SIZE, if that is set.
+     */
+    bytes: number | null;
+    /**
+     * A directory of this account, such as one on persistent memory, in which the pool outlasts a clean stop. null: it
+     * is in /dev/shm while the nodes run. The default is AURORA_POOL_DIR, if that is set.
+     */
+    directory: string | null;
+  };
   ingest: {
     /** Longest time that replay runs before it yields to network work. */
     sliceMs: number;
@@ -209,6 +222,7 @@ export const STORAGE_DEFAULTS = {
   metricsHost: '127.0.0.1',
   quorum: { voters: 3, write: 2, read: 2 },
   pages: {},
+  pool: { bytes: 0, directory: null },
   ingest: { sliceMs: 2, readBytes: 1024 * 1024, batchBytes: 4 * 1024 * 1024, lingerMs: 50 },
   readWaitMs: 10_000,
   peerPollMs: 1000,
@@ -248,6 +262,7 @@ export const STORAGE_DEFAULTS = {
 export type StorageConfigInput = Pick<StorageConfig, 'volumeId' | 'nodeId' | 'dir' | 'secretFile'> & {
   [K in keyof StorageConfig]?: K extends
     | 'ingest'
+    | 'pool'
     | 'scrub'
     | 'quorum'
     | 'rebuild'
@@ -276,6 +291,7 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     retention: { ...STORAGE_DEFAULTS.retention, ...input.retention },
     vacuum: { ...STORAGE_DEFAULTS.vacuum, ...input.vacuum },
     disk: { ...STORAGE_DEFAULTS.disk, ...input.disk },
+    pool: { ...STORAGE_DEFAULTS.pool, ...poolEnvironment(), ...input.pool },
     scrub: { ...STORAGE_DEFAULTS.scrub, ...input.scrub },
     branches: { ...STORAGE_DEFAULTS.branches, ...input.branches },
     switches: storageSwitches(input.switches, input.volumeId),
@@ -361,6 +377,19 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     ['branches.idleMs', config.branches.idleMs],
   ] as const)
     check(typeof value === 'number' && value > 0, key, 'a positive number');
+  const { pool } = config;
+  check(
+    pool.bytes === null ||
+      pool.bytes === 0 ||
+      (Number.isSafeInteger(pool.bytes) && pool.bytes >= POOL_BYTES_MIN),
+    'pool.bytes',
+    'null, 0, or at least 128 kB',
+  );
+  check(
+    pool.directory === null || (typeof pool.directory === 'string' && path.isAbsolute(pool.directory)),
+    'pool.directory',
+    'null or an absolute path',
+  );
   fitTimers(config);
   const { scrub } = config;
   check(scrub.dutyPercent <= 100, 'scrub.dutyPercent', 'more than 0 and at most 100');
@@ -400,6 +429,25 @@ export function endpointOf(address: string): { host: string; port: number } | nu
   const port = Number(match?.[3]);
   const host = match?.[1] ?? match?.[2];
   return host !== undefined && port >= 1 && port <= 65_535 ? { host, port } : null;
+}
+
+const POOL_BYTES_MIN = 128 * 1024;
+const SIZE_UNITS = ['', 'kb', 'mb', 'gb', 'tb'];
+
+/** The pool's settings that the environment has. Throws USAGE_CONFIG. */
+function poolEnvironment(): Partial<StorageConfig['pool']> {
+  const size = process.env['AURORA_POOL_SIZE'];
+  const directory = process.env['AURORA_POOL_DIR'];
+  const match = /^(\d+)\s*([kmgt]b)?$/.exec(size?.toLowerCase() ?? '');
+  if (size && !match)
+    throw new DbError(
+      'USAGE_CONFIG',
+      `environment variable AURORA_POOL_SIZE must be a size such as 512MB, or 0 for no pool, not "${size}"`,
+    );
+  return {
+    ...(match && { bytes: Number(match[1]) * 1024 ** SIZE_UNITS.indexOf(match[2] ?? '') }),
+    ...(directory && { directory }),
+  };
 }
 
 /** Whether redo_verify is on: as the environment says, else as configured, else off. Throws USAGE_CONFIG. */

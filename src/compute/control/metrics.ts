@@ -162,6 +162,11 @@ const COUNTERS: Metrics = {
     help: 'Blocks given to PostgreSQL that had been read ahead',
     value: (now) => pages(now).prefetchHits ?? 0,
   },
+  pool_hits_total: {
+    help: 'Blocks that PostgreSQL read from the page pool',
+    value: (now) => pages(now).poolHits ?? 0,
+  },
+  pool_misses_total: { help: 'Blocks that the page pool lacked', value: (now) => pages(now).poolMisses ?? 0 },
   pages_given_up_total: {
     help: 'Blocks whose space was returned to the file system',
     value: (now) => cache(now).blocksGivenUp ?? 0,

@@ -77,6 +77,8 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       blocksFetched: agent?.counters.blocksFetched ?? 0,
       blocksPrefetched: agent?.counters.blocksPrefetched ?? 0,
       prefetchHits: agent?.counters.prefetchHits ?? 0,
+      poolHits: agent?.counters.poolHits ?? 0,
+      poolMisses: agent?.counters.poolMisses ?? 0,
       errors: agent?.counters.errors ?? 0,
     },
     cache: (parts ?? replica?.parts)?.warmth.status ?? null,

@@ -40,6 +40,9 @@ export interface ComputeStatus {
     blocksFetched: number;
     blocksPrefetched: number;
     prefetchHits: number;
+    /** Blocks that PostgreSQL has read from the pool, and those that it lacked. Absent from older releases. */
+    poolHits?: number;
+    poolMisses?: number;
     errors: number;
   };
   /** Null unless a primary or replica runs. Absent from older releases. */

@@ -17,8 +17,10 @@ export const OP = {
   slot: 6,
   segment: 7,
   group: 8,
+  missed: 9,
+  check: 10,
 } as const;
-export const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
+export const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4, named: 5 } as const;
 
 const REQUEST_MAGIC = 0x4950414f;
 const REPLY_MAGIC = 0x5250414f;
@@ -140,12 +142,12 @@ export class AgentConnection {
       const op = bytes[at + 5]!;
       const nameBytes = bytes.readUInt16LE(at + 6);
       const count = bytes.readUInt32LE(at + 12);
-      const contentBytes = op === OP.putFile || op === OP.slot ? count : 0;
+      const contentBytes = op === OP.putFile || op === OP.slot || op === OP.check ? count : 0;
       if (
         bytes.readUInt32LE(at) !== REQUEST_MAGIC ||
         bytes[at + 4] !== VERSION ||
         op < OP.fetch ||
-        op > OP.group ||
+        op > OP.check ||
         nameBytes > NAME_BYTES_MAX ||
         contentBytes > CONTENT_BYTES_MAX
       ) {

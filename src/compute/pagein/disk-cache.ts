@@ -76,6 +76,8 @@ export interface CachedVolume {
   size(rel: RelFileLocator, lsn: Lsn): Promise<number | null>;
   /** From now on absent blocks of main forks are read as of this LSN. */
   moveTo(lsn: Lsn): void;
+  /** Called when blocks have been evicted. */
+  evicted?(): void;
   /** Aborts all waits. */
   close(): Promise<void>;
 }
@@ -270,6 +272,10 @@ export class DiskCache implements PageSource {
     return Math.min(this.limit * SWEEP_SHARE, SWEEP_BYTES_MAX);
   }
 
+  lsnOfFile(file: string): Lsn | null {
+    return this.options.source.lsnOfFile?.(file) ?? null;
+  }
+
   putFile(name: string, content: Buffer): Promise<void> {
     return this.options.source.putFile(name, content);
   }
@@ -340,7 +346,10 @@ export class DiskCache implements PageSource {
     });
     this.used -= given * BLCKSZ;
     this.givenUp += given;
-    if (given > 0) this.scarce = true;
+    if (given > 0) {
+      this.scarce = true;
+      this.volume?.evicted?.();
+    }
     this.startCatchUp(sweeper);
   }
 

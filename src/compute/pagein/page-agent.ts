@@ -3,7 +3,7 @@
  * A request goes from top to bottom; the classes marked * are PageSources.
  *
  *                  page-in library
- *                  PageAgent, with its ReadAhead
+ *                  PageAgent, with its ReadAhead and PoolNames
  *                  DiskCache*                        decides which blocks stay; absent with cacheBytes = 0
  *          ____________|____________
  *         |            |            |
@@ -22,6 +22,7 @@ import { isLasting } from '../nodes/read-errors.js';
 import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from './agent-connection.js';
 import type { DatabaseDirectories } from './database-directories.js';
 import { parseDataPath } from './page-path.js';
+import type { PoolNames } from './pool-names.js';
 import { ReadAhead, type ReadAheadCounters, type ReadAheadOptions } from './readahead.js';
 import type { FileOwner, RemoteMaps } from './files.js';
 import { SLRU_PAGES_PER_SEGMENT } from '../../engine/page/slru.js';
@@ -35,6 +36,8 @@ export interface PageSource {
    * fails the read.
    */
   fetch(path: string, firstBlock: number, count: number): Promise<Buffer>;
+  /** The LSN at which fetch() reads this file of a main fork now; null if it cannot. Without it, no pool is read. */
+  lsnOfFile?(path: string): Lsn | null;
   /** Makes a settings file's content durable in the volume; resolves when it is. */
   putFile(name: string, content: Buffer): Promise<void>;
   /**
@@ -79,6 +82,8 @@ export interface PageAgentOptions {
   /** Needed for reading ahead; without it only requested blocks are fetched. */
   maps?: RemoteMaps | null;
   readAhead?: ReadAheadOptions;
+  /** Lets the library read the page pool. The agent closes it. */
+  pool?: PoolNames | null;
   /** A request that PostgreSQL waits for failed; it may be tried again. */
   onError?: (err: unknown) => void;
   /** A request that no page-in library makes. */
@@ -93,6 +98,9 @@ export interface PageAgentCounters extends ReadAheadCounters {
   hints: number;
   filesPut: number;
   errors: number;
+  /** Blocks that PostgreSQL has read from the pool, and those that it has looked for there in vain. */
+  poolHits: number;
+  poolMisses: number;
   /** Time from a request's last byte to its reply, summed over requests, and the longest. */
   serveMicros: number;
   serveMicrosMax: number;
@@ -153,7 +161,14 @@ export class PageAgent {
   }
 
   get counters(): PageAgentCounters {
-    return { connections: this.connections.size, ...this.own, ...this.readAhead.counters };
+    const { hits: poolHits = 0, misses: poolMisses = 0 } = this.options.pool ?? {};
+    return {
+      connections: this.connections.size,
+      poolHits,
+      poolMisses,
+      ...this.own,
+      ...this.readAhead.counters,
+    };
   }
 
   /** Describes a read that storage cannot serve, until the same read succeeds; null: there is none. */
@@ -165,6 +180,12 @@ export class PageAgent {
   /** To be called when the source has moved on to newer pages. */
   forget(): void {
     this.readAhead.forget();
+    this.options.pool?.forget();
+  }
+
+  /** To be called when blocks have been evicted. */
+  spareDisk(): void {
+    this.options.pool?.spareDisk();
   }
 
   /** Listens, in place of a socket file that a dead agent left behind. Throws COMPUTE_AGENT_LISTEN. */
@@ -197,6 +218,7 @@ export class PageAgent {
   /** Stops listening and ends all connections; requests under way are not answered. May be repeated. */
   async close(): Promise<void> {
     for (const connection of this.connections) connection.destroy();
+    this.options.pool?.close();
     this.forget();
     if (!this.server.listening) return;
     await new Promise<void>((resolve) => this.server.close(() => resolve()));
@@ -209,12 +231,18 @@ export class PageAgent {
     let flags = 0;
     const { name, first } = request;
     try {
-      if (request.op === OP.fetch) {
+      const naming = request.op === OP.missed ? this.missed(request) : null;
+      if (naming && (await naming)) {
+        status = STATUS.named;
+        parts = [];
+      } else if (request.op === OP.fetch || request.op === OP.missed) {
         flags = this.keeps(request) ? 0 : PASS;
         this.own.requests++;
         parts = await this.readAhead.read(name, first, request.count);
         this.own.blocksServed += request.count;
-      } else if (request.op === OP.directory) parts = await this.makeDirectory(request);
+        this.options.pool?.served(name, request.count);
+      } else if (request.op === OP.check) parts = await this.check(request);
+      else if (request.op === OP.directory) parts = await this.makeDirectory(request);
       else if (request.op === OP.copied) parts = this.copied(request);
       else if (request.op === OP.putFile) parts = await this.putFile(request);
       else parts = await this.forSlots(request);
@@ -250,6 +278,7 @@ export class PageAgent {
     if (parts) {
       this.own.requests++;
       this.own.blocksServed += count;
+      this.options.pool?.served(name, 1);
     }
     connection.reply(parts ? STATUS.ok : STATUS.failed, 0, parts ?? []);
     this.countTime(begin);
@@ -265,7 +294,25 @@ export class PageAgent {
   private keeps(request: Request): boolean {
     checkRange(request);
     const { name, first, count } = request;
-    return this.source.keeps?.(name, first, count, this.readAhead.isScan(name, first, count)) ?? true;
+    const isScan = this.readAhead.isScan(name, first, count);
+    if (isScan && this.options.pool?.passes(name, first, count)) return false;
+    return this.source.keeps?.(name, first, count, isScan) ?? true;
+  }
+
+  /** See PoolNames.missed(). A scan that is being read ahead of continues that way. Throws as checkRange(). */
+  private missed(request: Request): Promise<boolean> | null {
+    checkRange(request);
+    const { name, first, count } = request;
+    const { pool } = this.options;
+    if (!pool || this.readAhead.holds(name, first)) return null;
+    return pool.missed(name, first, count > 1 || this.readAhead.isScan(name, first, count));
+  }
+
+  private async check({ name, first, content }: Request): Promise<Buffer[]> {
+    const count = Math.floor(content.length / BLCKSZ);
+    checkRange({ name, first, count });
+    this.options.pool?.check(name, first, content, await this.fetchChecked(name, first, count));
+    return [];
   }
 
   private async putFile(request: Request): Promise<Buffer[]> {
@@ -333,7 +380,7 @@ function statusOf(err: unknown): number {
 }
 
 /** Throws COMPUTE_BAD_PATH or COMPUTE_AGENT_REQUEST for blocks that no data directory holds. */
-function checkRange({ name, first, count }: Request): void {
+function checkRange({ name, first, count }: Pick<Request, 'name' | 'first' | 'count'>): void {
   const limit = parseDataPath(name).kind === 'slru' ? SLRU_PAGES_PER_SEGMENT : RELSEG_SIZE;
   if (count < 1 || count > RUN_MAX || first + count > limit)
     throw new DbError('COMPUTE_AGENT_REQUEST', `${name}: no blocks ${first}..${first + count - 1}`);

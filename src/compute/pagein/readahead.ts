@@ -120,6 +120,12 @@ export class ReadAhead {
     return this.scans.continues(path, first, count, this.now());
   }
 
+  /** Whether this block has been read ahead, or is under way. */
+  holds(path: string, block: number): boolean {
+    const pieces = this.pieces.get(path) ?? NO_PIECES;
+    return (pieces[indexAfter(pieces, block)]?.first ?? Infinity) <= block;
+  }
+
   /** Throws away all that was read ahead: from now on the source has newer pages. */
   forget(): void {
     for (const chunk of this.chunks) this.discard(chunk);

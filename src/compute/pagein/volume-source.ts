@@ -35,6 +35,11 @@ export class VolumeSource implements PageSource {
     return this.mainLsn;
   }
 
+  lsnOfFile(path: string): Lsn | null {
+    const file = parseDataPath(path);
+    return file.kind === 'relation' ? this.lsnOf(file.rel.dbOid) : null;
+  }
+
   async fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
     const file = parseDataPath(path);
     const at = file.firstBlock + firstBlock;

@@ -123,7 +123,7 @@ export async function startPointInTime(
     const agent = await startAgent(context, dirs, { source: cache ?? source, directories }, onFailure);
     directories.makeAhead(source.firstFiles);
     const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop });
-    cache?.start(cachedPointInTime(reader, lsn, past.scratch));
+    cache?.start({ ...cachedPointInTime(reader, lsn, past.scratch), evicted: () => agent.spareDisk() });
     useDirectories(dirs, context);
     if (past.session)
       addOtherWorkers(dirs.data, postgres, (err) =>
@@ -307,6 +307,10 @@ class PointInTimeSource implements PageSource {
       if (path === this.subscriptions) splitPages(pages).forEach(disableOnPage);
       return pages;
     });
+  }
+
+  lsnOfFile(): Lsn {
+    return this.lsn;
   }
 
   /** Makes any other point-in-time read. Throws PAST_GONE, and as `read`. */

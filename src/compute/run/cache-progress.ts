@@ -87,6 +87,7 @@ export function cachedVolume(
       source.moveTo(lsn);
       agent.forget();
     },
+    evicted: () => agent.spareDisk(),
     close() {
       closing.abort();
       return sessions.close();

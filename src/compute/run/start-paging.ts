@@ -1,7 +1,11 @@
 /** The steps of a start that supply PostgreSQL with pages: the page agent and the disk cache. */
 import type { Lsn } from '../../engine/lsn.js';
 import type { RelationFork } from '../../engine/pages/types.js';
+import { groupOf } from '../../engine/placement/striping.js';
+import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
+import { POOL_FEATURE } from '../../net/features.js';
 import { RefusalLog } from '../../net/refusal-log.js';
+import type { StorageClient } from '../../net/storage-client.js';
 import type { RunDirs } from '../dirs.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import type { PageinEnvironment } from '../pagein/build.js';
@@ -9,11 +13,13 @@ import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { defaultLimit, DiskCache } from '../pagein/disk-cache.js';
 import { PageAgent, type PageSource, type SlotSource } from '../pagein/page-agent.js';
 import { MapFiles } from '../pagein/files.js';
+import { PoolNames, type Namer, type PoolNamesOptions } from '../pagein/pool-names.js';
 import type { RunContext } from './context.js';
 import { onDisk, type OnFailure } from './start-steps.js';
 
 /** Timeout for one page: longer than a storage node's restart, shorter than a user would wait. */
 const PAGE_TIMEOUT_MS = 60_000;
+const NAMES_TIMEOUT_MS = 10_000;
 /** DiskCacheOptions.idleMs when the user has not set a limit. */
 const CACHE_IDLE_MS = 60_000;
 /** Blocks per request when a whole fork is read. */
@@ -63,7 +69,7 @@ export async function makeDiskCache(
 
 /** Starts the agent that answers the page-in library. It is closed if the start fails. */
 export async function startAgent(
-  { install, links, log }: Pick<RunContext, 'install' | 'links' | 'log'>,
+  context: RunContext,
   dirs: RunDirs,
   {
     source,
@@ -73,12 +79,24 @@ export async function startAgent(
   onFailure: OnFailure,
   onError?: (err: unknown) => void,
 ): Promise<PageAgent> {
+  const { config, install, links, log } = context;
+  const poolOptions: PoolNamesOptions = {
+    mapsDir: dirs.maps,
+    owner: install.runAs,
+    namers: (rel, blkno) => namersOf(context, rel, blkno),
+    lsnOf: (file) => source.lsnOfFile?.(file) ?? null,
+    keeps: (file, first, count) => source.keeps?.(file, first, count, true) ?? true,
+    log,
+  };
+  const pool = config.switches.pagePool ? await onDisk(context, () => new PoolNames(poolOptions)) : null;
+  onFailure(() => pool?.close());
   const refusals = new RefusalLog(log, 'page request');
   const agent = new PageAgent(source, {
     socketPath: dirs.agentSocket,
     owner: install.runAs,
     directories,
     slots,
+    pool,
     maps: new MapFiles(dirs.maps, dirs.data),
     readAhead: { stripeBlocks: () => links.holders.striping?.stripeBlocks ?? Infinity },
     onRefused: (err) => refusals.refused(dirs.agentSocket, err),
@@ -87,6 +105,23 @@ export async function startAgent(
   await agent.start();
   onFailure(() => agent.close());
   return agent;
+}
+
+/** Holders of the block come first: they know which pages a branch has changed, and can build the others. */
+function namersOf({ links, features }: RunContext, { relNumber }: RelFileLocator, blkno: number): Namer[] {
+  const { striping } = links.holders;
+  const holders = striping ? links.holders.of(groupOf(striping, relNumber, blkno)) : [];
+  const rank = ({ nodeId }: StorageClient): number => (holders.includes(nodeId) ? 0 : 1);
+  return links
+    .connected()
+    .sort((a, b) => rank(a) - rank(b))
+    .map((node) => ({
+      nodeId: node.nodeId,
+      name: async (rel, block, lsn) =>
+        (await features.has(node, POOL_FEATURE))
+          ? node.namePages({ ...rel, fork: ForkNumber.main, blkno: block, lsn }, NAMES_TIMEOUT_MS)
+          : null,
+    }));
 }
 
 /** Reads all blocks of a fork (an init fork has one, or none). Throws NODE_NONE_READABLE. */

@@ -33,6 +33,8 @@ export interface ComputeSwitches {
    * all holders share them.
    */
   preferredHolders: boolean;
+  /** Whether PostgreSQL reads pages from the pool itself. Otherwise each comes from a storage node. */
+  pagePool: boolean;
   /**
    * Extra round-trip time to a storage node, in microseconds: for all nodes, or by a node's id. In the
    * laboratory only.
@@ -51,6 +53,7 @@ export const STORAGE_SWITCHES = {
 export const COMPUTE_SWITCHES = {
   hedgedReads: true,
   preferredHolders: true,
+  pagePool: true,
   roundTripUs: 0,
 } as const satisfies ComputeSwitches;
 
@@ -74,9 +77,10 @@ export function storageSwitches(given: unknown, volumeId: string): StorageSwitch
 /** Like storageSwitches(). */
 export function computeSwitches(given: unknown, volumeId: string): ComputeSwitches {
   const switches = filled<ComputeSwitches>(given, COMPUTE_SWITCHES, volumeId, ['roundTripUs']);
-  const { hedgedReads, preferredHolders, roundTripUs } = switches;
+  const { hedgedReads, preferredHolders, pagePool, roundTripUs } = switches;
   check(typeof hedgedReads === 'boolean', 'hedgedReads', 'true or false');
   check(typeof preferredHolders === 'boolean', 'preferredHolders', 'true or false');
+  check(typeof pagePool === 'boolean', 'pagePool', 'true or false');
   const byNode = isObject(roundTripUs) ? Object.values(roundTripUs) : [roundTripUs];
   check(byNode.every(isDelay), 'roundTripUs', `${DELAY}, or an object of such numbers by node`);
   return switches;

@@ -15,13 +15,16 @@ const MAX_BT_CYCLE_ID = 0xff7f;
 export function unmarkDeadEntries(pages: Buffer): Buffer {
   for (let at = 0; at + BLCKSZ <= pages.length; at += BLCKSZ) {
     const page = pages.subarray(at, at + BLCKSZ);
-    if (!looksLikeLeaf(page)) continue;
-    const marked = markedItems(page);
-    if (marked.length === 0 || !hasIndexTuples(page)) continue;
-    for (const item of marked)
+    if (!hasDeadEntries(page)) continue;
+    for (const item of markedItems(page))
       setItemId(page, item, itemOffset(page, item), LP_NORMAL, itemLength(page, item));
   }
   return pages;
+}
+
+/** Whether unmarkDeadEntries() would change this page. */
+export function hasDeadEntries(page: Buffer): boolean {
+  return looksLikeLeaf(page) && markedItems(page).length > 0 && hasIndexTuples(page);
 }
 
 /** A deleted page has a transaction ID in the place of its line pointers. */

@@ -1,6 +1,7 @@
 /** The components of a page store; each open store has one of each. */
 import type { PageBuilder } from './versions/builder.js';
 import type { PageCache } from './versions/cache.js';
+import type { PageNames } from './versions/page-names.js';
 import type { ChangeList } from './rows/changes.js';
 import type { Facts } from './rows/facts.js';
 import type { ForkTable } from './versions/forks.js';
@@ -30,6 +31,8 @@ export interface StoreParts {
   readonly origin: Origin;
   /** The groups of pages that this store holds. */
   readonly holdings: Holdings;
+  /** The names of its pages in the host's pool; null if it uses none. */
+  readonly names: PageNames | null;
   readonly counters: Counters;
   readonly redo: RedoContext;
 }

@@ -5,6 +5,7 @@
  * All calls are synchronous and must be made on one thread. Reads see exactly the committed batches, at any
  * LSN up to the applied one, which goes back after a crash or a reopening: see partsAsOf().
  */
+import path from 'node:path';
 import type { ControlState } from '../control/state.js';
 import { DbError, isDbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
@@ -41,6 +42,9 @@ import { ChangeList } from './rows/changes.js';
 import { finish } from './rows/scan.js';
 import { readManifest } from './manifest.js';
 import type { StoreParts } from './parts.js';
+import { LastChanges } from './pool/last-changes.js';
+import type { PoolOptions } from './pool/names.js';
+import { PageNames } from './versions/page-names.js';
 import { Points } from './rows/points.js';
 import {
   assertSameAtHorizon,
@@ -75,7 +79,17 @@ const UNFLUSHED_BYTES_MIN = 32 * MIB;
 const REPLAY_BYTES_MIN = MIB / 4;
 /** A crash may lose the flush that is in progress, and the writes for the next one. */
 const FLUSHES_LOST_MAX = 2;
+/** In the store's directory while it is closed, if the pool outlasts the process. */
+const LAST_CHANGES_FILE = 'last-changes';
 const RELATIONS = 'the list of relations';
+
+/** A read of consecutive pages with the help of the pool. */
+export interface PooledRead {
+  /** The pages that the caller has in its buffer already. */
+  readonly has: readonly boolean[];
+  /** Gets the newest version of each other page. */
+  readonly versions: Lsn[];
+}
 
 // The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
@@ -111,6 +125,8 @@ export class PageStore implements PageReader {
     this.kept = this.storedHorizon();
     parts.relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
     parts.points.applied(this.appliedLsn);
+    parts.names?.changes.restart(this.appliedLsn);
+    parts.names?.changes.resume(path.join(this.dir, LAST_CHANGES_FILE), this.appliedLsn);
     parts.db.onFull = () => this.flushSoon();
   }
 
@@ -123,6 +139,7 @@ export class PageStore implements PageReader {
     dir: string,
     options: PageStoreOptions = {},
     parent: PageStore | null = null,
+    pool: PoolOptions | null = null,
   ): Promise<PageStore> {
     const sizes = {
       blockCacheBytes: options.blockCacheBytes ?? 64 * MIB,
@@ -140,6 +157,7 @@ export class PageStore implements PageReader {
       const holdings = new Holdings(db, () => origin.holdings);
       const rows = new ForkRows(db, origin);
       const forks = new ForkTable(rows, changes, options.relationCacheEntries ?? 50_000);
+      const applied = (): Lsn => store.appliedLsn;
       const parts: StoreParts = {
         db,
         forks,
@@ -153,10 +171,12 @@ export class PageStore implements PageReader {
         points: new Points(db),
         origin,
         holdings,
+        names: pool && new PageNames(pool, new LastChanges(), { db, forks, origin, holdings }, applied),
         counters,
         redo,
       };
-      return new PageStore(parts, options.replay ?? options.coalesce ?? DEFAULT_POLICY);
+      const store = new PageStore(parts, options.replay ?? options.coalesce ?? DEFAULT_POLICY);
+      return store;
     } catch (err) {
       await db.close();
       throw err;
@@ -287,6 +307,7 @@ export class PageStore implements PageReader {
     lsn: Lsn,
     out: Buffer,
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
+    pooled: PooledRead | null = null,
   ): number {
     this.assertApplied(lsn);
     // A group that was copied from another node is like a store whose horizon is the LSN of that copy.
@@ -304,8 +325,21 @@ export class PageStore implements PageReader {
     let done = 0;
     while (done < count) {
       key.blkno = first + done;
-      const newest = this.copyPage(version, key, past ? kept : lsn, out, done * BLCKSZ, rows);
+      if (pooled?.has[done]) {
+        done++;
+        continue;
+      }
+      const newest = this.copyPage(
+        version,
+        key,
+        past ? kept : lsn,
+        out,
+        done * BLCKSZ,
+        rows,
+        pooled !== null,
+      );
       if (past) assertSameAtHorizon(past, key, newest, lsn, kept);
+      if (pooled) pooled.versions[done] = newest;
       if (++done < count && isTimeUp?.(rows!.holds(first + done))) break;
     }
     return done;
@@ -559,6 +593,8 @@ export class PageStore implements PageReader {
 
   /** Makes the store look empty at once, because replaced() may fail. */
   private emptied(): void {
+    // The next content may have another history.
+    this.parts.names?.options.pool.discard();
     this.replacements++;
     this.former = this.formerLsn;
     this.flushed = this.marker = EMPTY_MARKER;
@@ -581,6 +617,7 @@ export class PageStore implements PageReader {
     relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
     points.load();
     points.applied(this.appliedLsn);
+    this.parts.names?.changes.restart(this.appliedLsn);
     origin.load();
     this.holdings.load();
   }
@@ -670,11 +707,17 @@ export class PageStore implements PageReader {
     if (horizon !== INVALID_LSN) putHorizon(batch, horizon);
     this.commit(batch, position, true);
     this.kept = horizon;
+    this.parts.names?.changes.restart(this.appliedLsn);
   }
 
   async close(): Promise<void> {
     await this.reopening;
     await this.flushing;
+    const { names } = this.parts;
+    if (names?.options.pool.isKept && this.isWritable)
+      await names.changes
+        .save(path.join(this.dir, LAST_CHANGES_FILE), this.appliedLsn)
+        .catch((err: unknown) => names.options.pool.failed(err));
     await this.parts.db.close();
   }
 
@@ -724,7 +767,7 @@ export class PageStore implements PageReader {
     );
   }
 
-  /** `pageKey` must be set to the page's fork. Returns the LSN of the page's newest version. */
+  /** `pageKey` must be set to the page's fork. Returns the LSN of the page's newest version. `isPooled`: it goes into the pool, and so not into the cache. */
   private copyPage(
     fork: ForkVersion,
     key: PageKey,
@@ -732,6 +775,7 @@ export class PageStore implements PageReader {
     out: Buffer,
     at: number,
     rows: ChainReader | null,
+    isPooled = false,
   ): Lsn {
     this.parts.counters.pagesRead++;
     if (key.blkno >= fork.nblocks) {
@@ -739,7 +783,7 @@ export class PageStore implements PageReader {
       return INVALID_LSN;
     }
     const pageKey = this.pageKey.setBlock(key.blkno);
-    const bulk = rows && { rows, page: out.subarray(at, at + BLCKSZ) };
+    const bulk = rows || isPooled ? { rows, page: out.subarray(at, at + BLCKSZ) } : null;
     const oldest = oldestVisible(fork, key.blkno);
     const lastChange = fork instanceof Fork ? fork.lastChange(this.appliedLsn) : lsn;
     const built = this.parts.builder.build(pageKey, key, lsn, oldest, bulk, lastChange);

@@ -92,7 +92,7 @@ export interface PageStoreOptions {
   readonly memtableBytes?: number;
   /** The process's limit on open files. RocksDB keeps all of its files open. Default: no limit. */
   readonly maxOpenFiles?: number;
-  /** Materialised pages kept in memory. Default 4096 (32 MiB). */
+  /** Built pages kept in this process: those that the pool does not take. Default 4096 (32 MiB). */
   readonly pageCachePages?: number;
   /** Relation forks whose current size is kept in memory. Default 50 000. */
   readonly relationCacheEntries?: number;

@@ -18,6 +18,7 @@ import { Volume, type NodeServices } from '../volume/volume.js';
 import { walDirectoryOf } from '../wal-directory.js';
 import { lowerCompaction } from './compaction-priority.js';
 import { DiskGuard } from './disk-guard.js';
+import { HostPool } from './host-pool.js';
 import { Invitations } from './invitations.js';
 import { LoopDelay } from './loop-delay.js';
 import type { OwnCommands } from './own-commands.js';
@@ -25,7 +26,7 @@ import { Balancer } from './placement/balancer.js';
 import { Inventory } from './placement/inventory.js';
 import { KnownPlacement } from './placement/known-placement.js';
 import { Mover } from './placement/mover.js';
-import { nodeRoutes } from './requests.js';
+import { nodeRoutes, poolRoute } from './requests.js';
 import { RestoreClaims } from './restore-claims.js';
 import { NodeServer } from './server.js';
 import { metricsRegistry } from './status/metrics.js';
@@ -72,6 +73,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     readonly secret: Buffer,
     readonly tls: TlsCredentials | null,
     private readonly claims: RestoreClaims,
+    readonly pool: HostPool,
     stores: VolumeStores,
     commands: OwnCommands | null,
     private readonly logger: Logger,
@@ -157,10 +159,12 @@ export class StorageNode implements NodeServices, ReportingNode {
     const tls = config.tls === null ? null : TlsCredentials.load(config.tls);
     tls?.assertOf(`node:${config.nodeId}`);
     const claims = new RestoreClaims(config.dir);
-    const stores = await openStores(config, {}, logger);
+    const pool = new HostPool(config, secret, logger);
+    const stores = await openStores(config, { pool }, logger);
+    pool.start();
     const node = await giveStores(
       stores,
-      () => new StorageNode(config, secret, tls, claims, stores, commands, logger),
+      () => new StorageNode(config, secret, tls, claims, pool, stores, commands, logger),
     );
     try {
       await node.disk.start();
@@ -234,7 +238,7 @@ export class StorageNode implements NodeServices, ReportingNode {
       placement: this.placement,
       inventory: this.inventory,
     });
-    return [...routes, ...this.claims.routes];
+    return [...routes, poolRoute(this.pool, volume), ...this.claims.routes];
   }
 
   /** Lets all accepted WAL become durable, then closes. Idempotent. */
@@ -258,6 +262,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     await this.lowering;
     await Promise.all([this.server.closeAll(), this.logThread.stop()]);
     await this.home.close();
+    await this.pool.stop();
     rmSync(this.pidFile, { force: true });
     this.logger.info('storage node stopped');
   }

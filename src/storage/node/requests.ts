@@ -6,9 +6,10 @@ import { DbError } from '../../engine/errors.js';
 import { groupBlocksInSteps } from '../../engine/pages/upkeep/group-sizes.js';
 import * as m from '../../net/messages.js';
 import { announced } from '../branch-row.js';
-import { ALL_ROLES, PEERS, PEERS_AND_TOOLS, route, TOOLS, type Route } from '../volume/sessions.js';
+import { ALL_ROLES, COMPUTES, PEERS, PEERS_AND_TOOLS, route, TOOLS, type Route } from '../volume/sessions.js';
 import { takeSteps } from '../volume/take-steps.js';
 import type { Volume } from '../volume/volume.js';
+import type { HostPool } from './host-pool.js';
 import type { Invitations } from './invitations.js';
 import type { Inventory } from './placement/inventory.js';
 import type { KnownPlacement } from './placement/known-placement.js';
@@ -72,3 +73,23 @@ export function nodeRoutes(
     }),
   ];
 }
+
+/** The names of pages in the host's pool, and where that is. */
+export function poolRoute(pool: HostPool, volume: Volume): Route {
+  return route(m.NamePages, COMPUTES, async (body, reply) => {
+    pool.doubt();
+    const region = await volume.pageService.namePages(body);
+    reply.send(m.PageNames, region ? { ...region, path: pool.path } : NO_POOL);
+  });
+}
+
+const NO_POOL: m.BodyOf<typeof m.PageNames> = {
+  path: '',
+  poolId: Buffer.alloc(0),
+  sets: 0,
+  isPooled: false,
+  blocks: 0,
+  pooled: 0,
+  inherited: 0,
+  names: Buffer.alloc(0),
+};

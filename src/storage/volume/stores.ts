@@ -9,6 +9,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
 import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js';
 import { formatLsn, lsn } from '../../engine/lsn.js';
+import type { Pool } from '../../engine/pages/pool/names.js';
 import { PageStore } from '../../engine/pages/store.js';
 import type { OnStoreFault, ReplayPolicy } from '../../engine/pages/types.js';
 import { Acceptor, hasModes } from '../../engine/quorum/index.js';
@@ -43,6 +44,8 @@ export interface StoreOptions {
   readonly parent?: PageStore | undefined;
   /** The state of a WAL that this process has just written. It avoids reading the files. */
   readonly knownLog?: Recovered | undefined;
+  /** The host's pool of built pages. */
+  readonly pool?: Pool | undefined;
 }
 
 interface FaultListener {
@@ -73,7 +76,7 @@ export class Faults {
  */
 export async function openStores(
   config: StorageConfig,
-  { nodeDir, parent, knownLog }: StoreOptions,
+  { nodeDir, parent, knownLog, pool }: StoreOptions,
   logger: Logger,
 ): Promise<VolumeStores> {
   const faults = new Faults();
@@ -86,7 +89,7 @@ export async function openStores(
   const walDir = nodeDir === undefined ? claimWalDirectory(config) : null;
   const logDir = logDirectory(dir, nodeDir);
   // Pages first, for their lock: a second process on this directory fails here.
-  const pages = await openPages(config, onStoreFault, parent ?? null, logger);
+  const pages = await openPages(config, onStoreFault, parent ?? null, pool, logger);
   try {
     const expected = { nodeId, volumeId };
     let identity = Identity.open(dir, expected);
@@ -150,6 +153,7 @@ async function openPages(
   config: StorageConfig,
   onFault: OnStoreFault,
   parent: PageStore | null,
+  pool: Pool | undefined,
   logger: Logger,
 ): Promise<PageStore> {
   const { dir, nodeId, volumeId } = config;
@@ -161,8 +165,9 @@ async function openPages(
     maxOpenFiles: openFilesLimit() ?? Infinity,
     onFault,
   };
+  const pooled = pool && config.pool.bytes !== 0 ? { pool, volumeId } : null;
   try {
-    return await PageStore.open(directory, options, parent);
+    return await PageStore.open(directory, options, parent, pooled);
   } catch (err) {
     if (!isDbError(err, 'PAGE_STORE_DAMAGED')) throw err;
     logger.error(
@@ -175,7 +180,7 @@ async function openPages(
     const aside = path.join(dir, DAMAGED_PAGES_DIRECTORY);
     rmSync(aside, { recursive: true, force: true });
     renameSync(directory, aside);
-    return PageStore.open(directory, options, parent);
+    return PageStore.open(directory, options, parent, pooled);
   }
 }
 

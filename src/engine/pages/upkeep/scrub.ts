@@ -155,7 +155,7 @@ export class PageScrub {
    * during a fill, which keeps the horizon from rising, PAGE_NOT_APPLIED and PAGE_NOT_HERE.
    */
   replace(run: ScrubRun, image: BaseImage, at: Lsn): void {
-    const { db, cache, origin, holdings } = this.store.partsAsOf(at, null);
+    const { db, cache, origin, holdings, names } = this.store.partsAsOf(at, null);
     if (at > (holdings.fillLsn ?? at))
       throw new DbError('NODE_STORE_BUSY', `the page store in ${this.store.dir} is being filled with groups`);
     if (run.kind === 'pages' && at < holdings.heldSince(run.rel.relNumber, run.fork, image.blkno, 1))
@@ -186,6 +186,7 @@ export class PageScrub {
     if (image.version > 0) batch.put(key.set(image.version, Kind.coalesced), image.image);
     // Without a base version here, reads would fall through to the parent's page, which is also wrong.
     else if (origin.lends(oldest)) batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
+    names?.options.pool.discard();
     batch.write(true);
     cache.dropRepaired(key.name());
   }

@@ -15,6 +15,7 @@ import { formatLsn, lsn, readLsn, writeLsn, type Lsn } from '../../lsn.js';
 import { recordTypeName } from '../../redo/index.js';
 import { decodeRecord } from '../../wal/decode.js';
 import type { RelFileLocator } from '../../wal/types.js';
+import type { NameSource } from '../pool/names.js';
 import type { Facts } from '../rows/facts.js';
 import type { Holdings } from '../rows/holdings.js';
 import {
@@ -90,7 +91,8 @@ interface Lender {
   readonly uncached: { readonly forChildren: PageSource };
   readonly holdings: Holdings;
   readonly cache: Pick<PageCache, 'repairs'>;
-  readonly db: Pick<Rocks, 'openings'>;
+  readonly db: Pick<Rocks, 'openings' | 'isWritable'>;
+  readonly names: NameSource | null;
   readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent'>;
 }
 

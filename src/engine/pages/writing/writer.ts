@@ -130,6 +130,7 @@ export class PageWriter {
     if (!fork.exists || nblocks >= fork.nblocks) return;
     if (fork.nblocks - nblocks <= MAX_CUT_BLOCKS || fork.floors.length >= MAX_FLOORS) {
       for (let blkno = nblocks; blkno < fork.nblocks; blkno++) {
+        this.changed(fork, blkno, at);
         if (!this.stores(fork, blkno)) continue;
         const page = this.queue.page(fork, blkno);
         this.put(fork, page, at, Kind.zero, 0, 0);
@@ -215,13 +216,19 @@ export class PageWriter {
     return this.parts.holdings.stores(fork.relNumber, fork.fork, blkno);
   }
 
+  /** Records a change of a block, stored here or not, so that no cache answers with an older page. */
+  private changed(fork: Fork, blkno: number, at: Lsn): void {
+    fork.pagesChangedAt = at;
+    if (fork.fork === ForkNumber.main) this.parts.names?.changes.note(fork, blkno, at);
+  }
+
   /**
    * Returns the fork of a block that changes, first creating or extending it to include the block, as PostgreSQL's
    * recovery does.
    */
   private grown(rel: RelFileLocator, forkNumber: number, blkno: number, at: Lsn): Fork {
     const fork = this.parts.forks.current(rel, forkNumber);
-    fork.pagesChangedAt = at;
+    this.changed(fork, blkno, at);
     if (fork.exists && blkno < fork.nblocks) return fork;
     if (!fork.exists) fork.create(at);
     else if (blkno > fork.nblocks) this.markGap(fork, blkno, at);

@@ -20,6 +20,7 @@ import type { GcService } from '../../volume/history/gc-service.js';
 import type { GossipService } from '../../volume/members/gossip-service.js';
 import type { Volume } from '../../volume/volume.js';
 import type { DiskGuard } from '../disk-guard.js';
+import type { HostPool } from '../host-pool.js';
 import type { LoopDelay } from '../loop-delay.js';
 import type { KnownPlacement } from '../placement/known-placement.js';
 import type { Branches } from '../volumes/branches.js';
@@ -28,6 +29,7 @@ export interface MeasuredNode {
   readonly tls: TlsCredentials | null;
   readonly disk: DiskGuard;
   readonly loopDelay: LoopDelay;
+  readonly pool: Pick<HostPool, 'size'>;
   readonly branches: Branches;
   readonly refusedConnections: number;
   readonly placement: Pick<KnownPlacement, 'current'>;
@@ -75,7 +77,7 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   recordsIngested: counter('ingest_records_total', 'WAL records turned into page versions', ({ volume }) => volume.ingest.records),
   ingestBusySeconds: counter('ingest_busy_seconds_total', 'Time spent on ingest', ({ volume }) => volume.ingest.busyMs / 1000),
   pagesServed: counter('pages_served_total', 'Pages sent to computes and tools', ({ volume }) => volume.pageService.pagesServed),
-  pageCacheHits: counter('page_cache_hits_total', 'Pages found in the cache of built pages', ({ volume }) => volume.pages.stats.pageCacheHits),
+  pageCacheHits: counter('page_cache_hits_total', 'Pages that the node found in the pool or in its own cache', ({ volume }) => volume.pages.stats.pageCacheHits),
   requests: counter('requests_total', 'Requests served', ({ volume }) => volume.sessions.requests),
   requestFailures: counter('request_failures_total', 'Requests answered with an error', ({ volume }) => volume.sessions.failures),
   catchUpBytes: counter('catch_up_bytes_total', 'WAL bytes fetched from peers', ({ volume }) => volume.catchUp.status.fetchedBytes),
@@ -106,6 +108,8 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   logSyncSeconds: gauge('log_sync_seconds', 'Median duration of recent WAL syncs; 0 if there were too few', ({ volume }) => volume.logService.pace.seconds),
   eventLoopDelaySeconds: gauge('event_loop_delay_seconds', 'Longest time for which the node could answer no request, within the last one to two minutes', ({ node }) => node.loopDelay.recentMs / 1000),
   eventLoopDelayMaxSeconds: gauge('event_loop_delay_max_seconds', 'Longest time for which the node could answer no request, since its start', ({ node }) => node.loopDelay.longestMs / 1000),
+  poolBytes: gauge('pool_bytes', "Memory that the page pool takes; a host's nodes share one", ({ node }) => node.pool.size.usedBytes),
+  poolLimitBytes: gauge('pool_limit_bytes', 'The most that the page pool takes; 0 if there is none', ({ node }) => node.pool.size.limitBytes),
   diskFull: gauge('disk_full', '1 while this node accepts no WAL because its disk is full', ({ node }) => node.disk.full ? 1 : 0),
   diskReserveBytes: gauge('disk_reserve_bytes', 'Free space below which this node accepts no WAL', ({ volume }) => volume.config.disk.reserveBytes),
   versions: gauge('versions', 'Versions of pages, relation sizes and facts in the store, as RocksDB estimates', ({ volume }) => volume.pages.versionsEstimated),

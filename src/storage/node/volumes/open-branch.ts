@@ -3,6 +3,7 @@
  */
 import type { Logger } from 'pino';
 import type { Recovered } from '../../../engine/log/index.js';
+import type { Pool } from '../../../engine/pages/pool/names.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageStoreOptions } from '../../../engine/pages/types.js';
 import type { SharedParent } from '../../../engine/pages/upkeep/share.js';
@@ -37,7 +38,7 @@ export const SMALL_STORE: PageStoreOptions = {
 /** `members`: the other storage nodes of the cluster, with their current addresses. */
 export function branchOpener(
   nodeConfig: StorageConfig,
-  node: NodeServices,
+  node: NodeServices & { readonly pool: Pool },
   members: () => readonly PeerConfig[],
   nodeLogger: Logger,
 ): OpenBranch {
@@ -66,7 +67,7 @@ export function branchOpener(
     const logger = nodeLogger.child({ branch: row.volumeId });
     const stores = await openStores(
       config,
-      { nodeDir: nodeConfig.dir, parent: parent?.pages, knownLog },
+      { nodeDir: nodeConfig.dir, parent: parent?.pages, knownLog, pool: node.pool },
       logger,
     );
     const volume = await giveStores(

@@ -4,6 +4,7 @@
  * however far the computes read ahead, a read of a single page and a heartbeat wait for one turn at most.
  */
 import { BLCKSZ } from '../../../engine/page/constants.js';
+import type { PooledPages } from '../../../engine/pages/pooled-pages.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageRun } from '../../../net/storage-client.js';
 
@@ -42,7 +43,10 @@ export class PageRuns {
   private readonly isTimeUp = (wastesRows: boolean): boolean =>
     performance.now() >= this.turnEndsMs + (wastesRows ? OVERTIME_MS : 0);
 
-  constructor(private readonly pages: PageStore) {}
+  constructor(
+    private readonly pages: PageStore,
+    private readonly pooled: PooledPages | null = null,
+  ) {}
 
   /**
    * The run's LSN must be applied. Returns a promise only if the run has to wait. Throws, or rejects with, what
@@ -103,9 +107,10 @@ export class PageRuns {
     out: Buffer,
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
   ): number {
-    const { pages } = this;
-    const read = (): number =>
-      pages.readPages(run, run.fork, run.blkno + from, run.count - from, run.lsn, out, isTimeUp);
-    return makesImages ? read() : pages.unnoticed(read);
+    const { pages, pooled } = this;
+    const read = (source: PageStore | PooledPages): number =>
+      source.readPages(run, run.fork, run.blkno + from, run.count - from, run.lsn, out, isTimeUp);
+    // A tool is to see what this node's store has.
+    return makesImages ? read(pooled ?? pages) : pages.unnoticed(() => read(pages));
   }
 }

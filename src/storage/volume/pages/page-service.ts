@@ -7,6 +7,7 @@ import { DbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { SlruName } from '../../../engine/page/slru.js';
+import { PooledPages, type RegionNames } from '../../../engine/pages/pooled-pages.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { DatabaseEntry, PackedManifest, VersionInfo } from '../../../engine/pages/types.js';
 import {
@@ -44,13 +45,16 @@ interface ForkAt {
 export class PageService {
   pagesServed = 0;
   private readonly runs: PageRuns;
+  private readonly pooled: PooledPages | null;
 
   constructor(
     private readonly pages: PageStore,
     private readonly ingest: IngestLoop,
     private readonly waitMs: number,
   ) {
-    this.runs = new PageRuns(pages);
+    const { names } = pages.parts;
+    this.pooled = names && new PooledPages(pages, names);
+    this.runs = new PageRuns(pages, this.pooled);
   }
 
   /**
@@ -71,6 +75,11 @@ export class PageService {
     return run.lsn <= this.pages.appliedLsn
       ? build()
       : this.ingest.waitApplied(run.lsn, this.waitMs).then(build);
+  }
+
+  /** Null: there is no pool. It does not wait for the LSN, since the compute can do without the names. */
+  async namePages(page: ForkAt & { blkno: number }): Promise<RegionNames | null> {
+    return this.pooled && takeSteps(this.pooled.regionInSteps(page, page.blkno, page.lsn));
   }
 
   async getSlruPages(run: { slru: SlruName; pageno: number; count: number; lsn: Lsn }): Promise<Buffer> {

@@ -25,10 +25,12 @@ enum {
     OP_COPIED = 5,
     OP_SLOT = 6,
     OP_SEGMENT = 7,
-    OP_GROUP = 8
+    OP_GROUP = 8,
+    OP_MISSED = 9,
+    OP_CHECK = 10
 };
 enum { FLAG_PASS = 1 };
-enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4 };
+enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4, STATUS_NAMED = 5 };
 
 #define REQUEST_MAGIC 0x4950414fu /* "OAPI" */
 #define REPLY_MAGIC 0x5250414fu   /* "OAPR" */
@@ -47,7 +49,7 @@ struct request {
     uint8_t version, op;
     uint16_t name_size;
     uint32_t first;
-    uint32_t count; /* blocks; PUTFILE and SLOT: bytes of content */
+    uint32_t count; /* blocks; PUTFILE, SLOT and CHECK: bytes of content */
 };
 struct reply {
     uint32_t magic;
@@ -69,7 +71,7 @@ static pid_t connection_pid; /* the process that made it: a forked child must no
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static char *pages;
 static size_t pages_size;
-static bool pages_keep;
+static bool pages_keep, pages_named;
 static uint32_t reply_size;
 
 void agent_configure(const char *path, int operation_ms)
@@ -230,7 +232,7 @@ static int receive_reply(struct reply *rep, int64_t deadline_ms)
 
 static uint32_t page_bytes(const struct request *req)
 {
-    return req->op == OP_FETCH || req->op == OP_GROUP ? req->count * BLOCK_SIZE : 0;
+    return req->op == OP_FETCH || req->op == OP_GROUP || req->op == OP_MISSED ? req->count * BLOCK_SIZE : 0;
 }
 
 /* Makes one attempt. Returns 0 on success, 1 if it is worth retrying, and -1 on a final failure. */
@@ -247,6 +249,8 @@ static int attempt(struct request *req, const char *name, const char *content, i
         fail(why, why_size, "receive");
         return 1;
     }
+    pages_named = rep.status == STATUS_NAMED && req->op == OP_MISSED;
+    if (pages_named) return 0;
     if (rep.status == STATUS_OK) {
         pages_keep = !(rep.flags & FLAG_PASS);
         reply_size = rep.size;
@@ -299,6 +303,23 @@ char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadl
     if (call(&req, rel, NULL, deadline_ms, why, why_size) < 0) return NULL;
     *keep = pages_keep;
     return pages;
+}
+
+char *agent_fetch_or_name(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep,
+                          bool *is_named, char *why, size_t why_size)
+{
+    struct request req = make_request(OP_MISSED, rel, first, count);
+    if (call(&req, rel, NULL, deadline_ms, why, why_size) < 0) return NULL;
+    *keep = pages_keep;
+    *is_named = pages_named;
+    return pages_named ? NULL : pages;
+}
+
+int agent_check(const char *rel, uint32_t first, uint32_t count, const char *pooled, char *why,
+                size_t why_size)
+{
+    struct request req = make_request(OP_CHECK, rel, first, count * BLOCK_SIZE);
+    return call(&req, rel, pooled, agent_deadline(), why, why_size);
 }
 
 char *agent_fetch_group(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms)

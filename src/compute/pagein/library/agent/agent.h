@@ -35,6 +35,17 @@ char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadl
                   size_t why_size);
 
 /*
+ * Like agent_fetch(), for blocks that were not found in the pool. The agent may instead leave their names,
+ * and set `is_named`; the result is then NULL.
+ */
+char *agent_fetch_or_name(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep,
+                          bool *is_named, char *why, size_t why_size);
+
+/* Has pages from the pool compared with storage's. 0, or -1 with `why`. The caller holds agent_lock(). */
+int agent_check(const char *rel, uint32_t first, uint32_t count, const char *pooled, char *why,
+                size_t why_size);
+
+/*
  * Like agent_fetch(), for blocks of which only one is needed. NULL if the cache has no space for them, or any
  * cannot be read now; the caller then fetches that block alone.
  */

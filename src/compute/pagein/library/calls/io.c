@@ -18,6 +18,7 @@
 #include "../base/real.h"
 #include "../cache/marks.h"
 #include "../sleep/postmaster.h"
+#include "../pool/pool.h"
 #include "../files/blocks.h"
 #include "../files/copies.h"
 #include "../files/late.h"
@@ -327,7 +328,8 @@ int posix_fadvise(int fd, off_t offset, off_t size, int advice)
     if (t && advice == POSIX_FADV_WILLNEED) {
         struct range run =
             remote_run(t, blocks_of(t, offset, size > 0 ? (size_t) size : (size_t) RUN_MAX * BLOCK_SIZE));
-        if (run.first < run.end) agent_hint(t->rel, run.first, run.end - run.first);
+        if (run.first < run.end && !pool_has(t->rel, run.first, run.end - run.first))
+            agent_hint(t->rel, run.first, run.end - run.first);
     }
     return real.posix_fadvise(fd, offset, size, advice);
 }

@@ -17,6 +17,7 @@
 #include "../base/server.h"
 #include "../cache/marks.h"
 #include "../cache/sweep.h"
+#include "../pool/pool.h"
 #include "../sleep/postmaster.h"
 #include "../sleep/session-state.h"
 #include "../files/copies.h"
@@ -79,6 +80,7 @@ __attribute__((constructor)) static void start(void)
     if (sweeps && sweeper) _exit(sweep_main());
     const char *prewarm = getenv("AURORA_PAGEIN_PREWARM");
     if (prewarm) _exit(prewarm_main(prewarm));
+    pool_configure(maps); /* the prewarmer is to fill the disk */
     const char *gate = getenv("AURORA_PAGEIN_WALGATE"), *keeper = getenv("AURORA_PARENT_PID");
     if (gate && walgate_configure(gate, keeper ? (pid_t) atol(keeper) : 0) < 0) {
         complain("%s: cannot be used: %s", gate, strerror(errno));

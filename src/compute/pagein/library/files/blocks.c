@@ -13,6 +13,7 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../cache/marks.h"
+#include "../pool/pool.h"
 #include "neighbours.h"
 
 /*
@@ -175,7 +176,7 @@ static const char *fetch(const struct tracked *t, int lock_fd, struct range run,
                          bool *keep)
 {
     char why[512];
-    char *pages = agent_fetch(t->rel, run.first, run.end - run.first, deadline_ms, keep, why, sizeof why);
+    char *pages = pool_fetch(t->rel, run.first, run.end - run.first, deadline_ms, keep, why, sizeof why);
     if (pages && apply_fixups(lock_fd, run, (uint8_t *) pages)) return pages;
     if (pages) snprintf(why, sizeof why, "could not read the fixups in their map: %s", strerror(errno));
     int err = !pages && errno == HISTORY_GONE ? HISTORY_GONE : EIO;
@@ -289,7 +290,8 @@ static bool read_with_neighbours(const struct tracked *t, int fd, int lock_fd,
                                  const struct read_request *read_request, uint32_t block, struct range group,
                                  int64_t deadline_ms)
 {
-    if (group.first == group.end || !try_lock_more(lock_fd, group)) return false;
+    if (group.first == group.end || pool_has(t->rel, block, 1) || !try_lock_more(lock_fd, group))
+        return false;
     struct range r = neighbours_in(t, block, group);
     if (r.first == r.end) return false;
     agent_lock();

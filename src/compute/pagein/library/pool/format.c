@@ -95,7 +95,7 @@ static int add_extent(struct pool_extent *list, int length, struct pool_extent e
 uint32_t pool_read(const struct pool_source *source, const struct pool_name *names, uint32_t count,
                    char *pages, bool *found)
 {
-    static struct pool_entry entries[RUN_MAX][POOL_WAYS];
+    struct pool_entry entries[RUN_MAX][POOL_WAYS];
     struct pool_extent extents[RUN_MAX];
     uint32_t sets[RUN_MAX], crcs[RUN_MAX], hits = 0;
     int length = 0;

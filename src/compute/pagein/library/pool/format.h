@@ -76,7 +76,7 @@ uint32_t pool_crc(const void *bytes, size_t size);
 /*
  * Looks for `count` (1..RUN_MAX) pages, with at most two calls of source->read. Sets found[i], and returns
  * how many there are. Page i goes to pages + i * BLOCK_SIZE; the others there are undefined. Without `pages`
- * it only consults the directory. Not reentrant.
+ * it only consults the directory.
  */
 uint32_t pool_read(const struct pool_source *source, const struct pool_name *names, uint32_t count,
                    char *pages, bool *found);

@@ -1,0 +1,183 @@
+/** A store's reads for computes: pages of main forks come from the pool if they are there, and else go into it. */
+import { isDbError } from '../errors.js';
+import { formatLsn, type Lsn } from '../lsn.js';
+import { BLCKSZ } from '../page/constants.js';
+import { hasDeadEntries, unmarkDeadEntries } from '../page/dead-entries.js';
+import { pdUpper } from '../page/header.js';
+import { GLOBAL_TABLESPACE } from '../wal/relation-path.js';
+import { ForkNumber, type RelFileLocator } from '../wal/types.js';
+import type { PageStore } from './store.js';
+import { packNames, REGION_BLOCKS, type Pool, type StoredName } from './pool/names.js';
+import { POOL_RUN, type NamedRun, type PageToPool, type PoolFile, type Presence } from './pool/pool-file.js';
+import type { PageNames } from './versions/page-names.js';
+
+/** A longer read is taken for part of a scan. */
+const SCAN_PAGES = 8;
+const REFRESHED_PER_STEP = 8;
+const FIRST_USER_RELATION = 16384;
+/** Holds one page at a time, never across steps. */
+const scratch = Buffer.alloc(BLCKSZ);
+
+/** What a node tells a compute about a region of a main fork. */
+export interface RegionNames {
+  /** The pool in which the names are valid. */
+  readonly poolId: Buffer;
+  readonly sets: number;
+  readonly names: Buffer;
+  /** Whether the pool has the block that the compute asked for. */
+  readonly isPooled: boolean;
+  /** The region's blocks that exist, that the pool has, and that are an ancestor's. */
+  readonly blocks: number;
+  readonly pooled: number;
+  readonly inherited: number;
+}
+
+/** Computes prefetch their catalogs, and change pg_subscription as they read it, so those stay out. */
+export function isPoolable(rel: RelFileLocator, fork: number): boolean {
+  return fork === ForkNumber.main && rel.relNumber >= FIRST_USER_RELATION && rel.spcOid !== GLOBAL_TABLESPACE;
+}
+
+export class PooledPages {
+  private readonly pool: Pool;
+
+  constructor(
+    private readonly store: PageStore,
+    private readonly names: PageNames,
+  ) {
+    this.pool = names.options.pool;
+  }
+
+  /** Like PageStore.readPages(). */
+  readPages(
+    rel: RelFileLocator,
+    fork: number,
+    first: number,
+    wanted: number,
+    at: Lsn,
+    out: Buffer,
+    isTimeUp: ((wastesRows: boolean) => boolean) | null,
+  ): number {
+    const { store, pool } = this;
+    store.partsAsOf(at, null);
+    const file = isPoolable(rel, fork) ? pool.file() : null;
+    if (file === null) return store.readPages(rel, fork, first, wanted, at, out, isTimeUp);
+    let done = 0;
+    for (let asked = 0; done === asked && done < wanted;) {
+      asked = Math.min(wanted, done + POOL_RUN);
+      done += this.readRun(
+        file,
+        { rel, first: first + done, count: asked - done, at },
+        out.subarray(done * BLCKSZ),
+        isTimeUp,
+      );
+    }
+    return done;
+  }
+
+  private readRun(
+    file: PoolFile,
+    { rel, first, count, at }: { rel: RelFileLocator; first: number; count: number; at: Lsn },
+    out: Buffer,
+    isTimeUp: ((wastesRows: boolean) => boolean) | null,
+  ): number {
+    const { store, pool } = this;
+    const { counters, forks } = store.parts;
+    const fork = ForkNumber.main;
+    const run = { rel, first, names: this.names.of(rel, first, count, at) };
+    const hits = this.attempt(() => file.read(run, out));
+    if (hits === null) return store.readPages(rel, fork, first, count, at, out, isTimeUp);
+    const claimed = pool.onDifference && Buffer.from(out.subarray(0, count * BLCKSZ));
+    const versions: Lsn[] = [];
+    const has = claimed ? [] : hits;
+    const done = store.readPages(rel, fork, first, count, at, out, isTimeUp, { has, versions });
+    const built: PageToPool[] = [];
+    for (let index = 0; index < done; index++) {
+      const page = out.subarray(index * BLCKSZ, (index + 1) * BLCKSZ);
+      if (!hits[index]) built.push(toPool(index, page, versions[index]!, run.names[index]!));
+      else if (claimed && claimed.compare(page, 0, BLCKSZ, index * BLCKSZ, (index + 1) * BLCKSZ) !== 0)
+        pool.onDifference(`block ${first + index} of ${rel.dbOid}/${rel.relNumber} at ${formatLsn(at)}`);
+    }
+    counters.pageCacheHits += done - built.length;
+    // A scan of a large relation would push out everything else, and its own beginning too.
+    const evicts = count <= SCAN_PAGES || forks.current(rel, fork).nblocks <= file.pages / 2;
+    if (built.length > 0 && pool.hasRoom) this.attempt(() => file.write(run, built, evicts));
+    return done;
+  }
+
+  /**
+   * Names the region of a block; null if there is no pool. It first builds the inherited pages that the pool has
+   * as of other LSNs. Other branches have read those, and each would cost this one a request. Throws
+   * PAGE_NOT_APPLIED.
+   */
+  *regionInSteps(rel: RelFileLocator, blkno: number, at: Lsn): Generator<void, RegionNames | null> {
+    const first = blkno - (blkno % REGION_BLOCKS);
+    let region = this.survey(rel, first, at);
+    if (region === null) return null;
+    const { names, presence } = region;
+    const stale = presence.flatMap((is, i) => (is === 'stale' && names[i]!.depth > 0 ? [first + i] : []));
+    if (stale.length > 0 && this.pool.hasRoom) {
+      yield* this.refreshInSteps(rel, stale, at);
+      region = this.survey(rel, first, at);
+      if (region === null) return null;
+    }
+    const { nblocks } = this.store.parts.forks.current(rel, ForkNumber.main);
+    return {
+      poolId: region.file.id,
+      sets: region.file.setCount,
+      names: packNames(region.names),
+      isPooled: region.presence[blkno - first] === 'present',
+      blocks: Math.max(0, Math.min(nblocks - first, REGION_BLOCKS)),
+      pooled: region.presence.filter((is) => is === 'present').length,
+      inherited: region.names.filter(({ depth }) => depth > 0).length,
+    };
+  }
+
+  private survey(
+    rel: RelFileLocator,
+    first: number,
+    at: Lsn,
+  ): { file: PoolFile; names: StoredName[]; presence: Presence[] } | null {
+    this.store.partsAsOf(at, null);
+    const file = this.pool.file();
+    if (file === null) return null;
+    const names = this.names.of(rel, first, REGION_BLOCKS, at);
+    const presence: Presence[] = [];
+    for (let i = 0; i < REGION_BLOCKS; i += POOL_RUN) {
+      const run: NamedRun = { rel, first: first + i, names: names.slice(i, i + POOL_RUN) };
+      const found = this.attempt(() => file.probe(run));
+      if (found === null) return null;
+      presence.push(...found);
+    }
+    return { file, names, presence };
+  }
+
+  private *refreshInSteps(rel: RelFileLocator, blocks: readonly number[], at: Lsn): Generator<void, void> {
+    for (const [i, blkno] of blocks.entries()) {
+      if (i % REFRESHED_PER_STEP === 0) yield;
+      try {
+        if (this.store.holdings.holds(rel.relNumber, ForkNumber.main, blkno))
+          this.readPages(rel, ForkNumber.main, blkno, 1, at, scratch, null);
+      } catch (err) {
+        if (isDbError(err)) return; // a compute that needs the page gets this error itself
+        throw err;
+      }
+    }
+  }
+
+  private attempt<T>(use: () => T): T | null {
+    try {
+      return use();
+    } catch (err) {
+      this.pool.failed(err);
+      return null;
+    }
+  }
+}
+
+/** The page agent clears the marks of dead entries, and readers of the pool bypass it. */
+function toPool(index: number, page: Buffer, version: Lsn, { since, at }: StoredName): PageToPool {
+  const isUnmarked = hasDeadEntries(page);
+  // The version of a page of zeros does not say since when it has been so.
+  const from = pdUpper(page) === 0 || version === 0 || version > at ? since : version;
+  return { index, page: isUnmarked ? unmarkDeadEntries(Buffer.from(page)) : page, from, isUnmarked };
+}

@@ -1,0 +1,331 @@
+/**
+ * The page pool that a cluster's nodes on one host share: where its file is, and when that is made and removed.
+ * Any node may remove it at any time, and the next read makes another. docs/architecture/pool.md says when one must.
+ */
+import { createHash, createHmac, randomBytes } from 'node:crypto';
+import fs from 'node:fs';
+import { totalmem } from 'node:os';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import type { Logger } from 'pino';
+import { errorMessage } from '../../engine/errors.js';
+import { ownRelease } from '../../engine/package-root.js';
+import { differenceReporter } from '../../engine/pages/pool/check.js';
+import type { Pool } from '../../engine/pages/pool/names.js';
+import { PoolFile, setsFor } from '../../engine/pages/pool/pool-file.js';
+import type { StorageConfig } from '../config.js';
+
+const SHARED_MEMORY = '/dev/shm';
+const FILE_NAME = /^pool-[0-9a-f]{32}(\.\d+)?$/;
+/** In the node's directory, from a clean stop to the next start. */
+const TOKEN_FILE = 'pool-token';
+/** The rest of the header's block: the tokens of nodes, and the directory that has the nodes' own. */
+const TOKENS = { at: 1024, count: 96, bytes: 32 } as const;
+const OWNER = { at: 4096, bytes: 4096 } as const;
+/** How long a node may go on using a file that has been removed. Its pages are right, but nobody finds them. */
+const CHECK_MS = 1000;
+const COMPLAIN_MS = 600_000;
+const DEFAULT_BYTES_MAX = 4 * 1024 ** 3;
+const MEMORY_SHARE = 1 / 8;
+/** PostgreSQL needs /dev/shm too. By default the pool takes this share of it, and it always leaves as much free. */
+const FILE_SYSTEM_SHARE = 1 / 4;
+const { O_RDWR, O_NOFOLLOW } = fs.constants;
+
+type PoolConfig = Pick<StorageConfig, 'pool' | 'dir' | 'nodeId' | 'volumeId'>;
+
+export class HostPool implements Pool {
+  /** Only members of the cluster can work the name out, and other accounts cannot list the directory. */
+  readonly path: string;
+  readonly isKept: boolean;
+  readonly onDifference = differenceReporter();
+  hasRoom = true;
+  /** Called when this node has begun to use another file, or none. */
+  onReplaced: (() => void) | null = null;
+  private readonly directory: string;
+  /** The parent of the nodes' directories, and its identity, which differs in a copy. */
+  private readonly owner: string;
+  private readonly ownerId: string;
+  private readonly spaces = new Map<string, Buffer>();
+  private readonly releasing = new Set<Promise<void>>();
+  private current: PoolFile | null = null;
+  private checkAtMs = 0;
+  private complainAtMs = 0;
+  private isOn = false;
+
+  constructor(
+    private readonly config: PoolConfig,
+    secret: Buffer,
+    private readonly logger: Logger,
+  ) {
+    const { directory } = config.pool;
+    this.isKept = directory !== null;
+    this.directory = directory ?? path.join(SHARED_MEMORY, `openaurora-pools-${process.geteuid?.()}`);
+    fs.mkdirSync(config.dir, { recursive: true, mode: 0o700 });
+    this.owner = fs.realpathSync(path.dirname(config.dir));
+    const { dev, ino } = fs.statSync(this.owner, { bigint: true });
+    this.ownerId = `${dev}:${ino}`;
+    const name = createHmac('sha256', secret).update(`pool ${config.volumeId} ${this.owner}`).digest('hex');
+    this.path = path.join(this.directory, `pool-${name.slice(0, 32)}`);
+  }
+
+  /** Eight bytes; null while there is no file. */
+  get id(): Buffer | null {
+    return this.current?.id ?? null;
+  }
+
+  /** The memory that the pool takes now, and the most that it will take. */
+  get size(): { usedBytes: number; limitBytes: number } {
+    const file = this.file(false);
+    const usedBytes = file ? fs.fstatSync(file.fd).blocks * 512 : 0;
+    return {
+      usedBytes,
+      limitBytes: file?.bytes ?? (this.isOn ? (this.attempt(() => this.limit()) ?? 0) : 0),
+    };
+  }
+
+  /**
+   * Call it once the node has its directory to itself. Unless the node continues from a clean stop, its volumes may
+   * have another history than the pool's pages, so the file is removed. After a failure this node has no pool.
+   */
+  start(): void {
+    const { bytes } = this.config.pool;
+    this.attempt(() => {
+      const token = this.takeToken();
+      if (bytes === 0 || !(this.isKept || fs.existsSync(SHARED_MEMORY))) return;
+      this.makeDirectory();
+      if (!this.continues(token)) this.remove(this.path);
+      this.isOn = true;
+      this.removeOrphans();
+    });
+  }
+
+  /** Call it when the stores are closed. */
+  async stop(): Promise<void> {
+    const { isOn } = this;
+    const file = this.isKept ? this.file(false) : null;
+    this.isOn = false;
+    if (file) await this.leaveToken(file).catch((err: unknown) => this.failed(err));
+    else if (isOn && !this.isKept) this.attempt(() => this.remove(this.path));
+    this.use(null);
+    await Promise.all(this.releasing);
+  }
+
+  /** `creates`: whether a missing file is made. */
+  file(creates = true): PoolFile | null {
+    if (!this.isOn) return null;
+    const nowMs = performance.now();
+    if (nowMs < this.checkAtMs) return this.current;
+    const isChecked = this.attempt(() => this.check(creates)) !== undefined;
+    if (this.current || !isChecked) this.checkAtMs = nowMs + CHECK_MS;
+    return this.current;
+  }
+
+  /** Makes the next call of file() look at the directory. */
+  doubt(): void {
+    if (this.current) this.checkAtMs = 0;
+  }
+
+  space(volumeId: string): Buffer {
+    let space = this.spaces.get(volumeId);
+    if (!space) {
+      const hash = createHash('sha256').update(this.current!.id).update(`${this.ownerId} ${volumeId}`);
+      this.spaces.set(volumeId, (space = hash.digest().subarray(0, 8)));
+    }
+    return space;
+  }
+
+  discard(): void {
+    if (!this.isOn) return;
+    this.use(null);
+    this.checkAtMs = 0;
+    this.isOn = this.attempt(() => this.remove(this.path)) !== undefined;
+  }
+
+  failed(err: unknown): void {
+    this.hasRoom = false;
+    if (performance.now() < this.complainAtMs) return;
+    this.complainAtMs = performance.now() + COMPLAIN_MS;
+    this.logger.warn(
+      { err: errorMessage(err).replaceAll(this.path, 'the pool') },
+      `the page pool in ${this.directory} cannot be used fully, so more pages are built`,
+    );
+  }
+
+  private attempt<T>(work: () => T): T | null | undefined {
+    try {
+      return work() ?? null;
+    } catch (err) {
+      this.failed(err);
+      return undefined;
+    }
+  }
+
+  private limit(): number {
+    const { bytes } = this.config.pool;
+    if (bytes !== null) return bytes;
+    const { blocks, bsize } = fs.statfsSync(this.directory);
+    const memory = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+    return Math.floor(Math.min(DEFAULT_BYTES_MAX, memory * MEMORY_SHARE, blocks * bsize * FILE_SYSTEM_SHARE));
+  }
+
+  /** Anybody can create a name in /dev/shm. The account of PostgreSQL must be able to pass through. */
+  private makeDirectory(): void {
+    const { directory } = this;
+    if (fs.mkdirSync(directory, { recursive: true, mode: 0o711 }) !== undefined)
+      fs.chmodSync(directory, 0o711);
+    const found = this.isKept ? fs.statSync(directory) : fs.lstatSync(directory);
+    if (!found.isDirectory() || found.uid !== process.geteuid?.() || (found.mode & 0o066) !== 0)
+      throw new Error(`${directory} must be a directory that this account owns, with mode 0711 or 0700`);
+  }
+
+  private check(creates: boolean): void {
+    const { current } = this;
+    const isSound = current && fs.fstatSync(current.fd).nlink > 0 && PoolFile.header(current.fd) !== null;
+    if (!isSound) {
+      this.use(null);
+      this.use(this.open(creates));
+    }
+    if (!this.current) return;
+    const { bavail, blocks } = fs.statfsSync(this.directory);
+    this.hasRoom = this.isKept || bavail >= blocks * FILE_SYSTEM_SHARE;
+  }
+
+  private open(creates: boolean): PoolFile | null {
+    this.makeDirectory();
+    const found = this.openExisting();
+    if (found || !creates) return found;
+    const draft = `${this.path}.${process.pid}`;
+    fs.rmSync(draft, { force: true });
+    const fd = fs.openSync(draft, 'wx', 0o600);
+    try {
+      PoolFile.create(fd, setsFor(this.limit()));
+      fs.writeSync(fd, this.owner, OWNER.at);
+      fs.linkSync(draft, this.path);
+    } catch (err) {
+      if ((err as NodeJS.ErrnoException).code !== 'EEXIST') throw err; // another node was quicker
+    } finally {
+      fs.closeSync(fd);
+      fs.rmSync(draft, { force: true });
+    }
+    return this.openExisting();
+  }
+
+  /** Removes a file that is no pool. */
+  private openExisting(): PoolFile | null {
+    const fd = openIfExists(this.path);
+    if (fd === null) return null;
+    let file: PoolFile | null = null;
+    try {
+      file = PoolFile.open(fd);
+      if (!file) fs.rmSync(this.path, { force: true });
+      return file;
+    } finally {
+      if (!file) this.release(fd);
+    }
+  }
+
+  private use(file: PoolFile | null): void {
+    if (this.current === file) return;
+    if (this.current) this.release(this.current.fd);
+    this.current = file;
+    this.spaces.clear();
+    this.onReplaced?.();
+  }
+
+  private remove(file: string): void {
+    const fd = openIfExists(file);
+    if (fd === null) return;
+    try {
+      fs.rmSync(file, { force: true });
+    } finally {
+      this.release(fd);
+    }
+  }
+
+  /** Closes a file. A removed one is emptied first, because computes may keep it open for long. */
+  private release(fd: number): void {
+    const work = async (): Promise<void> => {
+      try {
+        if (fs.fstatSync(fd).nlink === 0) await promisify(fs.ftruncate)(fd, 0);
+      } finally {
+        await promisify(fs.close)(fd);
+      }
+    };
+    const done: Promise<void> = work()
+      .catch((err: unknown) => this.failed(err))
+      .finally(() => this.releasing.delete(done));
+    this.releasing.add(done);
+  }
+
+  /** Removes the pools of clusters that were killed and then deleted, and this one's from before a new secret. */
+  private removeOrphans(): void {
+    for (const name of fs.readdirSync(this.directory)) {
+      const file = path.join(this.directory, name);
+      const fd = FILE_NAME.test(name) && !file.startsWith(this.path) ? openIfExists(file) : null;
+      if (fd === null) continue;
+      const [owner] = readAt(fd, OWNER.at, OWNER.bytes).toString().split('\0');
+      fs.closeSync(fd);
+      if (owner && (owner === this.owner || !fs.existsSync(owner))) this.remove(file);
+    }
+  }
+
+  /** Nodes whose tokens have the same place only make each other start cold. */
+  private get tokenAt(): number {
+    const place = createHash('sha256').update(this.config.nodeId).digest().readUInt32LE(0);
+    const number = Number(this.config.nodeId);
+    return (
+      TOKENS.at +
+      ((Number.isSafeInteger(number) && number >= 0 ? number : place) % TOKENS.count) * TOKENS.bytes
+    );
+  }
+
+  private async leaveToken({ fd }: PoolFile): Promise<void> {
+    const token = randomBytes(TOKENS.bytes);
+    fs.writeSync(fd, stampOf(token), 0, TOKENS.bytes, this.tokenAt);
+    await promisify(fs.fdatasync)(fd);
+    await fs.promises.writeFile(path.join(this.config.dir, TOKEN_FILE), token, { mode: 0o600 });
+  }
+
+  private takeToken(): Buffer | null {
+    const file = path.join(this.config.dir, TOKEN_FILE);
+    if (!fs.existsSync(file)) return null;
+    const token = fs.readFileSync(file);
+    fs.rmSync(file);
+    return token;
+  }
+
+  /** Whether the file is as this node's last stop left it. A token is good for one start. */
+  private continues(token: Buffer | null): boolean {
+    const file = token && this.isKept ? this.openExisting() : null;
+    if (!token || !file) return false;
+    try {
+      const stamp = readAt(file.fd, this.tokenAt, TOKENS.bytes);
+      if (!stamp.equals(stampOf(token)) || file.setCount !== setsFor(this.limit())) return false;
+      fs.writeSync(file.fd, Buffer.alloc(TOKENS.bytes), 0, TOKENS.bytes, this.tokenAt);
+      fs.fdatasyncSync(file.fd);
+      return true;
+    } finally {
+      fs.closeSync(file.fd);
+    }
+  }
+}
+
+/** Another release may build a page differently. */
+function stampOf(token: Buffer): Buffer {
+  return createHash('sha256').update(token).update(ownRelease()).digest();
+}
+
+function openIfExists(file: string): number | null {
+  try {
+    return fs.openSync(file, O_RDWR | O_NOFOLLOW);
+  } catch (err) {
+    if ((err as NodeJS.ErrnoException).code === 'ENOENT') return null;
+    throw err;
+  }
+}
+
+function readAt(fd: number, offset: number, length: number): Buffer {
+  const bytes = Buffer.alloc(length);
+  fs.readSync(fd, bytes, 0, length, offset);
+  return bytes;
+}
