@@ -19,7 +19,7 @@ export interface Announcement {
 
 interface Stored extends Announcement {
   readonly pid: number;
-  /** An argument of the process, because pids are reused. */
+  /** Its last argument as the system shows it, because pids are reused. */
   readonly argument: string;
   /** A copy of the cluster's directory must not hand out the original's gateway. */
   readonly runDir: string;
@@ -36,7 +36,7 @@ export function announce(runDir: string, announcement: Announcement): () => void
   const stored: Stored = {
     ...announcement,
     pid: process.pid,
-    argument: process.argv[2] ?? '',
+    argument: readIfThere('/proc/self/cmdline')?.split('\0').at(-2) ?? '',
     runDir: realpathSync(runDir),
     sinceMs: Date.now(),
   };
