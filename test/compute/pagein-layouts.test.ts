@@ -66,7 +66,6 @@ const CONSTANTS: Record<string, string> = {
   PG_BACKUP_START: 'F_PG_BACKUP_START',
   DEFAULT_TABLESPACE: 'DEFAULTTABLESPACE_OID',
   GLOBAL_TABLESPACE: 'GLOBALTABLESPACE_OID',
-  ROLES_BY_OID: 'AUTHOID',
   ACCESS_SHARE_LOCK: 'AccessShareLock',
   INVALID_DATABASE: 'DATCONNLIMIT_INVALID_DB',
   CANCEL_REQUEST: 'CANCEL_REQUEST_CODE',
@@ -128,7 +127,6 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct naming', 'ListenStmt', 'tag:type name:conditionname'],
   ['struct naming', 'UnlistenStmt', 'tag:type name:conditionname'],
   ['struct naming', 'DeclareCursorStmt', 'tag:type name:portalname'],
-  ['struct naming', 'VariableShowStmt', 'tag:type name'],
   ['struct wal_usage', 'WalUsage', 'records:wal_records images:wal_fpi bytes:wal_bytes'],
   ['struct slot', 'ReplicationSlot', 'name:data.name database:data.database'],
   ['struct decoded_record', 'DecodedXLogRecord', 'info:header.xl_info main_data'],
@@ -151,12 +149,6 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
     'FormData_pg_database',
     `oid name:datname owner:datdba encoding locale_provider:datlocprovider is_template:datistemplate
      allows_connections:datallowconn has_login_trigger:dathasloginevt connection_limit:datconnlimit`,
-  ],
-  [
-    'struct role',
-    'FormData_pg_authid',
-    `oid name:rolname is_superuser:rolsuper inherits:rolinherit creates_roles:rolcreaterole
-     creates_databases:rolcreatedb can_log_in:rolcanlogin`,
   ],
   [
     'struct message',

@@ -8,7 +8,7 @@ import net from 'node:net';
 import { Client, neon } from '@neondatabase/serverless';
 import fc from 'fast-check';
 import { WebSocket } from 'ws';
-import { FAILURES_MAX } from '../../src/gateway/sql/limits.js';
+import { FAILURES_MAX, GUESS_MS } from '../../src/gateway/sql/limits.js';
 import {
   CANCEL_REQUEST,
   cstring,
@@ -127,7 +127,7 @@ describe("the limits of a gateway's SQL port", function () {
       '{"queries":[null]}',
     ];
     const cases: Parameters<SqlGateway['post']>[] = [
-      ...[...bodies, '{"query":"","params":[{}]}', '{"query":"a\\u0000"}'].map((body): [string] => [body]),
+      ...[...bodies, '{"query":"","params":{}}', '{"query":"a\\u0000"}'].map((body): [string] => [body]),
       ['{"query":""}', { 'neon-connection-string': 'postgresql://app:secret@[/x' }],
       ['{"query":""}', { 'neon-connection-string': `${urlOf()}?options=${'x'.repeat(11_000)}` }],
       ['{"query":""}', { 'content-type': ';' }],
@@ -217,14 +217,29 @@ describe("the limits of a gateway's SQL port", function () {
       `select repeat('x', ${THOROUGH ? 900 : 100} * ${MIB})`,
       `select repeat(chr(1), ${SIZE - 1000})`,
       `do $$ begin raise '%', repeat('x', ${SIZE * 2}); end $$`,
+      `do $$ begin raise notice '%', repeat('x', ${SIZE * 2}); end $$`,
+      `do $$ begin loop raise notice '%', repeat('x', 10000); end loop; end $$`,
+      `insert into item select generate_series(1, 3) returning repeat('x', ${SIZE / 2})`,
     ])
       await assert.rejects(sql.query(text), TOO_LARGE, text);
+    await assert.rejects(sql.query(`select repeat(chr(1), ${SIZE - 1000})::int`), {
+      ...TOO_LARGE,
+      detail: /SQLSTATE 22P02, .* invalid input syntax/,
+    });
     await assert.rejects(sql.transaction([sql`insert into item values (1)`, sql.query(endless)]), {
       ...TOO_LARGE,
       hint: /rolled back/,
     });
     await eventually('the queries have ended', async () => (await count(`state <> 'idle'`)) === 0);
     assert.deepEqual(await sql`table item`, []);
+    await assert.rejects(
+      sql.transaction([sql`insert into item values (1)`, sql`commit`, sql.query(endless)]),
+      {
+        ...TOO_LARGE,
+        hint: /^Query 2 of the batch ended its transaction(?!.*rolled back)/,
+      },
+    );
+    assert.deepEqual(await sql`table item`, [{ id: 1 }]);
   });
 
   it('bound the memory of clients that stop sending, and serve small requests meanwhile', async () => {
@@ -275,6 +290,19 @@ describe("the limits of a gateway's SQL port", function () {
     assert.deepEqual(codes, [...times(10, () => '53300'), ...times(CONNECTIONS, () => 'ok')]);
   });
 
+  it("end a request's wait for a session at its connect_timeout", async () => {
+    const direct = await directClient(cluster);
+    await direct.query('select pg_advisory_lock(1)');
+    const requests = times(POOL_SIZE, () => codeOf(sql`select pg_advisory_xact_lock(1)`));
+    await eventually('the pool is full', async () => (await count(`wait_event = 'advisory'`)) === POOL_SIZE);
+    await assert.rejects(neon(`${urlOf()}?connect_timeout=1`)`select 1`, /connect_timeout of 1 s/);
+    await direct.end();
+    assert.deepEqual(
+      await Promise.all(requests),
+      times(POOL_SIZE, () => 'ok'),
+    );
+  });
+
   thorough('close connections that are too slow', async () => {
     const reader = connect(request(`select repeat('x', ${SIZE - 1000})`)).pause();
     const slow = [connect(), connect('POST /sql HTTP/1.1\r\n'), connect(head(100), '{')];
@@ -290,27 +318,30 @@ describe("the limits of a gateway's SQL port", function () {
     assert.ok(reader.bytesRead < SIZE - 1000);
   });
 
-  it('answer only so many guesses of a password, however many run at once', async () => {
-    const guess = async (i: number): Promise<string> => {
-      const url = urlOf('main', `secret guess ${i}`);
-      if (i % 2 === 0) return codeOf(neon(url)`select 1`);
+  it('slow down the guessing of a password, and lock nobody out', async () => {
+    await cluster.sql(`create role other login password 'secret of other'`);
+    const overWebSocket = async (url: string): Promise<string> => {
       const client = new Client(url);
       await client.connect();
       return Promise.resolve(codeOf(client.query('select 1'))).finally(() => client.end());
     };
+    const guess = (i: number): PromiseLike<string> => {
+      const url = urlOf('main', `secret guess ${i}`);
+      return i % 2 === 0 ? codeOf(neon(url)`select 1`) : overWebSocket(url);
+    };
+    const application = connect(request('select 1'));
+    const answers = (): number => application.answer.split('200 OK').length - 1;
+    await eventually('the application is served', () => answers() === 1);
+
+    const [begunMs, delayed] = [performance.now(), 12];
+    const guesses = times(FAILURES_MAX + 1 + delayed, guess);
+    await Promise.all(guesses.slice(0, FAILURES_MAX));
+    application.write(request('select 1'));
+    assert.equal(await overWebSocket(urlOf('main', 'secret of other', 'other')), 'ok');
+    assert.equal(await overWebSocket(urlOf()), 'ok');
+    await eventually('the application is still served', () => answers() === 2);
+    assert.deepEqual(new Set(await Promise.all(guesses)), new Set(['28P01']));
+    assert.ok(performance.now() - begunMs >= (delayed - 1) * GUESS_MS);
     await isServing();
-    const codes = await Promise.all(times(FAILURES_MAX * 3, guess));
-    assert.deepEqual(codes.sort(), [
-      ...times(FAILURES_MAX * 2, () => '28000'),
-      ...times(FAILURES_MAX, () => '28P01'),
-    ]);
-    // Otherwise a session in the pool would tell which guess is right.
-    await assert.rejects(isServing(), { code: '28000', message: /too many failed logins/ });
-    if (THOROUGH)
-      await eventually(
-        'the minute is over',
-        async () => (await codeOf(isServing())) === 'ok',
-        2 * PATIENCE_MS,
-      );
   });
 });

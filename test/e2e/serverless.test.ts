@@ -160,7 +160,90 @@ describe("Neon's serverless driver", function () {
       await Promise.all([pool.end(), client.end()]);
     }
     await assert.rejects(sql`select 1; select 2`, { code: '42601' });
-    await assert.rejects(sql`copy item from stdin`, { code: '57014' });
+  });
+
+  it('has COPY and a token refused, without any change', async () => {
+    const before = (await direct.query('table item')).rows;
+    await direct.query('create view names as select distinct 1 as id');
+    for (const [text, code] of [
+      ['copy item from stdin', '57014'],
+      ['copy names from stdin', '42809'],
+      ['copy item to stdout', '0A000'],
+      ['copy (delete from item returning *) to stdout', '0A000'],
+    ] as const) {
+      await assert.rejects(sql.query(text), { code }, text);
+      await assert.rejects(sql.transaction([sql`update item set n = 5`, sql.query(text)]), { code }, text);
+    }
+    await assert.rejects(neon(urlOf(), { authToken: 'token' })`delete from item`, { code: '0A000' });
+    neonConfig.webSocketConstructor = class extends WebSocket {
+      constructor(address: string) {
+        super(address, { headers: { authorization: 'Bearer token' } });
+      }
+    };
+    await assert
+      .rejects(overWebSocketValue(urlOf(), 'delete from item'), { code: '0A000' })
+      .finally(() => gateway.aimDriver());
+    assert.deepEqual((await direct.query('table item')).rows, before);
+  });
+
+  it("need not be the client: a request without Neon's modes has JSON values in both directions", async () => {
+    const ask = async (body: object): Promise<{ rows: unknown[]; results: { rows: unknown[] }[] }> => {
+      const init = {
+        method: 'POST',
+        headers: { 'neon-connection-string': urlOf() },
+        body: JSON.stringify(body),
+      };
+      return (await fetch(`http://${gateway.address}/sql`, init)).json() as never;
+    };
+    const row = {
+      ...{
+        int4: -7,
+        int8: '9007199254740993',
+        float8: 1e-30,
+        float4: 'NaN',
+        bool: false,
+        text: null,
+        jsonb: { a: [1, '"'] },
+      },
+      ...{
+        _int4: [
+          [1, null],
+          [3, 4],
+        ],
+        _bool: [true],
+        _json: [{ a: '\\' }, 2],
+        _date: ['2024-02-29'],
+        _uuid: [],
+      },
+      _text: ['a,b', 'NULL', null, '', '{"\\\n', 'plain'],
+    };
+    const query = `select ${Object.keys(row)
+      .map((type, i) => `$${i + 1}::${type} as ${type}`)
+      .join()}`;
+    const params = Object.values(row);
+    assert.deepEqual((await ask({ query, params })).rows, [row]);
+    const { results } = await ask({
+      queries: [{ query, params, arrayMode: true }, { query: `select '[0:0]={1}'::int[] a` }],
+    });
+    assert.deepEqual(
+      results.map(({ rows }) => rows),
+      [[params], [{ a: [1] }]],
+    );
+    // PostgreSQL's catalog says which types are arrays, and of what.
+    const types = (
+      await direct.query<{ name: string }>(
+        `select typname as name from pg_type where oid < 10000 and typname ~ '^_' and typdelim = ','`,
+      )
+    ).rows;
+    const [empty] = (
+      await ask({
+        query: `select ${types.flatMap(({ name }) => (/^_(record|cstring|gtsvector|pg_)/.test(name) ? [] : `'{}'::${name}`)).join()}`,
+      })
+    ).rows;
+    assert.deepEqual(
+      Object.entries(empty!).filter(([, value]) => !Array.isArray(value)),
+      [],
+    );
   });
 
   it('runs a batch as one transaction, in the mode that it asks for', async () => {
@@ -183,17 +266,28 @@ describe("Neon's serverless driver", function () {
     ]);
     assert.equal((await direct.query('select from item where id = 10')).rowCount, 1);
     assert.deepEqual(await sql.transaction([]), []);
+    for (const [id, ending] of [
+      [11, 'commit'],
+      [12, 'commit and chain'],
+    ] as const) {
+      const batch = [sql`insert into item values (${id}, 1)`, sql.query(ending), sql`select 1 / 0`];
+      await assert.rejects(sql.transaction(batch), {
+        code: '22012',
+        hint: /^Query 2 .* may have been committed/,
+      });
+      assert.equal((await direct.query('select from item where id = $1', [id])).rowCount, 1);
+    }
   });
 
-  it('reuses a session, and finds nothing of the previous request in it', async () => {
+  it('finds nothing of the previous request', async () => {
     await cluster.sql('create role other; grant other to app');
-    const state = `select pg_backend_pid(), current_user, current_setting('search_path') path,
-      coalesce(current_setting('app.tenant', true), '') tenant, to_regclass('pg_temp.mine') temporary,
+    const state = `select current_user, current_setting('search_path') path,
+      current_setting('app.tenant', true) tenant, to_regclass('pg_temp.mine') temporary,
       (select count(*) from pg_locks where locktype = 'advisory') locks,
       (select count(*) from pg_cursors where name <> '') cursors,
       (select count(*) from pg_prepared_statements) prepared, (select count(*) from pg_listening_channels()) channels,
       current_setting('transaction_read_only') reading`;
-    const fresh = await sql.query(state);
+    const fresh = (await direct.query(state)).rows;
     const leaving = [
       ...['create temp table mine ()', `select pg_advisory_lock(1), nextval('runs')`, 'listen news'],
       ...['declare c cursor with hold for select 1', 'prepare p as select 1', `set app.tenant = 'a'`],
@@ -227,13 +321,13 @@ describe("Neon's serverless driver", function () {
       ],
       [`alter role clerk password 'secret 2'`, '28P01', 'select'],
     ]) {
-      assert.equal(await pid(url), await pid(url));
+      await pid(url);
       await assert.rejects(pid(urlOf('main', 'secret guess', 'clerk')), WRONG_PASSWORD);
       await cluster.sql(change!);
       for (const valueOf of BOTH_WAYS) await assert.rejects(valueOf(url, 'select 1'), { code });
       await cluster.sql(undo!);
     }
-    assert.equal(await pid(changed), await pid(changed));
+    await pid(changed);
     await cluster.sql(`alter role clerk set work_mem = '99kB'`);
     assert.equal(await overHttpValue(changed, 'show work_mem'), '99kB');
     await cluster.sql('drop role clerk');
@@ -273,12 +367,16 @@ describe("Neon's serverless driver", function () {
       suspendAfterMs: 3_600_000,
     });
     const url = urlOf('preview', 'secret of preview');
-    const { label } = await branches.get('preview');
-    const byOption = `${url.replace('preview.localhost', '127.0.0.1:6432')}?options=endpoint%3D${label}`;
+    const { label, url: handedOut } = await branches.get('preview');
+    const byOption = handedOut!;
     const rows = 'select count(*)::int from item where id = 77';
     await overHttpValue(url, 'insert into item values (77, 1)');
     for (const valueOf of BOTH_WAYS) {
-      for (const one of [url, byOption, urlOf(`${label}-pooler`, 'secret of preview')])
+      for (const one of [
+        url,
+        byOption,
+        ...[label, 'preview'].map((one) => urlOf(`${one}-pooler`, 'secret of preview')),
+      ])
         assert.equal(await valueOf(one, rows), 1);
       assert.equal(await valueOf(urlOf(), rows), 0);
       await assert.rejects(valueOf(urlOf('main', 'secret of preview'), rows), WRONG_PASSWORD);
@@ -292,11 +390,9 @@ describe("Neon's serverless driver", function () {
     const { computes } = await cluster.manager.forBranch('preview');
     const [primary] = await computes.list('primary');
     for (const valueOf of BOTH_WAYS) {
-      await pid(url); // a session is in the pool
       await computes.suspend(primary!.name);
       assert.equal(await valueOf(url, rows), 1);
     }
-    await pid(url);
     await branches.reset('preview', { preserveAs: 'former' });
     for (const valueOf of BOTH_WAYS) assert.equal(await valueOf(url, rows), 0);
   });
@@ -321,7 +417,6 @@ describe("Neon's serverless driver", function () {
     const terminate = `select pg_terminate_backend(pid, 60000) from pg_stat_activity where `;
     await cluster.sql(`${terminate} wait_event = 'PgSleep'`);
     await failed;
-    await cluster.sql(`${terminate} pid = ${await pid()}`);
     assert.deepEqual(await sql`select nextval('runs')::int`, [{ nextval: 3 }]);
   });
 

@@ -1,8 +1,15 @@
 /** The pure parts of the gateway's SQL port: reading requests, and the limits across clients. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { FailedLogins, FAILURES_MAX, MemoryBudget, SMALL_BYTES } from '../../src/gateway/sql/limits.js';
-import { credentialsInHeaders, ValueCounter, workOf } from '../../src/gateway/sql/request.js';
+import { credentialsInHeaders } from '../../src/gateway/sql/credentials.js';
+import {
+  FailedLogins,
+  FAILURES_MAX,
+  GUESS_MS,
+  MemoryBudget,
+  SMALL_BYTES,
+} from '../../src/gateway/sql/limits.js';
+import { ValueCounter, workOf } from '../../src/gateway/sql/request.js';
 
 const MIB = 2 ** 20;
 const MODES = { 'neon-raw-text-output': 'true', 'neon-array-mode': 'true' };
@@ -38,9 +45,71 @@ describe('a request to the SQL port', () => {
   });
 
   it('cannot add parameters to the startup packet, and is not quoted in the refusal', () => {
-    assert.doesNotMatch(read('postgresql://u:p@h/d?replication=true&user=x').packet.toString(), /repl|x/);
     for (const url of ['postgresql://u%00a%00b:hidden@h/d', 'postgresql://u:hidden@h', 'http://u:hidden@h/d'])
       assert.throws(() => read(url), { code: '08P01', message: /^the header \S+ is missing or invalid$/ });
+  });
+
+  it('has each parameter of its URL applied or refused, unless it is about the connections of a client', () => {
+    const startup = (search: string): string =>
+      read(`postgres://u:p@h/d?${search}`).packet.toString('utf8', 8);
+    const plain = startup('');
+    assert.equal(startup('sslmode=require&channel_binding=require&schema=public&connection_limit=1'), plain);
+    for (const [search, expected] of [
+      ['user=x', 'user\0x'],
+      ['statement_timeout=5', 'statement_timeout\x005'],
+      ['fallback_application_name=a', 'application_name\0a'],
+      ['application_name=b&fallback_application_name=a', 'application_name\0b'],
+    ])
+      assert.ok(startup(search!).includes(`${expected}\0`), search);
+    assert.equal(read('postgres://u:p@h/d?host=dev.db.test').namings[0]!.text, 'dev');
+    assert.equal(read('postgres://u:p@h/d?connect_timeout=3').timeoutMs, 3000);
+    for (const search of [
+      ...[
+        'replication=true',
+        'search_path=a',
+        'branch=dev',
+        'schema=app',
+        'client_encoding=latin1',
+        'sslkey=a',
+      ],
+      ...['target_session_attrs=standby', 'dbname=other', 'constructor=1'],
+    ])
+      assert.throws(() => startup(search), { code: '0A000' }, search);
+    for (const search of ['options=branch%3Ddev&options=branch%3Dmain', 'connect_timeout=soon'])
+      assert.throws(() => startup(search), { code: '08P01' }, search);
+  });
+
+  it('is refused for a header or field that would have no effect', () => {
+    for (const [headers, body, code] of [
+      [{ 'neon-batch-timeout': '1' }, '{"query":""}', '0A000'],
+      [{ 'neon-array-mode': 'yes' }, '{"query":""}', '08P01'],
+      [{}, '{"query":"","parameters":[]}', '0A000'],
+      [{}, '{"query":"","queries":[]}', '0A000'],
+      [{}, '{"queries":[{"query":"","readOnly":true}]}', '0A000'],
+      [{}, '{"query":"","arrayMode":1}', '08P01'],
+      [{}, `{"query":"","params":${'['.repeat(5000)}${']'.repeat(5000)}}`, '54000'],
+    ] as const)
+      assert.throws(() => workOf(headers, body), { code }, body);
+    assert.equal(workOf({ 'neon-batch-read-only': 'true' }, '{"query":""}').begin, 'begin read only');
+  });
+
+  it('has its parameters turned into text, with all digits of their numbers', () => {
+    const texts = (params: string): unknown =>
+      workOf({}, `{"query":"1 \\" 2","params":${params}}`).statements[0]!.params;
+    assert.deepEqual(
+      texts('[9007199254740993, -1.10e+400, true, null, "7\\\\", [[1, null], ["\\"", {"a": 0.10}]]]'),
+      [
+        ...['9007199254740993', '-1.10e+400', 'true', null, '7\\'],
+        String.raw`{{"1",NULL},{"\"","{\"a\":0.10}"}}`,
+      ],
+    );
+    fc.assert(
+      fc.property(fc.json(), (json) => {
+        const [text] = texts(`[{"a":${json}}]`) as [string];
+        assert.deepEqual(JSON.parse(text), { a: JSON.parse(json) });
+      }),
+      { seed: 1 },
+    );
   });
 
   it('begins a batch with the modes of its headers, and with no other words', () => {
@@ -69,32 +138,36 @@ describe('a request to the SQL port', () => {
 });
 
 describe('the memory of the SQL port', () => {
-  it('limits each share and their sum, always has room for small ones, and comes back', () => {
+  it('limits each reservation and their sum, always has room for small ones, and comes back', () => {
     const budget = new MemoryBudget(MIB);
-    assert.equal(budget.share('result').hold(MIB + 1)?.sqlstate, '54000');
-    const large = Array.from({ length: 8 }, () => budget.share('request'));
-    for (const share of large) assert.equal(share.hold(MIB), null);
-    assert.equal(budget.share('request').hold(MIB)?.sqlstate, '53200');
-    assert.equal(budget.share('request').hold(5000, 5000)?.sqlstate, '53200');
-    assert.equal(budget.share('request').hold(SMALL_BYTES), null);
+    assert.equal(budget.reserve('result').hold(MIB + 1)?.sqlstate, '54000');
+    const large = Array.from({ length: 8 }, () => budget.reserve('request'));
+    for (const one of large) assert.equal(one.hold(MIB), null);
+    assert.equal(budget.reserve('request').hold(MIB)?.sqlstate, '53200');
+    assert.equal(budget.reserve('request').hold(5000, 5000)?.sqlstate, '53200');
+    assert.equal(budget.reserve('request').hold(SMALL_BYTES), null);
     large[0]!.release();
     large[0]!.hold(MIB);
-    assert.equal(budget.share('request').hold(MIB), null);
+    assert.equal(budget.reserve('request').hold(MIB), null);
   });
 });
 
 describe('failed logins', () => {
-  it('lock one source out until its minute is over, and the same credentials count once', () => {
+  it('delay their source when there are many in a minute, and the same password counts once', () => {
     const failed = new FailedLogins();
     for (let i = 0; i < 100; i++) failed.add('stale', 'old password', 0);
-    for (let i = 0; i < FAILURES_MAX; i++) {
-      assert.equal(failed.refusal('guessing', i), null);
-      failed.add('guessing', `guess ${i}`, i);
-    }
-    assert.equal(failed.refusal('stale', 100), null);
-    assert.equal(failed.refusal('guessing', 59_000)?.hint, 'Try again in 1 s.');
-    assert.equal(failed.refusal('guessing', 60_000), null);
-    for (let i = 0; i < FAILURES_MAX; i++) failed.add('guessing', `guess ${i}`, 60_000);
-    assert.equal(failed.refusal('guessing', 60_000)?.hint, 'Try again in 60 s.');
+    for (let i = 0; i < FAILURES_MAX; i++) failed.add('guessing', `guess ${i}`, 0);
+    assert.equal(failed.delayMs('guessing', 0), 0);
+    for (const guess of ['a', 'b', 'b', 'c']) failed.add('guessing', guess, 1000);
+    assert.deepEqual(
+      [
+        failed.delayMs('stale', 1000),
+        failed.delayMs('guessing', 1000),
+        failed.delayMs('guessing', 1000 + 3 * GUESS_MS),
+      ],
+      [0, 3 * GUESS_MS, 0],
+    );
+    failed.add('guessing', 'in the next minute', 60_000);
+    assert.equal(failed.delayMs('guessing', 60_000), 0);
   });
 });

@@ -5,6 +5,7 @@
 import pg from 'pg';
 import { cstring, message, ZERO } from '../../pgwire/frames.js';
 import type { Refusal } from '../../pgwire/startup.js';
+import { stringPieces } from './rows.js';
 
 /** The fields that the driver copies into its error, besides the message. */
 const FIELDS = [
@@ -20,6 +21,15 @@ export function malformed(text: string, hint?: string): pg.DatabaseError {
   return refused({ sqlstate: '08P01', message: text, hint });
 }
 
+export function unsupported(text: string, hint?: string): pg.DatabaseError {
+  return refused({ sqlstate: '0A000', message: text, hint });
+}
+
+/** Quotes the name of a header, field or parameter. Other text in its place may be a piece of a password. */
+export function quotedName(name: string): string {
+  return /^[a-z_-]{1,40}$/i.test(name) ? `"${name}"` : '(not shown)';
+}
+
 export const CLIENT_GONE: Refusal = { sqlstate: '57014', message: 'the client has disconnected' };
 
 /** An unexpected error is for the operator, and the client learns only that there was one. */
@@ -29,8 +39,21 @@ export function forClient(err: unknown, report: (err: unknown) => void): pg.Data
   return refused({ sqlstate: 'XX000', message: 'the gateway has failed', hint: "See the gateway's output." });
 }
 
-export function errorAsJson(err: pg.DatabaseError): string {
-  return JSON.stringify({ message: err.message, ...Object.fromEntries(FIELDS.map((f) => [f, err[f]])) });
+/** The error as JSON. Its texts may quote large values. */
+export function* errorPieces(err: pg.DatabaseError): Generator<string> {
+  yield '{"message":';
+  yield* stringPieces(err.message);
+  for (const field of FIELDS) {
+    const text = err[field];
+    if (typeof text !== 'string') continue;
+    yield `,"${field}":`;
+    yield* stringPieces(text);
+  }
+  yield '}';
+}
+
+export function errorAsJson(err: pg.DatabaseError): Buffer {
+  return Buffer.concat(Array.from(errorPieces(err), (piece) => Buffer.from(piece)));
 }
 
 export function errorAsMessage({ severity, code, message: text, detail, hint }: pg.DatabaseError): Buffer {

@@ -15,7 +15,7 @@ const NO_MEMORY: Refusal = {
 };
 
 /** The memory of one request, result or WebSocket. */
-export interface Share {
+export interface Reservation {
   /** States what it holds now, and in how many buffers. Returns the reason if that is too much. */
   hold(bytes: number, pieces?: number): Refusal | null;
   /** Gives the memory back for good. */
@@ -25,10 +25,10 @@ export interface Share {
 export class MemoryBudget {
   private used = 0;
 
-  /** `bytesMax`: the limit of each share. */
+  /** `bytesMax`: the limit of each reservation. */
   constructor(private readonly bytesMax: number) {}
 
-  share(what: 'request' | 'result'): Share {
+  reserve(what: 'request' | 'result'): Reservation {
     let counted = 0;
     let isReleased = false;
     return {
@@ -54,38 +54,46 @@ export class MemoryBudget {
   }
 }
 
+/** So many different wrong passwords in a minute cause no delay. */
 export const FAILURES_MAX = 20;
 const FAILURES_MS = 60_000;
+/** Each further one delays the answers to all later logins of its source by this time. */
+export const GUESS_MS = 250;
+/** Beyond this delay, logins are refused. */
+export const DELAY_MS_MAX = 10_000;
 const SOURCES_MAX = 10_000;
 
+interface Failures {
+  readonly sinceMs: number;
+  readonly tried: Set<string>;
+  /** No login is answered before this time. */
+  nextMs: number;
+}
+
 /**
- * Counts the wrong credentials that each source has tried within a minute. The same ones count once: after a
- * password was changed, clients that still have the old one must not lock out those that have the new one.
+ * Slows down the guessing of passwords. It does not lock a source out, because several clients may share one. The
+ * right password waits like a wrong one, or a quick answer would give it away. The same password counts once: after
+ * a change, clients that still have the old one must not delay those that have the new one.
  */
 export class FailedLogins {
   /** In the order of `sinceMs`. */
-  private readonly sources = new Map<string, { readonly sinceMs: number; readonly tried: Set<string> }>();
+  private readonly sources = new Map<string, Failures>();
 
-  /** Returns the reason why a source may not try now. */
-  refusal(source: string, nowMs: number): Refusal | null {
-    const known = this.sources.get(source);
-    const leftMs = known && known.tried.size >= FAILURES_MAX ? known.sinceMs + FAILURES_MS - nowMs : 0;
-    if (leftMs <= 0) return null;
-    return {
-      sqlstate: '28000',
-      message: 'too many failed logins to this branch from this address',
-      hint: `Try again in ${Math.ceil(leftMs / 1000)} s.`,
-    };
+  /** Returns how long a client of the source must wait for the outcome of its login. */
+  delayMs(source: string, nowMs: number): number {
+    return Math.max(0, (this.sources.get(source)?.nextMs ?? 0) - nowMs);
   }
 
-  /** `credentials`: a digest of them. */
-  add(source: string, credentials: string, nowMs: number): void {
+  /** `password`: a digest of it. */
+  add(source: string, password: string, nowMs: number): void {
     for (const [other, { sinceMs }] of this.sources) {
       if (nowMs - sinceMs < FAILURES_MS && this.sources.size <= SOURCES_MAX) break;
       this.sources.delete(other);
     }
-    const known = this.sources.get(source) ?? { sinceMs: nowMs, tried: new Set() };
-    if (known.tried.size < FAILURES_MAX) known.tried.add(credentials);
+    const known = this.sources.get(source) ?? { sinceMs: nowMs, tried: new Set(), nextMs: 0 };
     this.sources.set(source, known);
+    if (known.tried.has(password)) return;
+    if (known.tried.add(password).size > FAILURES_MAX)
+      known.nextMs = Math.max(known.nextMs, nowMs) + GUESS_MS;
   }
 }

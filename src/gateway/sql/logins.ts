@@ -1,5 +1,7 @@
-/** Logs clients of the SQL port in to their branch's primary, and limits their failures. */
+/** Logs clients of the SQL port in to their branch's primary, and slows down those that guess passwords. */
 import { createHmac, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
 import type { Refusal } from '../../pgwire/startup.js';
@@ -8,13 +10,21 @@ import type { BranchRoutes } from '../branch-routes.js';
 import type { GatewayCertificate, LoadedCertificate } from '../certificate.js';
 import { within } from '../session.js';
 import { CLIENT_GONE, refused } from './errors.js';
-import { FailedLogins } from './limits.js';
-import type { Credentials } from './request.js';
+import { DELAY_MS_MAX, FailedLogins } from './limits.js';
+import type { Credentials } from './credentials.js';
 import { CONNECTION_LOST, ServerSession, type Connected } from './server-session.js';
 
 /** PostgreSQL's default for authentication_timeout. It includes the wake of a sleeping server. */
 const LOGIN_MS = 60_000;
 const RETRY_MS = 100;
+/** PostgreSQL ignores the rest of a role's name. */
+const NAME_BYTES = 63;
+
+const TOO_MANY_FAILURES: Refusal = {
+  sqlstate: '28000',
+  message: 'too many failed logins for this role from this address',
+  hint: `Try again in ${DELAY_MS_MAX / 1000} s.`,
+};
 
 /** What the SQL port needs of its gateway. */
 export interface Servers {
@@ -37,8 +47,11 @@ export interface LoginOptions {
 export interface Caller {
   readonly credentials: Credentials;
   readonly branch: KnownBranch;
-  /** Its address and branch, by which failures are counted. */
+  readonly socket: Socket;
+  /** Its address, branch and role, by which failures are counted. */
   readonly source: string;
+  /** An HMAC of its source and password, which is kept in their place. */
+  readonly digest: string;
   /** Fires when it has gone. */
   readonly left: AbortSignal;
 }
@@ -46,41 +59,57 @@ export interface Caller {
 export class Logins {
   private readonly failed = new FailedLogins();
   private readonly secret = randomBytes(32);
+  /** For each connection, the digest of its last successful login. Others' failures do not delay that one. */
+  private readonly proven = new WeakMap<Socket, string>();
 
   constructor(
     private readonly servers: Servers,
     private readonly options: LoginOptions,
   ) {}
 
-  async identify(credentials: Credentials, address: string, left: AbortSignal): Promise<Caller> {
+  async identify(credentials: Credentials, socket: Socket, left: AbortSignal): Promise<Caller> {
+    const address = socket.remoteAddress ?? '';
     const branch = await this.servers.routes.find(credentials.namings);
     if ('sqlstate' in branch) throw refused(branch);
-    const caller = { credentials, branch, source: `${address} ${branch.label}`, left };
-    this.assertMayTry(caller);
+    const source = `${address} ${branch.label} ${Buffer.from(credentials.role).toString('latin1', 0, NAME_BYTES)}`;
+    const digest = createHmac('sha256', this.secret)
+      .update(`${source}\0${credentials.password}`)
+      .digest('base64');
+    const caller = { credentials, branch, socket, source, digest, left };
+    if (this.delayMs(caller) > DELAY_MS_MAX) throw refused(TOO_MANY_FAILURES);
     return caller;
   }
 
-  /** Must also be asked before a client learns whether its password is right: guesses may run in parallel. */
-  assertMayTry({ source }: Caller): void {
-    const refusal = this.failed.refusal(source, performance.now());
-    if (refusal) throw refused(refusal);
+  /** Opens a session. `onFailure` is called when there will be none, which may be long before the error is thrown. */
+  async open(caller: Caller, onFailure?: () => void): Promise<ServerSession> {
+    const { socket, source, digest, left } = caller;
+    const { session, failure } = await this.attempt(caller);
+    if (failure) onFailure?.();
+    // Guesses may run in parallel, so the delay is known only now.
+    const delayMs = this.delayMs(caller);
+    const isRefused = delayMs > DELAY_MS_MAX;
+    if (!isRefused && failure?.code?.startsWith('28')) this.failed.add(source, digest, performance.now());
+    if (!isRefused && delayMs > 0 && !left.aborted)
+      await within(delayMs, [left], (over) => once(over, 'abort'));
+    if (isRefused || left.aborted) {
+      void session.quit();
+      throw refused(isRefused ? TOO_MANY_FAILURES : CLIENT_GONE);
+    }
+    if (failure) throw failure;
+    this.proven.set(socket, digest);
+    return session;
   }
 
-  /** Stands for a password, together with what it was given for. */
-  digest(subject: Buffer | string, password: string): string {
-    return createHmac('sha256', this.secret).update(subject).update(`\0${password}`).digest('base64');
+  private delayMs({ socket, source, digest }: Caller): number {
+    return this.proven.get(socket) === digest ? 0 : this.failed.delayMs(source, performance.now());
   }
 
-  /** Whether a new session of the branch would go to the same server as this one. */
-  async isCurrent({ route, server }: ServerSession, branch: KnownBranch): Promise<boolean> {
-    const now = await this.servers.routes.follow(branch);
-    const picked = 'sqlstate' in now ? null : this.servers.routes.pick(now, 'write');
-    return picked?.route === route && picked.server?.name === server.name;
-  }
-
-  /** Opens a session. A server that is just stopping or starting is tried again, because nothing has run yet. */
-  async open(caller: Caller): Promise<ServerSession> {
-    const { credentials, branch, source, left } = caller;
+  /** A server that is just stopping or starting is tried again, because nothing has run yet. */
+  private async attempt({
+    credentials,
+    branch,
+    left,
+  }: Caller): Promise<{ session: ServerSession; failure: pg.DatabaseError | null }> {
     const { certificate, waitMs, say } = this.options;
     const deadlineMs = performance.now() + waitMs;
     for (;;) {
@@ -88,15 +117,7 @@ export class Logins {
       if ('sqlstate' in connected) throw refused(connected);
       const session = new ServerSession(connected, credentials, say);
       const failure = await logIn(session, left);
-      const refusal = this.failed.refusal(source, performance.now());
-      if (refusal) {
-        void session.leave();
-        throw refused(refusal);
-      }
-      if (failure === null) return session;
-      if (failure.code?.startsWith('28'))
-        this.failed.add(source, this.digest(credentials.role, credentials.password), performance.now());
-      if (!isPassing(failure) || performance.now() > deadlineMs) throw failure;
+      if (!failure || !isTransient(failure) || performance.now() > deadlineMs) return { session, failure };
       await sleep(RETRY_MS);
     }
   }
@@ -117,6 +138,6 @@ function logIn(session: ServerSession, left: AbortSignal): Promise<pg.DatabaseEr
 }
 
 /** Only PostgreSQL names a routine. An activator's refusal means that the wake has failed, which lasts. */
-function isPassing({ code = '', routine }: pg.DatabaseError): boolean {
+function isTransient({ code = '', routine }: pg.DatabaseError): boolean {
   return code === CONNECTION_LOST || (/^57P0[1-3]$/.test(code) && routine !== undefined);
 }

@@ -1,9 +1,7 @@
-/** Reads what Neon's driver sends: who wants which branch, and the statements of an HTTP request. Pure. */
+/** Reads the statements of an HTTP request, and how they are to be run and answered. Pure. */
 import type { IncomingHttpHeaders } from 'node:http';
-import { startupMessage } from '../../pgwire/frames.js';
-import { PACKET_BYTES_MAX } from '../../pgwire/startup.js';
-import { namingsInHost, namingsInStartup, type Naming } from '../branch-choice.js';
-import { malformed, refused } from './errors.js';
+import { malformed, quotedName, refused, unsupported } from './errors.js';
+import { indexNumbers, parameterText } from './parameters.js';
 
 /** The protocol has 16 bits for their number. */
 const PARAMETERS_MAX = 65_535;
@@ -16,109 +14,87 @@ const ISOLATION_LEVELS = new Map([
   ['RepeatableRead', 'isolation level repeatable read'],
   ['Serializable', 'isolation level serializable'],
 ]);
-/** The headers of a batch, and for each of their values the words after BEGIN. */
+/** The headers of a transaction, and for each of their values the words after BEGIN. */
 const TRANSACTION_MODES: Readonly<Record<string, ReadonlyMap<string, string>>> = {
   'neon-batch-isolation-level': ISOLATION_LEVELS,
   // "false" is also what a client means by nothing, so it must not override default_transaction_read_only.
   'neon-batch-read-only': new Map(Object.entries({ true: 'read only', false: '' })),
   'neon-batch-deferrable': new Map(Object.entries({ true: 'deferrable', false: '' })),
 };
-/** All headers that the driver may send. */
+const BOOLEANS = new Map(Object.entries({ true: true, false: false }));
+/** All headers that the driver may send. Older drivers permit a shared session with Neon-Pool-Opt-In, but need none. */
 export const REQUEST_HEADERS = [
   ...['authorization', 'content-type', 'neon-connection-string', 'neon-raw-text-output', 'neon-array-mode'],
-  ...Object.keys(TRANSACTION_MODES),
+  ...['neon-pool-opt-in', 'neon-request-id', ...Object.keys(TRANSACTION_MODES)],
 ];
-
-export interface Credentials {
-  readonly namings: readonly Naming[];
-  /** The startup packet for the server. */
-  readonly packet: Buffer;
-  readonly role: string;
-  readonly password: string;
-}
 
 export interface Statement {
   readonly query: string;
   readonly params: readonly (string | null)[];
+  /** Its rows are arrays, and not objects. */
+  readonly arrayMode: boolean;
 }
 
 export interface Work {
   readonly statements: readonly Statement[];
-  /** The statement that begins a batch's transaction; null: this is a single query. */
+  readonly isBatch: boolean;
+  /** The statement that begins their transaction; null: this is a single query without a mode. */
   readonly begin: string | null;
-}
-
-/** `host`: the one in the client's connection string. Names below "localhost" need no domain and no DNS. */
-export function credentialsOf(
-  startup: Buffer,
-  password: string,
-  host: string,
-  domain: string | null,
-): Credentials {
-  const parsed = startup.length <= PACKET_BYTES_MAX ? namingsInStartup(startup) : null;
-  if (parsed === null) throw malformed('invalid startup packet layout');
-  const fields = parsed.packet.toString('utf8', 8).split('\0');
-  const role = fields[fields.findLastIndex((field, i) => i % 2 === 0 && field === 'user') + 1]!;
-  if (password === '')
-    throw refused({
-      sqlstate: '28P01',
-      message: 'no password was given',
-      hint: "Put the role's password into the connection string.",
-    });
-  const inHost = host === domain ? [] : [domain, 'localhost'].flatMap((one) => namingsInHost(host, one));
-  return { namings: [...inHost.slice(0, 1), ...parsed.namings], packet: parsed.packet, role, password };
-}
-
-export function credentialsInHeaders(headers: IncomingHttpHeaders, domain: string | null): Credentials {
-  const { password, host, ...parameters } = parseConnectionString(headers['neon-connection-string']);
-  return credentialsOf(startupMessage({ ...parameters, client_encoding: 'UTF8' }), password, host, domain);
-}
-
-function parseConnectionString(
-  text: unknown,
-): Record<'user' | 'password' | 'host' | 'database', string> & Record<string, string> {
-  const invalid = (): Error =>
-    malformed(
-      'the header Neon-Connection-String is missing or invalid',
-      'Its form is postgresql://ROLE:PASSWORD@HOST/DATABASE, with special characters percent-encoded.',
-    );
-  if (typeof text !== 'string' || !/^postgres(ql)?:\/\//.test(text) || !URL.canParse(text)) throw invalid();
-  const { username, password, hostname, pathname, searchParams } = new URL(text);
-  const parts = {
-    user: decoded(username),
-    password: decoded(password || encodeURIComponent(searchParams.get('password') ?? '')),
-    host: hostname,
-    database: decoded(pathname.slice(1)),
-    ...Object.fromEntries([...searchParams].filter(([name]) => /^(options|application_name)$/.test(name))),
-  };
-  // A zero byte would end the value in the startup packet, and begin another parameter.
-  if (!parts.user || !parts.database || Object.values(parts).some((part) => part.includes('\0')))
-    throw invalid();
-  return parts;
-}
-
-/** As in pg, a percent sign that begins no escape stands for itself. */
-function decoded(text: string): string {
-  return text.replace(/(%[\da-f]{2})+/gi, (hex) => Buffer.from(hex.replaceAll('%', ''), 'hex').toString());
+  /** All values are returned as PostgreSQL's text. */
+  readonly isRawText: boolean;
 }
 
 export function workOf(headers: IncomingHttpHeaders, body: string): Work {
-  if (headers['neon-raw-text-output'] !== 'true' || headers['neon-array-mode'] !== 'true')
-    throw refused({
-      sqlstate: '0A000',
-      message: 'results are available only as arrays of text',
-      hint: 'Send the headers Neon-Raw-Text-Output and Neon-Array-Mode with the value true.',
-    });
+  const unknown = Object.keys(headers).find(
+    (name) => name.startsWith('neon-') && !REQUEST_HEADERS.includes(name),
+  );
+  if (unknown !== undefined) throw unsupported(`the header ${quotedName(unknown)} is not supported`);
+  const modes = Object.entries(TRANSACTION_MODES).flatMap(
+    ([name, values]) => choiceOf(headers, name, values) || [],
+  );
+  const isRawText = choiceOf(headers, 'neon-raw-text-output', BOOLEANS) ?? false;
+  const arrayMode = choiceOf(headers, 'neon-array-mode', BOOLEANS) ?? false;
+
+  let { queries, isBatch } = queriesIn(body);
+  let numbers: readonly string[] = [];
+  if (queries.some(({ params }) => params.some((one) => one !== null && typeof one !== 'string'))) {
+    const indexed = indexNumbers(body);
+    ({ numbers } = indexed);
+    ({ queries, isBatch } = queriesIn(indexed.json));
+  }
+  const statements = queries.map((one) => ({
+    query: one.query,
+    params: one.params.map((value) => parameterText(value, numbers)),
+    arrayMode: one.arrayMode ?? arrayMode,
+  }));
+  const begin = isBatch || modes.length > 0 ? ['begin', ...modes].join(' ') : null;
+  return { statements, isBatch, begin, isRawText };
+}
+
+function choiceOf<T>(
+  headers: IncomingHttpHeaders,
+  name: string,
+  values: ReadonlyMap<string, T>,
+): T | undefined {
+  if (headers[name] === undefined) return undefined;
+  const value = values.get(String(headers[name]));
+  if (value !== undefined) return value;
+  throw malformed(`the header ${name} must be one of ${[...values.keys()].join(', ')}`);
+}
+
+interface Query {
+  readonly query: string;
+  readonly params: readonly unknown[];
+  readonly arrayMode: boolean | null;
+}
+
+function queriesIn(body: string): { queries: Query[]; isBatch: boolean } {
   const parsed = parseJson(body);
-  const { queries } = (parsed ?? {}) as { queries?: unknown };
-  if (queries === undefined) return { statements: [statementOf(parsed)], begin: null };
+  const { queries, ...others } = fieldsOf(parsed);
+  if (queries === undefined) return { queries: [queryOf(parsed)], isBatch: false };
   if (!Array.isArray(queries)) throw malformed('"queries" must be an array');
-  const modes = Object.entries(TRANSACTION_MODES).map(([name, values]) => {
-    const words = headers[name] === undefined ? '' : values.get(String(headers[name]));
-    if (words !== undefined) return words;
-    throw malformed(`the header ${name} must be one of ${[...values.keys()].join(', ')}`);
-  });
-  return { statements: queries.map(statementOf), begin: ['begin', ...modes].filter(Boolean).join(' ') };
+  assertNone(others, 'beside "queries"');
+  return { queries: queries.map(queryOf), isBatch: true };
 }
 
 function parseJson(text: string): unknown {
@@ -129,15 +105,27 @@ function parseJson(text: string): unknown {
   }
 }
 
-function statementOf(value: unknown): Statement {
-  const { query, params = [] } = (value ?? {}) as { query?: unknown; params?: unknown };
+function fieldsOf(value: unknown): Record<string, unknown> {
+  if (typeof value === 'object' && value !== null && !Array.isArray(value))
+    return value as Record<string, unknown>;
+  throw malformed('a query must be an object with the field "query"');
+}
+
+function assertNone(fields: object, where: string): void {
+  const [name] = Object.keys(fields);
+  if (name !== undefined) throw unsupported(`the field ${quotedName(name)} is not supported ${where}`);
+}
+
+function queryOf(value: unknown): Query {
+  const { query, params = null, arrayMode = null, ...others } = fieldsOf(value);
   if (typeof query !== 'string' || query.includes('\0'))
     throw malformed('"query" must be a string without zero bytes');
-  if (!Array.isArray(params) || !params.every((one) => one === null || typeof one === 'string'))
-    throw malformed('"params" must be an array of strings and nulls');
-  if (params.length > PARAMETERS_MAX)
+  if (params !== null && !Array.isArray(params)) throw malformed('"params" must be an array');
+  if (arrayMode !== null && typeof arrayMode !== 'boolean') throw malformed('"arrayMode" must be a boolean');
+  assertNone(others, 'in a query');
+  if (params !== null && params.length > PARAMETERS_MAX)
     throw refused({ sqlstate: '54000', message: `a query has more than ${PARAMETERS_MAX} parameters` });
-  return { query, params };
+  return { query, params: params ?? [], arrayMode };
 }
 
 const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = Buffer.from('"\\,[{');

@@ -4,12 +4,21 @@
  */
 import type pg from 'pg';
 import type { Refusal } from '../../pgwire/startup.js';
-import { refused } from './errors.js';
-import { SMALL_BYTES, type Share } from './limits.js';
+import { errorPieces, refused } from './errors.js';
+import { SMALL_BYTES, type Reservation } from './limits.js';
 import type { Statement, Work } from './request.js';
+import { rowPieces, type RowForm } from './rows.js';
 import { CONNECTION_LOST, type ServerSession } from './server-session.js';
 
 const UNKNOWN_OUTCOME = 'Its changes may have been committed.';
+const ROLLED_BACK = 'The transaction was rolled back.';
+const NO_COPY: Refusal = {
+  sqlstate: '0A000',
+  message: 'COPY TO STDOUT is not supported over HTTP',
+  hint: 'Use SELECT, or a WebSocket.',
+};
+/** The characters of an error that are quoted when the whole is too large. */
+const EXCERPT_LENGTH = 200;
 
 /** The JSON text so far. */
 class Output {
@@ -30,124 +39,155 @@ class Output {
   }
 }
 
-/** Returns the body of the answer. Throws the first error; the caller then ends the transaction. */
-export async function runWork(session: ServerSession, work: Work, share: Share): Promise<Buffer> {
-  const { statements, begin } = work;
-  const output = new Output();
+/** Returns the body of the answer, or throws the first error. The caller must then end the session. */
+export function runWork(session: ServerSession, work: Work, memory: Reservation): Promise<Buffer> {
+  return new Execution(session, work, memory).run();
+}
+
+class Execution {
+  private readonly output = new Output();
   /** What pg has buffered of a message that is not complete yet. One value may have a gigabyte. */
-  let unparsed = 0;
-  const giveUp = (refusal: Refusal): void => {
-    const outcome = begin === null ? UNKNOWN_OUTCOME : 'The transaction was rolled back.';
-    void session.leave(refused({ ...refusal, hint: `${outcome} ${refusal.hint}` }));
-  };
-  const fits = (): boolean => {
-    const refusal = share.hold(output.bytes + unparsed);
-    if (refusal) giveUp(refusal);
-    return refusal === null;
-  };
-  const onParsed = (): void => void (unparsed = 0);
-  const add = (text: string): void => {
-    onParsed();
-    if (!session.isOpen) return;
-    output.add(text);
-    fits();
-  };
-  session.intercept = (chunk) => {
-    unparsed += chunk.length;
-    return fits();
-  };
-  session.client.on('notice', onParsed);
-  try {
-    if (begin !== null) {
-      await session.client.query(begin);
-      add('{"results":[');
-    }
-    for (const [i, statement] of statements.entries()) {
-      if (i > 0) add(',');
-      await run(session, statement, add);
-    }
-    if (begin !== null) {
-      add(']}');
-      await session.client.query('commit');
-    }
-    return output.whole();
-  } catch (cause) {
-    const err = session.explain(cause);
-    if (err.code === CONNECTION_LOST) err.hint ??= `The request was not repeated. ${UNKNOWN_OUTCOME}`;
-    throw err;
-  } finally {
-    session.client.off('notice', onParsed);
-    if (session.isOpen) session.intercept = () => true;
-  }
-}
+  private unparsed = 0;
+  /** The answer has no place for notices, but they count for its size. */
+  private noticeBytes = 0;
+  /** The number of the first statement that has ended the request's transaction. */
+  private endedBy: number | null = null;
+  /** The present statement returns rows in a transaction block, so it commits nothing. */
+  private cannotCommit = false;
+  private isGivenUp = false;
 
-/** A large row as JSON, which may be six times as long. A surrogate pair that is cut becomes two valid escapes. */
-function* piecesOf(values: readonly (string | null)[], separator: string): Generator<string> {
-  yield `${separator}[`;
-  for (const [i, value] of values.entries()) {
-    if (i > 0) yield ',';
-    yield value === null ? 'null' : '"';
-    if (value === null) continue;
-    for (let at = 0; at < value.length; at += SMALL_BYTES)
-      yield JSON.stringify(value.slice(at, at + SMALL_BYTES)).slice(1, -1);
-    yield '"';
-  }
-  yield ']';
-}
-
-/** Uses the extended protocol, which allows only one statement. pg calls the handlers. */
-function run(
-  session: ServerSession,
-  { query, params }: Statement,
-  add: (text: string) => void,
-): Promise<void> {
-  return new Promise((resolve, reject) => {
-    let fields: readonly object[] = [];
-    let tag = '';
-    let separator = '';
-    add('{"rows":[');
-    const handlers = {
-      submit: (connection: pg.Connection): void => {
-        connection.stream.cork();
-        connection.parse({ text: query, name: '', types: [] }, true);
-        connection.bind({ values: params as string[] }, true);
-        connection.describe({ type: 'P' }, true);
-        connection.execute({}, true);
-        connection.sync();
-        connection.stream.uncork();
-      },
-      handleRowDescription: (description: { fields: object[] }) => ({ fields } = description),
-      handleDataRow: (row: { length: number; fields: (string | null)[] }): void => {
-        if (row.length <= SMALL_BYTES) add(separator + JSON.stringify(row.fields));
-        else
-          for (const piece of piecesOf(row.fields, separator)) {
-            if (!session.isOpen) break;
-            add(piece);
-          }
-        separator = ',';
-      },
-      handleCommandComplete: ({ text }: { text: string }) => (tag = text),
-      handleEmptyQuery: () => undefined,
-      handleCopyInResponse: (connection: pg.Connection & { sendCopyFail(reason: string): void }): void => {
-        connection.sendCopyFail('there is no input over HTTP');
-        connection.sync(); // the server has ignored the first one
-      },
-      handleCopyData: () => undefined,
-      handleError: reject,
-      handleReadyForQuery: (): void => {
-        const count = / (\d+)$/.exec(tag)?.[1];
-        const command = tag.split(' ')[0] || null;
-        const rest = {
-          fields,
-          command,
-          rowCount: count === undefined ? null : Number(count),
-          rowAsArray: true,
-        };
-        add(`],${JSON.stringify(rest).slice(1)}`);
-        if (session.isOpen) resolve();
-        else reject(new Error('the session has ended'));
-      },
+  constructor(
+    private readonly session: ServerSession,
+    private readonly work: Work,
+    private readonly memory: Reservation,
+  ) {
+    session.intercept = (chunk) => {
+      this.unparsed += chunk.length;
+      return this.fits();
     };
-    session.client.query(handlers);
-  });
+    session.client.on('notice', ({ length }) => {
+      this.noticeBytes += length;
+      this.add('');
+    });
+    session.client.connection.on('copyOutResponse', () => this.giveUp(NO_COPY, true));
+  }
+
+  async run(): Promise<Buffer> {
+    const { session } = this;
+    const { statements, isBatch, begin } = this.work;
+    try {
+      if (begin !== null) await session.client.query(begin);
+      if (isBatch) this.add('{"results":[');
+      for (const [i, statement] of statements.entries()) {
+        if (i > 0) this.add(',');
+        const command = await this.execute(statement);
+        // After COMMIT AND CHAIN, the session is in a transaction again.
+        if (isBatch && (command === 'COMMIT' || !session.isInTransaction)) this.endedBy ??= i + 1;
+      }
+      if (isBatch) this.add(']}');
+      if (begin !== null && session.isInTransaction) await session.client.query('commit');
+      if (this.isGivenUp) throw new Error('the session has ended');
+      return this.output.whole();
+    } catch (cause) {
+      const err = this.withinLimit(session.explain(cause));
+      if (err.code === CONNECTION_LOST) err.hint ??= `The request was not repeated. ${UNKNOWN_OUTCOME}`;
+      if (this.endedBy !== null)
+        err.hint =
+          `Query ${this.endedBy} of the batch ended its transaction, so what ran before the error may have been committed. ${err.hint ?? ''}`.trim();
+      throw err;
+    }
+  }
+
+  private add(text: string): void {
+    this.unparsed = 0;
+    if (this.isGivenUp) return;
+    this.output.add(text);
+    this.fits();
+  }
+
+  private fits(): boolean {
+    const refusal = this.memory.hold(this.output.bytes + this.noticeBytes + this.unparsed);
+    if (refusal) this.giveUp(refusal, this.cannotCommit);
+    return refusal === null;
+  }
+
+  private giveUp(refusal: Refusal, isRolledBack: boolean): void {
+    this.isGivenUp = true;
+    const outcome = this.endedBy !== null ? '' : `${isRolledBack ? ROLLED_BACK : UNKNOWN_OUTCOME} `;
+    void this.session.leave(refused({ ...refusal, hint: outcome + refusal.hint }));
+  }
+
+  /** An error takes the place of the result, and has the same limit. */
+  private withinLimit(err: pg.DatabaseError): pg.DatabaseError {
+    let bytes = 0;
+    for (const piece of errorPieces(err)) {
+      const refusal = this.memory.hold((bytes += Buffer.byteLength(piece)));
+      if (refusal === null) continue;
+      // The copy lets go of the long text, which a slice would keep.
+      const excerpt = Buffer.from(err.message.slice(0, EXCERPT_LENGTH)).toString();
+      const detail = `The query has failed with SQLSTATE ${err.code}, and this message begins: ${excerpt}`;
+      return Object.assign(refused(refusal), { detail });
+    }
+    return err;
+  }
+
+  /**
+   * Returns the statement's command. It uses the extended protocol, which allows only one statement. Sync commits,
+   * so it is sent only when the whole result has been accepted. pg calls the handlers.
+   */
+  private execute({ query, params, arrayMode }: Statement): Promise<string | null> {
+    const { session } = this;
+    const { isRawText } = this.work;
+    return new Promise((resolve, reject) => {
+      let form: RowForm = { fields: [], arrayMode, isRawText };
+      let command: string | null = null;
+      let separator = '';
+      const complete = (tag: string, connection: pg.Connection): void => {
+        const count = / (\d+)$/.exec(tag)?.[1];
+        command = tag.split(' ')[0] || null;
+        const rowCount = count === undefined ? null : Number(count);
+        const rest = { fields: form.fields, command, rowCount, rowAsArray: arrayMode };
+        this.add(`],${JSON.stringify(rest).slice(1)}`);
+        this.cannotCommit = false;
+        if (session.isOpen) connection.sync();
+      };
+      this.add('{"rows":[');
+      const handlers = {
+        submit: (connection: pg.Connection): void => {
+          connection.stream.cork();
+          connection.parse({ text: query, name: '', types: [] }, true);
+          connection.bind({ values: params as string[] }, true);
+          connection.describe({ type: 'P' }, true);
+          connection.execute({}, true);
+          connection.flush();
+          connection.stream.uncork();
+        },
+        handleRowDescription: ({ fields }: Pick<RowForm, 'fields'>): void => {
+          form = { ...form, fields };
+          this.cannotCommit = session.isInTransaction;
+        },
+        handleDataRow: (row: { length: number; fields: (string | null)[] }): void => {
+          if (arrayMode && isRawText && row.length <= SMALL_BYTES)
+            this.add(separator + JSON.stringify(row.fields));
+          else {
+            this.add(separator);
+            for (const piece of rowPieces(row.fields, form)) {
+              if (this.isGivenUp) break;
+              this.add(piece);
+            }
+          }
+          separator = ',';
+        },
+        handleCommandComplete: ({ text }: { text: string }, connection: pg.Connection) =>
+          complete(text, connection),
+        handleEmptyQuery: (connection: pg.Connection) => complete('', connection),
+        handleCopyInResponse: (connection: { sendCopyFail(reason: string): void }) =>
+          connection.sendCopyFail('there is no input over HTTP'),
+        handleCopyData: () => undefined, // the session is ending
+        handleError: reject,
+        handleReadyForQuery: () => resolve(command),
+      };
+      session.client.query(handlers);
+    });
+  }
 }

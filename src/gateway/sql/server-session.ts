@@ -6,14 +6,14 @@ import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import pg from 'pg';
 import { errorMessage } from '../../engine/errors.js';
-import { CANCEL_REQUEST, frameAt, int32, message } from '../../pgwire/frames.js';
+import { CANCEL_REQUEST, frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { proveAsLibpq } from '../../psql/connection/password.js';
 import type { Route } from '../route.js';
 import type { Target } from '../routing.js';
 import { sendCancel, type Session } from '../session.js';
 import { refused } from './errors.js';
 import { SMALL_BYTES } from './limits.js';
-import type { Credentials } from './request.js';
+import type { Credentials } from './credentials.js';
 
 /** An idle server closes at once when its client has. After this time it is taken to be running a query. */
 const BUSY_MS = 200;
@@ -40,8 +40,6 @@ export class ServerSession implements Session {
   greeting = Buffer.alloc(0);
   /** The process and the secret of its cancel requests. */
   key: Buffer | null = null;
-  /** The iteration count and salt of its SCRAM login; null after another kind of login. */
-  salt: string | null = null;
   isInTransaction = false;
   /** Sees each chunk from the server first, and returns whether pg gets it. */
   intercept: (chunk: Buffer) => boolean = () => true;
@@ -77,11 +75,10 @@ export class ServerSession implements Session {
       ...{ ssl: false, sslnegotiation: 'postgres' },
     });
     if (/\P{ASCII}/u.test(password)) proveAsLibpq(this.client, password);
-    Object.assign(this.client.connection, { startup: () => this.write(packet) })
-      .on('readyForQuery', ({ status }: { status: string }) => (this.isInTransaction = status !== 'I'))
-      .on('authenticationSASLContinue', ({ data }: { data: string }) => {
-        this.salt = `${/,i=(\d+)/.exec(data)?.[1]}:${/,s=([^,]+)/.exec(data)?.[1]}`;
-      });
+    Object.assign(this.client.connection, { startup: () => this.write(packet) }).on(
+      'readyForQuery',
+      ({ status }: { status: string }) => (this.isInTransaction = status !== 'I'),
+    );
     // A server's last error may arrive between two statements. The next one then gets it.
     this.client.on('error', (err) => void this.leave(err instanceof pg.DatabaseError ? err : null));
 
@@ -121,6 +118,7 @@ export class ServerSession implements Session {
         });
     } catch (err) {
       const reason = this.explain(err);
+      if (this.isOpen) await this.quit();
       this.end();
       throw reason;
     }
@@ -156,9 +154,17 @@ export class ServerSession implements Session {
    */
   leave(reason: pg.DatabaseError | null = null): Promise<void> {
     this.failure ??= reason;
-    this.intercept = () => false;
-    this.stream.destroy();
-    return (this.leaving ??= this.cancelUntilClosed());
+    this.socket.end();
+    return this.untilClosed();
+  }
+
+  /**
+   * Ends a session that has no query. PostgreSQL closes the connection last, so when this returns, the session has no
+   * locks, and no longer counts for a limit or as a user of its database.
+   */
+  quit(): Promise<void> {
+    this.write(TERMINATE);
+    return this.untilClosed();
   }
 
   async cancel(): Promise<void> {
@@ -168,8 +174,14 @@ export class ServerSession implements Session {
     );
   }
 
+  private untilClosed(): Promise<void> {
+    this.intercept = () => false;
+    this.stream.destroy();
+    return (this.leaving ??= this.cancelUntilClosed());
+  }
+
   private async cancelUntilClosed(): Promise<void> {
-    this.socket.resume().end();
+    this.socket.resume();
     for (let i = 0; i < CANCELS_MAX && !(await this.closesWithin(i === 0 ? BUSY_MS : CANCEL_MS)); i++)
       await this.cancel();
     this.end();

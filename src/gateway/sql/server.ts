@@ -15,20 +15,14 @@ import { fastify } from '../../net/framework.js';
 import { isLoopback } from '../../net/tls.js';
 import type { Refusal } from '../../pgwire/startup.js';
 import { SOCKET_OPTIONS, within } from '../session.js';
-import { CLIENT_GONE, errorAsJson, forClient, malformed, refused } from './errors.js';
-import { MemoryBudget, type Share } from './limits.js';
-import { Logins, type LoginOptions, type Servers } from './logins.js';
-import { SessionPool } from './pool.js';
-import {
-  credentialsInHeaders,
-  credentialsOf,
-  REQUEST_HEADERS,
-  ValueCounter,
-  VALUES_MAX,
-  workOf,
-} from './request.js';
+import { assertNoToken, credentialsInHeaders, credentialsOf } from './credentials.js';
+import { CLIENT_GONE, errorAsJson, forClient, malformed, refused, unsupported } from './errors.js';
+import { MemoryBudget, type Reservation } from './limits.js';
+import { Logins, type Caller, type LoginOptions, type Servers } from './logins.js';
+import { REQUEST_HEADERS, ValueCounter, VALUES_MAX, workOf } from './request.js';
 import { runWork } from './results.js';
 import type { ServerSession } from './server-session.js';
+import { SessionLimit } from './session-limit.js';
 import { Tunnel } from './tunnel.js';
 
 export interface SqlOptions {
@@ -67,7 +61,7 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
   private readonly app: FastifyInstance;
   private readonly origins: ReadonlySet<string>;
   private readonly logins: Logins;
-  private readonly pool: SessionPool;
+  private readonly limit: SessionLimit;
   private readonly memory: MemoryBudget;
   /** The limit of a message is the tunnel's, which can explain it to the client. */
   private readonly webSockets = new WebSocketServer({ noServer: true, clientTracking: false, maxPayload: 0 });
@@ -84,7 +78,7 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
     super();
     this.origins = new Set(options.origins.map(originOf));
     this.logins = new Logins(servers, options);
-    this.pool = new SessionPool(this.logins, options.poolSize, options.waitMs);
+    this.limit = new SessionLimit(options.poolSize, options.waitMs);
     this.memory = new MemoryBudget(options.bytesMax);
     this.app = this.createApp();
   }
@@ -111,7 +105,6 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
   async close(drainMs: number, hurry?: AbortSignal): Promise<void> {
     this.isStopping = true;
     this.listener.close();
-    this.pool.close();
     await within(Math.max(drainMs, GOODBYE_MS), hurry ? [hurry] : [], async (enough) => {
       const over = once(enough, 'abort');
       while (this.clients > 0 && !enough.aborted) await Promise.race([once(this, 'left'), over]);
@@ -169,28 +162,49 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
     return app;
   }
 
-  private async query({ raw, headers, ip }: FastifyRequest, reply: FastifyReply): Promise<Buffer> {
+  private async query({ raw, headers, url }: FastifyRequest, reply: FastifyReply): Promise<Buffer> {
     const refusal = this.refusalOfClient();
     if (refusal) {
       reply.header('connection', 'close');
       throw refused(refusal);
     }
     const left = this.track(raw.socket, reply.raw);
-    const [received, result] = [this.memory.share('request'), this.memory.share('result')];
+    const [received, result] = [this.memory.reserve('request'), this.memory.reserve('result')];
     left.addEventListener('abort', () => result.release());
     try {
+      if (headers['neon-request-id']) reply.header('neon-request-id', headers['neon-request-id']);
+      if (/\?./.test(url)) throw unsupported('the path /sql has no parameters');
       const credentials = credentialsInHeaders(headers, this.options.domain);
       const work = workOf(headers, await readBody(raw, received, left));
-      const caller = await this.logins.identify(credentials, ip, left);
-      let answer: Buffer | undefined;
-      await this.pool.use(caller, async (session) => void (answer = await runWork(session, work, result)));
-      return answer!;
+      const caller = await this.logins.identify(credentials, raw.socket, left);
+      const { session, endTurn } = await withinConnectTimeout(caller, (one) => this.openSession(one));
+      const abandon = (): void => void session.leave(refused(CLIENT_GONE));
+      left.addEventListener('abort', abandon);
+      try {
+        if (left.aborted) throw refused(CLIENT_GONE);
+        return await runWork(session, work, result);
+      } finally {
+        left.removeEventListener('abort', abandon);
+        // The client's next request must not meet this session.
+        await session.quit();
+        endTurn();
+      }
     } finally {
       received.release();
       if (!left.aborted) {
         const timer = setTimeout(() => raw.socket.destroy(), TRANSFER_MS);
         left.addEventListener('abort', () => clearTimeout(timer));
       }
+    }
+  }
+
+  private async openSession(caller: Caller): Promise<{ session: ServerSession; endTurn: () => void }> {
+    const endTurn = await this.limit.takeTurn(caller);
+    try {
+      return { session: await this.logins.open(caller, endTurn), endTurn };
+    } catch (err) {
+      endTurn();
+      throw err;
     }
   }
 
@@ -202,18 +216,21 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
     // Recipes for Neon's older tunnel have /v1.
     if (!/^\/v[12]$/.test(path)) return decline(socket, '404 Not Found', NO_ROUTE);
     // With a fixed wsProxy, the driver sends its connection string's host as "address". It is only a name here.
-    const named = (new URLSearchParams(search).get('address') ?? host).replace(/:\d+$/, '');
-    const address = socket.remoteAddress ?? '';
+    const parameters = new URLSearchParams(search);
+    const named = (parameters.get('address') ?? host).replace(/:\d+$/, '');
     const refusal = this.refusalOfClient();
     this.webSockets.handleUpgrade(request, socket, head, (ws) => {
       if (!refusal) this.track(socket);
-      const tunnel = new Tunnel(ws, socket, this.memory.share('request'), {
+      const tunnel = new Tunnel(ws, socket, this.memory.reserve('request'), {
         sessions: this.tunnelSessions,
         explain: (err) => this.explain(err),
         logIn: async (startup, password, left) => {
           if (refusal) throw refused(refusal);
+          assertNoToken(request.headers);
+          if ([...parameters.keys()].some((name, i) => name !== 'address' || i > 0))
+            throw unsupported(`the path ${path} has only the parameter "address"`);
           const credentials = credentialsOf(startup, password, named, this.options.domain);
-          return this.logins.open(await this.logins.identify(credentials, address, left));
+          return this.logins.open(await this.logins.identify(credentials, socket, left));
         },
       });
       void tunnel.serve();
@@ -247,6 +264,19 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
   }
 }
 
+/** Runs `open` for a caller that counts as gone when its connect_timeout is over. */
+function withinConnectTimeout<T>(caller: Caller, open: (caller: Caller) => Promise<T>): Promise<T> {
+  const { timeoutMs } = caller.credentials;
+  if (timeoutMs === undefined) return open(caller);
+  const late = {
+    sqlstate: '57P03',
+    message: `no session within the connect_timeout of ${timeoutMs / 1000} s`,
+  };
+  return within(timeoutMs, [caller.left], (left) =>
+    open({ ...caller, left }).catch((err: unknown) => Promise.reject(left.aborted ? refused(late) : err)),
+  );
+}
+
 /** Throws USAGE_GATEWAY. */
 function originOf(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null;
@@ -263,7 +293,7 @@ function decline(socket: Socket, status: string, message: string): void {
 }
 
 /** After a refusal the rest is read and dropped, because a client that is still sending would miss the answer. */
-function readBody(request: IncomingMessage, share: Share, left: AbortSignal): Promise<string> {
+function readBody(request: IncomingMessage, memory: Reservation, left: AbortSignal): Promise<string> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     const values = new ValueCounter();
@@ -276,7 +306,7 @@ function readBody(request: IncomingMessage, share: Share, left: AbortSignal): Pr
     const onData = (chunk: Buffer): void => {
       bytes += chunk.length;
       values.push(chunk);
-      const refusal = share.hold(bytes, chunks.push(chunk));
+      const refusal = memory.hold(bytes, chunks.push(chunk));
       if (refusal) fail(refusal);
       else if (values.count > VALUES_MAX)
         fail({ sqlstate: '54000', message: `the request has more than ${VALUES_MAX} values` });

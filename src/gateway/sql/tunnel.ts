@@ -9,7 +9,7 @@ import type { WebSocket } from 'ws';
 import { frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { keyOfCancel, PACKET_BYTES_MAX, parseOpening } from '../../pgwire/startup.js';
 import { errorAsMessage, malformed, refused } from './errors.js';
-import { SMALL_BYTES, type Share } from './limits.js';
+import { SMALL_BYTES, type Reservation } from './limits.js';
 import type { ServerSession } from './server-session.js';
 
 /** For the startup packet and the password. */
@@ -46,7 +46,7 @@ export class Tunnel {
   constructor(
     private readonly ws: WebSocket,
     private readonly socket: Duplex,
-    private readonly share: Share,
+    private readonly memory: Reservation,
     private readonly host: TunnelHost,
   ) {
     socket.prependListener('data', (chunk: Buffer) => this.count(chunk));
@@ -54,7 +54,7 @@ export class Tunnel {
     ws.on('error', () => ws.terminate()); // 'close' follows
     ws.on('close', () => {
       this.stop();
-      share.release();
+      memory.release();
     });
   }
 
@@ -104,7 +104,7 @@ export class Tunnel {
 
   private count(chunk: Buffer): void {
     this.partial.bytes += chunk.length;
-    const refusal = this.share.hold(this.partial.bytes + this.unsent, ++this.partial.pieces);
+    const refusal = this.memory.hold(this.partial.bytes + this.unsent, ++this.partial.pieces);
     if (refusal === null) return;
     // ws cannot skip the rest of a message, so nothing more is read, not even the client's close.
     this.socket.removeAllListeners('data');
@@ -134,7 +134,7 @@ export class Tunnel {
     session.write(data, () => {
       this.unsent -= data.length;
       if (this.unsent > 0) return;
-      this.share.hold(this.partial.bytes, this.partial.pieces);
+      this.memory.hold(this.partial.bytes, this.partial.pieces);
       this.ws.resume();
     });
   }

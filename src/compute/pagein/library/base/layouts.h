@@ -80,8 +80,6 @@ enum { SENDER_STOPPING = 4 };
 #define PG_BACKUP_START 2172
 #define DEFAULT_TABLESPACE 1663u
 #define GLOBAL_TABLESPACE 1664u
-/* SysCacheIdentifier, syscache_ids.h */
-#define ROLES_BY_OID 11
 /* lockdefs.h */
 #define ACCESS_SHARE_LOCK 1
 /* The connection limit of a database whose DROP was interrupted, pg_database.h */
@@ -175,7 +173,7 @@ struct flag {
     } *value;
 };
 
-/* ListenStmt, UnlistenStmt, DeclareCursorStmt and VariableShowStmt (parsenodes.h) all begin like this. */
+/* ListenStmt, UnlistenStmt and DeclareCursorStmt (parsenodes.h) all begin like this. */
 struct naming {
     int tag;
     const char *name;
@@ -252,13 +250,6 @@ struct database {
     char locale_provider;
     bool is_template, allows_connections, has_login_trigger;
     int32_t connection_limit;
-};
-
-/* FormData_pg_authid, pg_authid.h */
-struct role {
-    uint32_t oid;
-    char name[NAME_DATA_SIZE];
-    bool is_superuser, inherits, creates_roles, creates_databases, can_log_in;
 };
 
 /* xl_logical_message, replication/message.h; prefix and content follow. */

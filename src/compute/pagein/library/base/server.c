@@ -48,7 +48,6 @@ const char *server_find_symbols(void)
         FIND(get_rolespec_name), FIND(nodeToString);
     FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext),
         FIND(systable_endscan);
-    FIND(GetAuthenticatedUserId), FIND(SearchSysCache1), FIND(ReleaseSysCache), FIND(get_role_password);
     FIND(wal_keep_size_mb), FIND(GetConfigOption), FIND(RmgrTable);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(BufferBlocks), FIND(wal_consistency_checking), FIND(pfree), FIND(MarkBufferDirty);

@@ -77,10 +77,6 @@ struct server {
     void (*SetConfigOption)(const char *name, const char *value, int context, int source);
     void *(*GetPortalByName)(const char *name);
     char *(*get_rolespec_name)(const void *role);
-    uint32_t (*GetAuthenticatedUserId)(void);
-    void *(*SearchSysCache1)(int cache, uintptr_t key);
-    void (*ReleaseSysCache)(void *tuple);
-    char *(*get_role_password)(const char *role, const char **detail);
     char *(*nodeToString)(const void *node);
     void *(*table_open)(uint32_t oid, int lock);
     void (*table_close)(void *table, int lock);

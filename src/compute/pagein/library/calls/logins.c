@@ -7,8 +7,6 @@
 
 #include "../base/server.h"
 
-#define SALT_SETTING "aurora.password_salt"
-
 static authentication_hook next_authentication;
 static utility_hook next_utility;
 static bool forks_for_client;
@@ -80,43 +78,9 @@ static const struct alter_role *as_alter_role(void *statement)
     return strncmp(server.nodeToString(node), type, sizeof type - 1) == 0 ? node : NULL;
 }
 
-/* Returns the stored password with which this session's role could log in now, or NULL. */
-static char *secret_for_login(void)
-{
-    struct tuple *tuple = server.SearchSysCache1(ROLES_BY_OID, server.GetAuthenticatedUserId());
-    if (!tuple) return NULL;
-    const struct role *role = (const void *) (tuple->header + tuple->header[T_HOFF]);
-    const char *detail;
-    char *secret = role->can_log_in ? server.get_role_password(role->name, &detail) : NULL;
-    server.ReleaseSysCache(tuple);
-    return secret;
-}
-
-/*
- * Sets aurora.password_salt to the start of the SCRAM secret of the role that has logged in: its iteration
- * count and salt, which the server tells anybody who tries to log in. It is empty if the role cannot log in
- * with such a password, or if that has changed since this session first asked. An ordinary role has no other
- * way to notice that the password of its session is no longer valid.
- */
-static void name_salt(void)
-{
-    static const char method[] = "SCRAM-SHA-256$";
-    static char *first;
-    char *secret = secret_for_login();
-    if (secret && !first) first = strdup(secret);
-    bool is_valid =
-        secret && first && strcmp(secret, first) == 0 && strncmp(secret, method, sizeof method - 1) == 0;
-    char *keys = is_valid ? strchr(secret + sizeof method - 1, '$') : NULL;
-    if (keys) *keys = '\0';
-    server.SetConfigOption(SALT_SETTING, keys ? secret + sizeof method - 1 : "", CONTEXT_USER,
-                           SOURCE_SESSION);
-}
-
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
                     void *dest, void *completion)
 {
-    const struct naming *show = statement_is(statement, "SHOW") ? statement_of(statement) : NULL;
-    if (show && strcmp(show->name, SALT_SETTING) == 0) name_salt();
     const struct alter_role *alter = as_alter_role(statement);
     if (alter && locks_out(alter))
         raise_error(

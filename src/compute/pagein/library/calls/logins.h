@@ -1,6 +1,6 @@
 /*
  * The daemon needs sessions to ship WAL and to store settings. No SQL statement may lock it out, because
- * nobody could undo that. Also here: what a gateway needs to know of a login before it reuses the session.
+ * nobody could undo that.
  */
 #ifndef OPENAURORA_PAGEIN_LOGINS_H
 #define OPENAURORA_PAGEIN_LOGINS_H
