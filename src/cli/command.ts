@@ -57,6 +57,9 @@ export abstract class AuroraCommand extends Command {
   /** Exit status for failures without one of their own. */
   protected failureStatus = 1;
 
+  /** Whether parse() catches up with changes of main. A command that must first repair the directory turns it off. */
+  protected followsMain = true;
+
   /** Null unless the command is about a branch other than main. */
   private hinted: HintedBranch | null = null;
 
@@ -79,6 +82,7 @@ export abstract class AuroraCommand extends Command {
     argv?: string[],
   ): Promise<Interfaces.ParserOutput<F, B, A>> {
     const parsed = await super.parse(options, argv);
+    if (!this.followsMain) return parsed;
     const flags = parsed.flags as {
       pgdata?: string;
       cluster?: string;

@@ -1,7 +1,7 @@
 /**
  * The decisions of a gateway that serves all branches: which branch a client names, which of its servers may
- * be used, and how. There is no default branch. A client that names one by its host name sends that name only
- * over TLS, so with a default it would reach main whenever it does not encrypt. Pure.
+ * be used, and how. With a domain there is no default branch. A client that names one by its host name sends that
+ * name only over TLS, so with a default it would reach main whenever it does not encrypt. Pure.
  */
 import { printable } from '../engine/printable.js';
 import type { Refusal } from '../pgwire/startup.js';

@@ -20,6 +20,8 @@ export type Freshness = 'recent' | 'here' | 'everywhere';
 
 /** The cluster's directory, as far as a gateway needs it. */
 export interface BranchSource {
+  /** The branch of clients that name none. Absent: they are refused. */
+  readonly defaultName?: string | undefined;
   list(freshness: Freshness): Promise<readonly KnownBranch[]>;
   access(branch: KnownBranch): VolumeAccess;
   /** The ports of the branch's computes on this host. */
@@ -39,7 +41,10 @@ export class BranchRoutes {
 
   /** Finds the branch that a new client names. */
   async find(namings: readonly Naming[]): Promise<KnownBranch | Refusal> {
-    if (namings.length === 0) return chooseBranch([], namings);
+    if (namings.length === 0) {
+      const text = this.source.defaultName;
+      return text === undefined ? chooseBranch([], namings) : this.find([{ by: 'name', text }]);
+    }
     const found = chooseBranch(await this.source.list('here'), namings);
     return 'sqlstate' in found ? chooseBranch(await this.source.list('everywhere'), namings) : found;
   }

@@ -10,7 +10,7 @@ import { NO_RESTARTS, restartAfter, type Restarts } from '../net/daemon/restart-
 export interface GatewayReport {
   readonly host: string;
   readonly port: number;
-  /** The process that `aurora gateway` started as. */
+  /** The process that `aurora gateway` or `aurora serve` started as. */
   readonly pid: number;
   /** The process that serves clients; null between its death and its restart. */
   readonly workerPid: number | null;
@@ -54,7 +54,7 @@ export class GatewayRecord {
 export function runningGateways(runDir: string): GatewayReport[] {
   return filesIn(runDir)
     .flatMap((name) => read(path.join(runDir, name)) ?? [])
-    .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway'));
+    .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway' || word === 'serve'));
 }
 
 /** Moves all gateway files to the new directory of a branch. */

@@ -16,7 +16,7 @@ const FLOORS = [
   ['src/storage', 'src/compute', 'src/gateway'],
   ['src/cluster'],
   ['src/inspect', 'src/experiment.ts', 'src/api'],
-  ['src/library'],
+  ['src/library', 'src/serve'],
   ['src/index.ts'],
   ['src/cli'],
   ['lab'],

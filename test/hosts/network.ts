@@ -124,16 +124,18 @@ export class Hosts {
     }
   }
 
-  /** Kills all processes of a host. */
-  async powerOff(host: number): Promise<void> {
+  /** Kills all processes of a host, and returns their number. */
+  async powerOff(host: number): Promise<number> {
     const { stdout } = await run('ip', ['netns', 'pids', this.name(host)]);
-    for (const pid of stdout.split('\n').filter(Boolean)) {
+    const pids = stdout.split('\n').filter(Boolean);
+    for (const pid of pids) {
       try {
         process.kill(Number(pid), 'SIGKILL');
       } catch (err) {
         if ((err as NodeJS.ErrnoException).code !== 'ESRCH') throw err;
       }
     }
+    return pids.length;
   }
 
   /** The last lines that the computes of these hosts have logged, for a test that has failed. */

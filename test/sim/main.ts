@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { runFailover } from './failover-seeds.js';
+import { runForming } from './forming-run.js';
 import { runGossip } from './gossip-seeds.js';
 import { runLifecycle } from './lifecycle-run.js';
 import { runPlacement } from './placement-run.js';
@@ -24,6 +25,7 @@ const count = Number(values.seeds ?? (values.seed === undefined ? 1000 : 1));
 /** The quickest first. Each returns what has happened in it. */
 const SIMULATIONS: Readonly<Record<string, () => object>> = {
   lifecycle: () => ({ cases: runLifecycle(first, count).size }),
+  forming: () => runForming(first, count),
   register: () => runRegister(first, count),
   quorum: () =>
     run(first, count, (seed, options, result) => {

@@ -26,6 +26,10 @@ export interface ServeOptions extends ProjectOptions {
   readonly root: string;
   readonly listen: { readonly host: string; readonly port: number };
   readonly tls: CertificateFiles | null;
+  /** Any address may be served without TLS, as in a container whose port is published on loopback. */
+  readonly isPlainAllowed?: boolean;
+  /** An unrestricted key besides the stored ones. */
+  readonly givenKey?: string | undefined;
   /** Requests a minute for each key. */
   readonly rate: number;
   readonly log: Logger;
@@ -48,7 +52,7 @@ export async function serveApi<T>(
 ): Promise<T> {
   const { listen, tls, rate, log } = options;
   const address = addressText(listen);
-  if (tls === null && !isLoopback(listen.host))
+  if (tls === null && !options.isPlainAllowed && !isLoopback(listen.host))
     throw new DbError(
       'USAGE_TLS_REQUIRED',
       `${listen.host} is not a loopback address, and there is no certificate for TLS`,
@@ -59,7 +63,13 @@ export async function serveApi<T>(
     const db = openApiDatabase(home);
     try {
       const project = new Project(new ClusterManager(home), new Operations(db), log, options);
-      const app = await createApp({ project, keys: new ApiKeys(db), rate, tls: tls && load(tls), log });
+      const app = await createApp({
+        project,
+        keys: new ApiKeys(db, options.givenKey),
+        rate,
+        tls: tls && load(tls),
+        log,
+      });
       try {
         await project.recover();
         await app.listen(listen).catch((cause: unknown) => {

@@ -2,7 +2,7 @@
  * API keys. Only their SHA-256 is stored: a key is 256 random bits, so a slow hash would add nothing. Each
  * request looks its key up, so a revocation holds at once.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
 import { openApiDatabase } from './database.js';
@@ -40,8 +40,23 @@ const NAME = /^\w[\w.@/-]{0,62}$/;
 const PREFIX = 'aurora_key_';
 const USE_RECORDED_EVERY_MS = 60_000;
 
+/** The record of a key from the server's settings. Stored keys are numbered from 1. */
+const GIVEN: ApiKey = {
+  id: 0,
+  name: '(settings)',
+  isRestricted: false,
+  state: 'active',
+  createdAt: new Date(0).toISOString(),
+  expiresAt: null,
+  lastUsedAt: null,
+};
+
 export class ApiKeys {
-  constructor(private readonly db: Database.Database) {}
+  /** `given`: a key from the server's settings. It may be a weak password, so its hash is not stored. */
+  constructor(
+    private readonly db: Database.Database,
+    private readonly given?: string,
+  ) {}
 
   /** `root`: the cluster's directory. Throws CLUSTER_MISSING. */
   static use<T>(root: string, work: (keys: ApiKeys) => T): T {
@@ -93,11 +108,13 @@ export class ApiKeys {
 
   /** Finds the record of a key, whatever its state. */
   find(key: string): ApiKey | undefined {
+    if (this.given !== undefined && timingSafeEqual(hashOf(key), hashOf(this.given))) return GIVEN;
     const row = this.db.prepare<[Buffer], Row>('select * from api_key where hash = ?').get(hashOf(key));
     return row && keyOf(row);
   }
 
   recordUse({ id, lastUsedAt }: ApiKey): void {
+    if (id === GIVEN.id) return;
     if (lastUsedAt === null || Date.now() - Date.parse(lastUsedAt) >= USE_RECORDED_EVERY_MS)
       this.db.prepare('update api_key set last_used_at = ? where id = ?').run(now(), id);
   }

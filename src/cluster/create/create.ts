@@ -10,7 +10,7 @@ import { namedFiles } from '../../compute/files/named-files.js';
 import { bundlesOf } from '../../compute/files/volume-bundles.js';
 import { assertPageinAvailable, usablePagein } from '../../compute/pagein/build.js';
 import { refuseCustomRmgrs } from '../../compute/postgres/custom-rmgr.js';
-import { runInitdb } from '../../compute/postgres/initdb.js';
+import { createFirstDatabase, runInitdb } from '../../compute/postgres/initdb.js';
 import {
   assertSupportedPlatform,
   findPostgres,
@@ -78,6 +78,8 @@ export interface ClusterOptions extends FillOptions {
   warn?: (line: string) => void;
   /** The cluster is for `aurora lab`, so its daemons accept the switches for experiments. */
   laboratory?: boolean;
+  /** Entries that the directory may have already. */
+  beside?: readonly string[] | undefined;
 }
 
 interface BuildOptions extends ClusterOptions {
@@ -95,6 +97,10 @@ export interface CreateOptions extends ClusterOptions {
   postgresMajor?: number | undefined;
   /** Passed on to PostgreSQL's initdb: encoding, locale, ... */
   initdbArgs: string[];
+  /** A database to create besides initdb's. */
+  database?: string | undefined;
+  /** Clients on any network may log in with a password. Default: those on this host's networks. */
+  isOpenToAll?: boolean | undefined;
 }
 
 export interface AdoptOptions extends ClusterOptions {
@@ -128,6 +134,11 @@ export interface Prepared {
 const NEIGHBOURS = `
 # Clients on this host's networks, because the cluster listens there.
 host    all             all             samenet                 scram-sha-256
+`;
+
+const EVERYBODY = `
+# Clients on any network, because those of a container or a load balancer come from outside.
+host    all             all             all                     scram-sha-256
 `;
 
 /** The name of the first compute. It is not named after its role, because roles change. */
@@ -189,7 +200,7 @@ export async function buildCluster(
   prepare: (install: PgInstall, scratch: string) => Promise<Prepared>,
 ): Promise<CreatedCluster> {
   const layout = clusterLayout(options.root);
-  assertEmpty(layout.root);
+  assertEmpty(layout.root, options.beside);
   const first = firstMembers(options);
   for (const line of placementWarnings(first, Boolean(options.network))) options.warn?.(line);
   if (options.walDir !== undefined)
@@ -204,7 +215,7 @@ export async function buildCluster(
     progress: options.progress,
   });
   await usablePagein(install);
-  const directory = NewClusterDirectory.claim(layout.root);
+  const directory = NewClusterDirectory.claim(layout.root, options.beside);
   try {
     const created = await fillCluster(options, { layout, first, install, directory }, prepare);
     options.signal?.throwIfAborted();
@@ -369,9 +380,11 @@ async function initdbInto(
     args.push(`--pwfile=${file}`);
   }
   await runInitdb(install, pgdata, args);
+  if (options.database !== undefined) await createFirstDatabase(install, pgdata, options.database);
   for (const name of ['postgresql.conf', 'pg_hba.conf'])
     await fs.appendFile(path.join(pgdata, name), `\n${await templateFor(options.major, name)}`);
   if (options.network) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), NEIGHBOURS);
+  if (options.isOpenToAll) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), EVERYBODY);
 }
 
 type Say = (line: string) => void;

@@ -115,6 +115,16 @@ export function whileServingApi<T>(layout: ClusterLayout, work: () => Promise<T>
   return whileAlone(layout, 'api.lock', 'already has an API server on this host', work, retryFor(0));
 }
 
+/** Runs `work` as the only `aurora serve` of this directory. The lock is in `directory`. Throws CLUSTER_BUSY. */
+export function whileServing<T>(
+  layout: ClusterLayout,
+  directory: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const otherwise = 'is served by another "aurora serve"';
+  return whileAlone({ ...layout, run: directory }, 'serve.lock', otherwise, work, retryFor(0));
+}
+
 const SET_UP_LOCK = 'set-up.lock';
 
 /** Takes the lock that shows that a command is setting a branch up. Returns the function that releases it. */

@@ -247,6 +247,11 @@ export class Manifest {
     });
   }
 
+  /** Records that a member, which was taken for another host's, runs on this one. */
+  setNodeHere(id: string): void {
+    this.file.db.prepare('update storage_node set dir = ? where id = ?').run(this.file.nodeDir(id), id);
+  }
+
   setNodePort(id: string, port: number): void {
     this.file.db.prepare('update storage_node set port = ? where id = ?').run(port, id);
   }

@@ -5,6 +5,7 @@
 import {
   accessSync,
   constants,
+  existsSync,
   lstatSync,
   mkdirSync,
   readdirSync,
@@ -26,6 +27,7 @@ const PARTS = [
   'cluster.db',
   'cluster.db-journal',
   'secret',
+  'secret.new',
   'tls',
   'storage',
   'compute',
@@ -78,8 +80,11 @@ export function removeEmpty(made: readonly string[]): void {
   }
 }
 
-/** Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY when another process is creating a cluster there, CLUSTER_DIR. */
-export function assertEmpty(root: string): void {
+/**
+ * `beside`: entries that do not count. Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY when another process is creating a cluster
+ * there, CLUSTER_DIR.
+ */
+export function assertEmpty(root: string, beside: readonly string[] = []): void {
   let names: string[];
   try {
     names = readdirSync(root);
@@ -91,7 +96,7 @@ export function assertEmpty(root: string): void {
       { cause },
     );
   }
-  if (names.length === 0) return;
+  if (names.every((name) => beside.includes(name))) return;
   const maker = makerOf(root);
   if (maker !== null) throw busy(root, maker);
   throw new DbError('CLUSTER_NOT_EMPTY', `directory "${root}" exists but is not empty`, {
@@ -112,11 +117,11 @@ export class NewClusterDirectory {
   ) {}
 
   /** Throws what assertEmpty throws. */
-  static claim(root: string): NewClusterDirectory {
+  static claim(root: string, beside: readonly string[] = []): NewClusterDirectory {
     const made = makeDirectories(root, 0o700);
     const { run } = clusterLayout(root);
     try {
-      assertEmpty(root);
+      assertEmpty(root, beside);
       mkdirSync(run, { mode: 0o700 });
     } catch (cause) {
       const isTaken = (cause as NodeJS.ErrnoException).code === 'EEXIST';
@@ -154,16 +159,23 @@ export class NewClusterDirectory {
 
   /** Removes the unfinished cluster. Files that other programs have put beside it stay. */
   undo(): void {
-    const { root } = this;
-    // Remove the pid file last.
-    for (const file of [
-      ...this.outside,
-      ...PARTS.map((name) => path.join(root, name)),
-      clusterLayout(root).run,
-    ])
-      rmSync(file, { recursive: true, force: true });
+    for (const file of this.outside) rmSync(file, { recursive: true, force: true });
+    removeUnfinishedCluster(this.root);
     removeEmpty(this.made);
   }
+}
+
+/** Whether a command has begun to make a cluster here, and has not finished. */
+export function isUnfinishedCluster(root: string): boolean {
+  const { run, manifest } = clusterLayout(root);
+  return existsSync(path.join(run, MAKER)) || (existsSync(run) && !existsSync(manifest));
+}
+
+/** Removes what a process that was killed has made of a cluster. The caller knows that no daemon has run in it. */
+export function removeUnfinishedCluster(root: string): void {
+  // Remove the pid file last.
+  for (const file of [...PARTS.map((name) => path.join(root, name)), clusterLayout(root).run])
+    rmSync(file, { recursive: true, force: true });
 }
 
 function makerOf(root: string): number | null {

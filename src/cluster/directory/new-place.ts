@@ -5,7 +5,7 @@
  *
  * A move cannot be told from a copy, because the original may be on another machine or come back later, so
  * both are treated alike. Clients do not notice, because computes keep their ports. Nodes on other hosts do,
- * because they have the old secret.
+ * because they have the old secret. So a service, which knows that it is one of several hosts, keeps its identity instead.
  *
  * A crash is safe at any line. The new secret goes into a new file, to which the manifest refers only after
  * the single transaction at the end. Until then, the next start repeats everything.
@@ -56,11 +56,23 @@ export function whileStartingHere<T>(
 }
 
 /**
+ * Adapts a copied or moved directory to its location as the member that it was, with its secret, addresses and ports.
+ * Throws as whileStartingHere.
+ */
+export function settleAsSameMember(layout: ClusterLayout, turn: StartTurn): Promise<void> {
+  return whileStarting(layout, turn, () => settleInPlace(layout, turn.progress, true));
+}
+
+/**
  * Assigns new ports, directories and a secret if the cluster has been copied or moved. The caller holds the
  * start lock. Throws CLUSTER_RUNNING if a daemon from before a move is still running in the directory,
  * CLUSTER_SHARED, and what findPostgres throws.
  */
-async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined): Promise<void> {
+async function settleInPlace(
+  layout: ClusterLayout,
+  say: Say = () => undefined,
+  isSameMember = false,
+): Promise<void> {
   const manifest = Manifest.open(layout);
   try {
     const { standing, volume, storageNodes, computes } = manifest;
@@ -70,7 +82,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
     const root = (standing !== 'elsewhere' && manifest.storedRoot) || layout.root;
     const place = { ...placeOf(layout), root };
     const network =
-      standing === 'here' || !volume.network || (await isOfThisHost(volume.network))
+      standing === 'here' || isSameMember || !volume.network || (await isOfThisHost(volume.network))
         ? volume.network
         : undefined;
     const home = { ...volume, network, place, computes, nodePorts: new Map<string, number>() };
@@ -91,8 +103,10 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
       return manifest.settle({ ...home, renumber: false });
     const original = standing === 'elsewhere' ? originalOf(layout, manifest.storedRoot) : null;
     // A branch uses the secret and the nodes of its cluster, which has been adapted already.
-    if (standing !== 'here' && !volume.isBranch) {
-      assertOwnFiles(layout, storageNodes, original);
+    const isCopy = standing !== 'here' && !volume.isBranch;
+    if (isCopy) assertOwnFiles(layout, storageNodes, original);
+    if (isCopy && isSameMember) say('the directory was copied or moved: this host takes its own place again');
+    else if (isCopy) {
       say(
         `the cluster was ${standing === 'elsewhere' ? `copied or moved here from ${manifest.storedRoot}` : 'copied'}: its storage nodes get other ports, and a secret of their own`,
       );
@@ -116,7 +130,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
     }
     const { install, ...programs } = await postgresHere(volume, say);
     const directories = await directoriesHere(layout, install, volume, computes);
-    const away = standing === 'here' || volume.isBranch ? [] : storageNodes.filter(({ dir }) => dir === '');
+    const away = isCopy && !isSameMember ? storageNodes.filter(({ dir }) => dir === '') : [];
     manifest.settle({
       ...home,
       ...programs,
@@ -125,7 +139,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
         layout,
         computes,
         directories.computes,
-        original !== null,
+        original !== null && !isSameMember,
         volume.isBranch === true,
         say,
       ),
@@ -271,10 +285,14 @@ async function computesHere(
  */
 function daemonsInside(layout: ClusterLayout): number[] {
   const root = placeOf(layout).path + path.sep;
-  return (existsSync(layout.run) ? readdirSync(layout.run) : [])
-    .filter((file) => file.endsWith('.pid'))
-    .map((file) => Number.parseInt(readFileSync(path.join(layout.run, file), 'utf8'), 10))
-    .filter((pid) => openFiles(pid).some((file) => file.startsWith(root)));
+  return (
+    (existsSync(layout.run) ? readdirSync(layout.run) : [])
+      .filter((file) => file.endsWith('.pid'))
+      .map((file) => Number.parseInt(readFileSync(path.join(layout.run, file), 'utf8'), 10))
+      // In a new container, an old pid may be that of this process or of one of its threads.
+      .filter((pid) => !existsSync(`/proc/self/task/${pid}`))
+      .filter((pid) => openFiles(pid).some((file) => file.startsWith(root)))
+  );
 }
 
 function openFiles(pid: number): string[] {

@@ -92,7 +92,7 @@ function givenLog(runDir: string, compute: string): string | null {
 }
 
 /** One log, read from its end. */
-class LogFileTail {
+export class LogFileTail {
   private handle: fs.FileHandle | null = null;
   private inode = 0;
   private position = 0;

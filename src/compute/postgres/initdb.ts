@@ -7,12 +7,21 @@ import { serverEnvironment } from '../../net/daemon/environment.js';
 import { credentials, type PgInstall } from './install.js';
 
 /** Runs initdb. Throws CLUSTER_INITDB with its message. */
-export async function runInitdb(install: PgInstall, dataDir: string, args: readonly string[]): Promise<void> {
+export function runInitdb(install: PgInstall, dataDir: string, args: readonly string[]): Promise<void> {
+  return runStep(install, 'initdb', ['-D', dataDir, ...args], '');
+}
+
+/** Creates a database in single-user mode, as initdb makes its own. The name has no line break. Throws CLUSTER_INITDB. */
+export function createFirstDatabase(install: PgInstall, dataDir: string, name: string): Promise<void> {
+  const args = ['--single', '-F', '-c', 'exit_on_error=on', '-D', dataDir, 'template1'];
+  return runStep(install, 'postgres', args, `CREATE DATABASE "${name.replaceAll('"', '""')}"\n`);
+}
+
+async function runStep(install: PgInstall, program: string, args: string[], input: string): Promise<void> {
   await new Promise<void>((resolve, reject) => {
-    const child = spawn(path.join(install.bindir, 'initdb'), ['-D', dataDir, ...args], {
+    const child = spawn(path.join(install.bindir, program), args, {
       ...credentials(install),
       cwd: '/',
-      stdio: ['ignore', 'pipe', 'pipe'],
       env: { ...serverEnvironment(), HOME: os.tmpdir() },
     });
     let said = '';
@@ -21,6 +30,7 @@ export async function runInitdb(install: PgInstall, dataDir: string, args: reado
     };
     child.stdout.on('data', keep);
     child.stderr.on('data', keep);
+    child.stdin.on('error', () => undefined).end(input); // a program that has ended says why
     child.on('error', reject);
     child.on('close', (code) => {
       if (code === 0) return resolve();

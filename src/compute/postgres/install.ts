@@ -24,6 +24,7 @@ import {
   onPath,
   ROOT_CACHES,
   systemDirectories,
+  homelessCache,
   userCache,
 } from './machine.js';
 import { platformProblem } from './platform.js';
@@ -378,7 +379,7 @@ async function versionOf(bindir: string): Promise<string> {
  * CLUSTER_PG_UNREACHABLE.
  */
 export async function keptDir(runAs: RunAs | null): Promise<string> {
-  if (!runAs) return userCache();
+  if (!runAs) return ownCache();
   for (const base of ROOT_CACHES) {
     await fs.mkdir(base, { recursive: true, mode: 0o755 });
     if (isOurs(base) && (await reachableBy(runAs, base))) return base;
@@ -386,6 +387,22 @@ export async function keptDir(runAs: RunAs | null): Promise<string> {
   throw new DbError(
     'CLUSTER_PG_UNREACHABLE',
     `account "${runAs.name}" can read neither ${ROOT_CACHES.join(' nor ')}`,
+  );
+}
+
+async function ownCache(): Promise<string> {
+  const dir = userCache();
+  if (dir !== homelessCache()) return dir;
+  await fs.mkdir(dir, { recursive: true, mode: 0o700 });
+  // Every account may make a directory of that name, and the programs in it are run.
+  const stats = await fs.lstat(dir);
+  if (stats.isDirectory() && stats.uid === process.getuid?.()) return dir;
+  throw new DbError(
+    'CLUSTER_PG_UNREACHABLE',
+    `this account has no home directory, and ${dir} is not its own`,
+    {
+      hint: 'Name a directory for its cache in XDG_CACHE_HOME.',
+    },
   );
 }
 

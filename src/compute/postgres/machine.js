@@ -31,9 +31,23 @@ const usualDirectories = (major) => [
   ),
 ];
 
-/** Names the cache directory of an account other than root. */
+/** Names the cache directory of an account other than root. A system account may have no home to put it in. */
 export function userCache() {
-  return path.join(process.env['XDG_CACHE_HOME'] ?? path.join(os.homedir(), '.cache'), 'openaurora');
+  const given = process.env['XDG_CACHE_HOME'];
+  if (given !== undefined) return path.join(given, 'openaurora');
+  try {
+    const usual = path.join(os.homedir(), '.cache', 'openaurora');
+    let existing = usual;
+    while (!existsSync(existing)) existing = path.dirname(existing);
+    if (existing !== usual) accessSync(existing, constants.W_OK);
+    return usual;
+  } catch {
+    return homelessCache();
+  }
+}
+
+export function homelessCache() {
+  return path.join(os.tmpdir(), `openaurora-cache-${process.getuid?.()}`);
 }
 
 /**

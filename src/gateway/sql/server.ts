@@ -27,6 +27,8 @@ import { Tunnel } from './tunnel.js';
 
 export interface SqlOptions {
   readonly port: number;
+  /** Any address may be served without TLS, as in a container whose port is published on loopback. */
+  readonly isPlainAllowed?: boolean;
   /** Web pages of other origins are refused. */
   readonly origins: readonly string[];
   /** The most sessions on one branch for HTTP requests. */
@@ -85,7 +87,7 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
 
   /** Throws USAGE_TLS_REQUIRED, USAGE_GATEWAY. */
   static async create(options: ServerOptions, servers: Servers): Promise<SqlServer> {
-    if (options.certificate === null && !isLoopback(options.host))
+    if (options.certificate === null && !options.isPlainAllowed && !isLoopback(options.host))
       throw new DbError(
         'USAGE_TLS_REQUIRED',
         `${options.host} is not a loopback address, and clients send their passwords to --sql-port`,

@@ -20,6 +20,7 @@ import { FrameServer, type Session } from '../../net/server.js';
 import type { TlsCredentials } from '../../net/tls.js';
 import type { StorageConfig } from '../config.js';
 import type { LogThread } from '../volume/log/thread/log-thread.js';
+import { serveGuest } from './guests.js';
 import type { Invitations } from './invitations.js';
 
 export interface NodeServerParts {
@@ -55,7 +56,7 @@ export class NodeServer {
       nodeId: config.nodeId,
       onHttp: (request, response) => this.http(request, response),
       hasInvitations: () => invitations.isOpen,
-      onGuest: (request, response) => serveGuest(request, response, invitations),
+      onGuest: (request, response) => void serveGuest(request, response, invitations, config.nodeId),
       onSession: (session) => parts.admit(session),
       onChannel: (id, socket) => parts.logThread.admit(id, socket),
       onRefused: (remote, err) => {
@@ -133,20 +134,6 @@ function serveHttp(
     .end(
       `${JSON.stringify({ status: health, reasons, id, state, voter, learnerReason, ingestError, writeError, disk })}\n`,
     );
-}
-
-const INVITATION = /^\/invitation\/([0-9a-f]{1,64})$/;
-
-/** Serves GET /invitation/ID, the only request of a host without a certificate. The answer is sealed. */
-function serveGuest(
-  request: IncomingMessage,
-  response: ServerResponse,
-  invitations: Pick<Invitations, 'take'>,
-): void {
-  const id = request.method === 'GET' ? INVITATION.exec(request.url ?? '')?.[1] : undefined;
-  const sealed = id === undefined ? null : invitations.take(id);
-  if (sealed === null) response.writeHead(404, { 'content-type': 'text/plain' }).end('no such invitation\n');
-  else response.writeHead(200, { 'content-type': 'application/octet-stream' }).end(sealed);
 }
 
 /**

@@ -5,6 +5,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../../engine/errors.js';
 import { HOSTS_FEATURE, lacking } from '../../../net/features.js';
+import { HOLDERS_SUFFIX, holdersText } from '../../../storage/node/invitations.js';
 import { Cluster } from '../../directory/cluster.js';
 import { shellWord } from '../../shell-word.js';
 import { followMembers } from '../../status/follow-members.js';
@@ -22,7 +23,44 @@ export interface InviteOptions {
 }
 
 /** Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, CLUSTER_OLD_NODES, INSPECT_NO_NODE. */
-export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promise<string> {
+export async function createToken(options: InviteOptions): Promise<string> {
+  const { root, ttlMs } = options;
+  const invitation = await makeInvitation(options);
+  const { volumeId, isSpread } = invitation.volume;
+  const token = newToken();
+  const sealed = seal(token, invitation);
+  return withNodes(root, { clientId: 'token', volumeId }, async (nodes) => {
+    const answers = await nodes.ask(async (client) => {
+      const status = await client.status(ASK_TIMEOUT_MS);
+      if (lacking(HOSTS_FEATURE, [{ id: client.nodeId, status }]).length > 0)
+        throw new DbError('CLUSTER_OLD_NODES', `storage node ${client.nodeId} runs an older release`, {
+          hint: 'Restart the storage nodes with this release first.',
+        });
+      return client.endpoint;
+    });
+    const holders = answers.flatMap(({ id, value }) =>
+      value ? { id, host: value.host, port: value.port } : [],
+    );
+    const offers = [
+      { id: token.id + HOLDERS_SUFFIX, ttlMs, sealed: holdersText(holders) },
+      { id: token.id, ttlMs, sealed },
+    ];
+    const offered = await nodes.askAllSettled(
+      async (client) => {
+        for (const offer of offers) await client.offerInvitation(offer, ASK_TIMEOUT_MS);
+        return true;
+      },
+      (node) => holders.some(({ id }) => id === node.id),
+    );
+    // The token will need a majority of its holders.
+    const failed = offered.filter(({ value }) => value === null);
+    if (2 * failed.length >= holders.length) throw failed[0]!.cause;
+    return tokenText({ ...token, nodes: holders }, isSpread);
+  });
+}
+
+/** Collects what a new host needs, with the members as the nodes know them. Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA. */
+export function makeInvitation({ root, parts, name }: Omit<InviteOptions, 'ttlMs'>): Promise<Invitation> {
   return Cluster.use(root, async ({ layout, manifest }) => {
     const record = manifest.stored;
     const volume = manifest.describe(record);
@@ -46,7 +84,7 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
     return withNodes(root, { clientId: 'token', volumeId }, async (nodes) => {
       await followMembers({ layout, manifest }, nodes);
       const { configuration, membership, isSpread } = record;
-      const invitation: Invitation = {
+      return {
         parts,
         name,
         mainMajor: manifest.volume.postgresMajor,
@@ -67,18 +105,6 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
         authority,
         restore: isSpread ? await pendingRestore(nodes) : undefined,
       };
-      const token = newToken();
-      const sealed = seal(token, invitation);
-      const answers = await nodes.ask(async (client) => {
-        const status = await client.status(ASK_TIMEOUT_MS);
-        if (lacking(HOSTS_FEATURE, [{ id: client.nodeId, status }]).length > 0)
-          throw new DbError('CLUSTER_OLD_NODES', `storage node ${client.nodeId} runs an older release`, {
-            hint: 'Restart the storage nodes with this release first.',
-          });
-        await client.offerInvitation({ id: token.id, ttlMs, sealed }, ASK_TIMEOUT_MS);
-        return client.endpoint;
-      });
-      return tokenText({ ...token, nodes: answers.flatMap(({ value }) => (value ? [value] : [])) }, isSpread);
     });
   });
 }

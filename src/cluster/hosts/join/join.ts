@@ -10,6 +10,7 @@ import { findPostgres } from '../../../compute/postgres/install.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import { majorOf } from '../../../engine/majors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
+import { replaceFile } from '../../../engine/replace-file.js';
 import { addReplica } from '../../computes/computes.js';
 import { startCluster } from '../../daemons/start.js';
 import { makeComputeDirectories } from '../../directory/compute-directories.js';
@@ -45,6 +46,11 @@ export interface JoinOptions extends ShareOptions {
   readonly runAs?: string | undefined;
 }
 
+interface DirectoryOptions extends Pick<JoinOptions, 'pgBindir' | 'runAs' | 'cacheBytes' | 'progress'> {
+  /** Entries that the directory may have already. */
+  readonly beside?: readonly string[];
+}
+
 export interface Joined {
   readonly root: string;
   /** Null: none was asked for. */
@@ -70,7 +76,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   const network = networkOf(options.listen ?? localAddress, options.advertise)!;
   progress(`joining the cluster as ${network.advertise}`);
   let share = ownShare(invitation, network, options);
-  await makeDirectory(layout, invitation, { network, ownNode: share?.member.id }, options, async () => {
+  await makeJoinedDirectory(layout, invitation, { network, ownNode: share?.member.id }, options, async () => {
     await withdraw(layout.root, token.id);
     const { volumeId } = invitation.volume;
     share &&= { ...share, restore: await restoreShare(layout, { volumeId, network }, share, options) };
@@ -87,22 +93,22 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
  * Makes the directory as `aurora initdb` would have made it, but with all storage nodes except `ownNode` on other
  * hosts. It is complete when `finish` has succeeded.
  */
-async function makeDirectory(
+export async function makeJoinedDirectory(
   layout: ClusterLayout,
   { volume: shared, configuration: invited, settled, retired, secret, authority, mainMajor }: Invitation,
   { network, ownNode }: { network: Network; ownNode: string | undefined },
-  { pgBindir, runAs, cacheBytes, progress }: JoinOptions,
-  finish: () => Promise<void>,
+  { pgBindir, runAs, cacheBytes, progress, beside }: DirectoryOptions,
+  finish?: () => Promise<void>,
 ): Promise<void> {
   const configuration = parseConfiguration(invited);
   const { postgresMajor } = majorOf({ postgresMajor: mainMajor });
   const install = await findPostgres({ postgresMajor, bindir: pgBindir, user: runAs, progress });
-  const directory = NewClusterDirectory.claim(layout.root);
+  const directory = NewClusterDirectory.claim(layout.root, beside);
   try {
-    await fs.writeFile(layout.secret, secret, { mode: 0o600, flag: 'wx' });
+    await replaceFile(layout.secret, secret);
     await fs.mkdir(layout.tls, { mode: 0o700 });
     for (const [name, text] of Object.entries(authority))
-      await fs.writeFile(path.join(layout.tls, path.basename(name)), text, { mode: 0o600, flag: 'wx' });
+      await replaceFile(path.join(layout.tls, path.basename(name)), text);
     await (await CertificateAuthority.open(layout.tls)).issue('tool', []);
     const directories = await makeComputeDirectories(layout, install, shared.volumeId.slice(0, 8));
     if (directories.outside !== null) directory.add(directories.outside);
@@ -136,7 +142,7 @@ async function makeDirectory(
       })),
       null,
     );
-    await finish();
+    await finish?.();
     directory.complete();
   } catch (err) {
     directory.undo();
@@ -144,7 +150,7 @@ async function makeDirectory(
   }
 }
 
-/** A token is valid for one host only, so all nodes are told to discard the invitation. */
+/** Nodes of older releases give an invitation out without asking the others, so all are told to discard it. */
 async function withdraw(root: string, id: string): Promise<void> {
   await withNodes(root, 'join', async (nodes) => {
     await nodes.askAllSettled((client) =>
@@ -154,7 +160,11 @@ async function withdraw(root: string, id: string): Promise<void> {
 }
 
 /** Temporary errors, which occur while another host joins or changes members. */
-const IN_THE_WAY: ReadonlySet<string> = new Set(['CLUSTER_CHANGED', 'DOCUMENT_BUSY', 'MEMBER_CHANGING']);
+export const IN_THE_WAY: ReadonlySet<string> = new Set([
+  'CLUSTER_CHANGED',
+  'DOCUMENT_BUSY',
+  'MEMBER_CHANGING',
+]);
 const PAUSE_MS = 1000;
 
 /** Adds this host's storage node. It waits for other hosts, because members change one at a time. */

@@ -101,6 +101,8 @@ async function add(steps: Steps, options: AddOptions, replaces?: string): Promis
   if (found?.voter) {
     await steps.settled();
     steps.waiter.say(`storage node ${id} is a member already`);
+    // An earlier run may have ended before the branches had followed.
+    await options.others?.();
     return id;
   }
   if (found) steps.waiter.say(`storage node ${id} is being added already: continuing`);

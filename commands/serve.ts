@@ -1,0 +1,38 @@
+import { AuroraCommand } from '../src/cli/command.js';
+import { prepareEnvironment, servedDirectory, serveFlags, serveSettings } from '../src/cli/serve-settings.js';
+import { Output } from '../src/serve/output.js';
+
+/** A restart does not repair a setting. */
+const EXIT_SETTINGS = 2;
+
+export default class Serve extends AuroraCommand {
+  static override summary = 'Run this host of a cluster in the foreground, for systemd or a container.';
+  static override description = `Starts the host's daemons and a gateway, restarts them when they die, and writes their logs and PostgreSQL's to standard output. SIGTERM and SIGINT stop the host, and SIGHUP reloads PostgreSQL's settings. The exit status is 0 after a stop, 2 for invalid settings, and 1 otherwise.
+
+With an empty directory and no peers it makes a cluster. Hosts with the same --peers and secret form one cluster, in any order of starting. They make a new one only when all of them say that they have none. A host whose directory is empty, older, moved or copied takes its own place again.
+
+A new cluster takes POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB and POSTGRES_INITDB_ARGS from the environment, as PostgreSQL's container image does.`;
+  static override examples = [
+    'POSTGRES_PASSWORD=secret <%= config.bin %> serve -D ./aurora-data',
+    '<%= config.bin %> serve -D ./aurora-data --peers db1,db2,db3 --secret-file ./peer-secret --password-file ./password',
+  ];
+  static override flags = serveFlags;
+
+  protected override failureStatus = EXIT_SETTINGS;
+  protected override followsMain = false;
+
+  async run(): Promise<void> {
+    const { flags } = await this.parse(Serve);
+    const output = new Output((text) => process.stdout.write(text));
+    const settings = serveSettings(this.requireCluster(servedDirectory(flags)), flags, output.say);
+    prepareEnvironment(flags, settings);
+    this.failureStatus = 1;
+    const { Host } = await import('../src/serve/serve.js');
+    const host = new Host(settings, output);
+    // A reader of the output that has gone must not end the host.
+    process.stdout.removeAllListeners('error').on('error', () => undefined);
+    for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => host.stop());
+    process.on('SIGHUP', () => host.reload());
+    await host.run();
+  }
+}

@@ -1,0 +1,194 @@
+/** Gives this host a cluster's directory that may be started: it makes a cluster, joins one, or waits until it can. */
+import { createCluster } from '../../cluster/create/create.js';
+import { Cluster } from '../../cluster/directory/cluster.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
+import { follow } from '../../cluster/directory/members-document.js';
+import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
+import { ownShare } from '../../cluster/hosts/join/restore-share.js';
+import type { Invitation } from '../../cluster/hosts/join/token.js';
+import type { Network } from '../../cluster/network.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { parseConfiguration } from '../../engine/quorum/index.js';
+import { withoutRepeats, type Say } from '../output.js';
+import { pause } from '../pause.js';
+import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
+import { decide, selfIn, type PeerAnswer } from './decide.js';
+import type { Peers } from './peers.js';
+import { BESIDE_CLUSTER, recordProgress } from './progress.js';
+import { TokenFiles } from './token-files.js';
+
+const ROUND_MS = 500;
+const INITDB_DATABASES = ['postgres', 'template0', 'template1'];
+
+export interface FormOptions {
+  readonly settings: ServeSettings;
+  readonly peers: Peers | null;
+  readonly hasCluster: boolean;
+  readonly say: Say;
+  /** Called with the reason whenever the host has to wait for others. */
+  readonly onWait: (reason: string) => void;
+  readonly stop: AbortSignal;
+}
+
+/** What a round has come to. `reason` is null if the next one need not wait. */
+type Outcome = 'formed' | { readonly reason: string | null };
+
+export class Forming {
+  /** The entry of the peers that leads to this host, once that is known. */
+  self: string | null = null;
+  private readonly tokens: TokenFiles | null;
+  private before: PeerAnswer[] | null = null;
+
+  constructor(private readonly options: FormOptions) {
+    const { settings, say } = options;
+    this.tokens = settings.tokens && new TokenFiles(settings.tokens, withoutRepeats(say));
+  }
+
+  /** Throws the stop's reason, and what createCluster throws. */
+  async run(): Promise<void> {
+    const { say, onWait, stop } = this.options;
+    const sayOnce = withoutRepeats(say);
+    for (let outcome = await this.round(); outcome !== 'formed'; outcome = await this.round()) {
+      stop.throwIfAborted();
+      if (outcome.reason === null) continue;
+      sayOnce(`waiting: ${outcome.reason}`);
+      onWait(outcome.reason);
+      await pause(ROUND_MS, stop);
+      stop.throwIfAborted();
+    }
+  }
+
+  private async round(): Promise<Outcome> {
+    const { settings, peers, hasCluster, stop } = this.options;
+    const { tokens } = this;
+    const invitation = hasCluster ? null : await tokens?.fetch();
+    if (invitation) return this.whileBusy(() => this.join(invitation));
+    if (peers) return this.askPeers(peers);
+    if (hasCluster) return 'formed';
+    if (tokens && !(await tokens.mayCreate(ownNetwork(settings, null)!, stop)))
+      return { reason: `${tokens.file} has no token that works` };
+    return this.create();
+  }
+
+  private async askPeers(peers: Peers): Promise<Outcome> {
+    const { settings, stop } = this.options;
+    const answers = await peers.askAll(stop);
+    stop.throwIfAborted();
+    const own = peers.report;
+    const decision = decide(own, answers, this.before);
+    this.before = answers;
+    this.self = selfIn(own, answers) ?? this.self;
+    switch (decision.step) {
+      case 'wait':
+        return decision;
+      case 'confirm':
+        return { reason: null };
+      case 'create':
+        if (this.tokens?.hasAny) return { reason: 'there are join tokens, so a cluster may exist' };
+        return this.whileBusy(() => this.create());
+      case 'join':
+        if (this.self === null && settings.advertise === undefined)
+          return { reason: 'no name in --peers leads to this host; add its name, or give --advertise' };
+        return this.whileBusy(() => this.joinThrough(peers, decision.through));
+      case 'start':
+        return decision.newer === null ? 'formed' : this.adoptMembers(peers, decision.newer);
+    }
+  }
+
+  private async whileBusy(work: () => Promise<Outcome>): Promise<Outcome> {
+    const { peers } = this.options;
+    peers?.hold('busy');
+    const outcome = await work();
+    peers?.hold(outcome === 'formed' ? 'cluster' : 'nothing');
+    return outcome;
+  }
+
+  private async create(): Promise<Outcome> {
+    const { settings, say, stop } = this.options;
+    const { root, creation } = settings;
+    const network = ownNetwork(settings, this.self);
+    const isAmongOthers = this.self !== null || settings.advertise !== undefined;
+    recordProgress(root, { step: 'building' });
+    await createCluster({
+      ...creation,
+      root,
+      beside: BESIDE_CLUSTER,
+      port: settings.port ?? DEFAULT_PORT,
+      network,
+      tls: network && 'own',
+      storageNodes: 1,
+      computeName: isAmongOthers ? computeName(settings, network!) : settings.name,
+      authLocal: 'trust',
+      authHost: 'scram-sha-256',
+      isOpenToAll: creation.password !== null,
+      database: INITDB_DATABASES.includes(creation.database) ? undefined : creation.database,
+      initdbArgs: [...creation.initdbArgs],
+      progress: say,
+      warn: say,
+      signal: stop,
+    });
+    recordProgress(root, { step: 'member' });
+    say('made a new cluster');
+    return 'formed';
+  }
+
+  private async joinThrough(peers: Peers, members: readonly string[]): Promise<Outcome> {
+    const { settings, stop } = this.options;
+    const { advertise } = ownNetwork(settings, this.self)!;
+    const problems: string[] = [];
+    for (const peer of members) {
+      const answer = await orProblem(
+        peers.askInvitation(peer, advertise, settings.port ?? DEFAULT_PORT, stop),
+      );
+      if (typeof answer !== 'string') return this.join(answer);
+      problems.push(`${peer} ${answer}`);
+    }
+    return { reason: `no member admits this host: ${problems.join('; ')}` };
+  }
+
+  private async join(invitation: Invitation): Promise<Outcome> {
+    const { settings, say } = this.options;
+    const { root } = settings;
+    const network = ownNetwork(settings, this.self)!;
+    assertNoShare(invitation, network, say);
+    say(`joining the cluster as ${network.advertise}`);
+    recordProgress(root, { step: 'building' });
+    const options = { beside: BESIDE_CLUSTER, progress: say };
+    await makeJoinedDirectory(clusterLayout(root), invitation, { network, ownNode: undefined }, options);
+    const { parts, name } = invitation;
+    recordProgress(root, { step: 'joining', parts, name: name ?? computeName(settings, network) });
+    this.tokens?.markJoined();
+    return 'formed';
+  }
+
+  private async adoptMembers(peers: Peers, peer: string): Promise<Outcome> {
+    const { settings, say, stop } = this.options;
+    const members = await orProblem(peers.askMembers(peer, stop));
+    if (typeof members === 'string') return { reason: `${peer} ${members}` };
+    const configuration = parseConfiguration(members.configuration);
+    Cluster.use(settings.root, ({ layout, manifest: { stored } }) => {
+      follow(layout, stored, { configuration, retired: members.retired, replacing: {}, homes: {} });
+      stored.setSettled(Math.min(members.settled, stored.membership.generation));
+    });
+    say(`${peer} knows newer members: generation ${configuration.generation}`);
+    return { reason: null };
+  }
+}
+
+async function orProblem<T extends object>(answer: Promise<T>): Promise<T | string> {
+  try {
+    return await answer;
+  } catch (err) {
+    if (!isDbError(err, 'NET_CONNECT')) throw err;
+    return err.message;
+  }
+}
+
+/** Such a host's pages must come from the backups. Throws RESTORE_WRONG_HOST. */
+function assertNoShare(invitation: Invitation, network: Network, progress: Say): void {
+  if (ownShare(invitation, network, { progress, timeoutMs: 0 }) === null) return;
+  throw new DbError('RESTORE_WRONG_HOST', 'the cluster is being restored, and this host has a share of it', {
+    reaction: 'usage',
+    hint: 'Empty its directory, let it join with "aurora join", and start "aurora serve" afterwards.',
+  });
+}

@@ -1,0 +1,65 @@
+/**
+ * How far this host has come in making or joining a cluster. Each step is recorded durably before it begins, so that
+ * the next start can undo or finish it.
+ */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { clusterLayout } from '../../cluster/directory/layout.js';
+import {
+  assertEmpty,
+  isUnfinishedCluster,
+  removeUnfinishedCluster,
+} from '../../cluster/directory/new-directory.js';
+import type { HostPart } from '../../cluster/hosts/join/token.js';
+import { readIfThere } from '../../engine/absent-files.js';
+import { DbError } from '../../engine/errors.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
+
+const OWN_DIRECTORY = 'serve';
+/** What an empty directory may have. It is often the root of a file system. */
+export const BESIDE_CLUSTER = [OWN_DIRECTORY, 'lost+found'];
+
+export type Progress =
+  /** The directory is being filled. No daemon has run in it, and no peer has been admitted. */
+  | { readonly step: 'building' }
+  /** The directory is complete, and the host has yet to get these daemons. */
+  | { readonly step: 'joining'; readonly parts: readonly HostPart[]; readonly name: string }
+  | { readonly step: 'member' };
+
+export const ownDirectory = (root: string): string => path.join(root, OWN_DIRECTORY);
+const fileOf = (root: string): string => path.join(ownDirectory(root), 'progress.json');
+
+/** Null: the directory is empty, or another command has made it. */
+export function readProgress(root: string): Progress | null {
+  const text = readIfThere(fileOf(root));
+  try {
+    return text === null ? null : (JSON.parse(text) as Progress);
+  } catch (cause) {
+    throw new DbError('CLUSTER_MANIFEST', `could not read ${fileOf(root)}: it is damaged`, { cause });
+  }
+}
+
+export function recordProgress(root: string, progress: Progress): void {
+  replaceFileNow(fileOf(root), `${JSON.stringify(progress)}\n`);
+}
+
+/** Checks that the directory is empty or a cluster's, before anything is put there. Throws CLUSTER_NOT_EMPTY. */
+export function assertUsable(root: string): void {
+  const { manifest, run } = clusterLayout(root);
+  if (![manifest, run, ownDirectory(root)].some(existsSync)) assertEmpty(root, BESIDE_CLUSTER);
+}
+
+/**
+ * Removes a directory's contents that a start of ours did not finish building, and returns whether a cluster is left.
+ * `isAllOurs`: no person runs commands that make clusters here. Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY.
+ */
+export function clearUnfinished(root: string, isAllOurs: boolean): boolean {
+  const progress = readProgress(root);
+  // Every daemon has a log. A person may have started what a killed process had just finished.
+  const hasRun = existsSync(path.join(root, 'log'));
+  const isUnfinished = !hasRun && (progress ? progress.step === 'building' : isUnfinishedCluster(root));
+  if (isUnfinished && (progress || isAllOurs)) removeUnfinishedCluster(root);
+  else if (!isUnfinished && existsSync(clusterLayout(root).manifest)) return true;
+  assertEmpty(root, BESIDE_CLUSTER);
+  return false;
+}

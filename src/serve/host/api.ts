@@ -1,0 +1,32 @@
+/** The HTTP API, inside the process of `aurora serve`. */
+import { once } from 'node:events';
+import { daemonLogger } from '../../net/daemon/daemon-log.js';
+import type { Output } from '../output.js';
+import type { ApiSettings, ServeSettings } from '../settings.js';
+
+/** The defaults of `aurora api`. */
+const LIMITS = { projectId: 'aurora', branchesMax: 50, rate: 1200 };
+
+/** Serves until `stop` fires. Throws what serveApi throws. */
+export async function runApi(
+  { root, listen, gateway, isPlainHttp }: ServeSettings,
+  { port, key }: ApiSettings,
+  { output, onListening, stop }: { output: Output; onListening: () => void; stop: AbortSignal },
+): Promise<void> {
+  const { serveApi } = await import('../../api/server/serve.js'); // it loads the HTTP framework
+  const log = daemonLogger('api', 'info', {}, { write: (line) => output.pass('api', [line.trimEnd()]) });
+  const options = {
+    ...LIMITS,
+    root,
+    listen: { host: listen, port },
+    tls: null,
+    isPlainAllowed: isPlainHttp,
+    givenKey: key,
+    gateway: gateway?.hasBranches ? gateway.publicAddress : null,
+    log,
+  };
+  await serveApi(options, async () => {
+    onListening();
+    if (!stop.aborted) await once(stop, 'abort');
+  });
+}

@@ -1,0 +1,184 @@
+/** The life of a host under `aurora serve`: it gets its cluster, starts, keeps its daemons running, and stops. */
+import { once } from 'node:events';
+import { clusterLayout } from '../cluster/directory/layout.js';
+import { whileServing } from '../cluster/directory/lock.js';
+import { makeDirectories } from '../cluster/directory/new-directory.js';
+import { ClusterManager } from '../cluster/manager/manager.js';
+import { isRestartOn } from '../net/daemon/restart-policy.js';
+import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
+import { Forming } from './forming/form.js';
+import { Peers } from './forming/peers.js';
+import { assertUsable, clearUnfinished, ownDirectory } from './forming/progress.js';
+import { runApi } from './host/api.js';
+import { GatewayProcess } from './host/gateway.js';
+import { LogCopier } from './host/logs.js';
+import { serveProbes } from './host/probes.js';
+import { shutDown } from './host/shut-down.js';
+import { settleDirectory, startDaemons, wantedNetwork } from './host/start.js';
+import { daemonsOf, isActive, Supervisor } from './host/supervise.js';
+import { Systemd } from './host/systemd.js';
+import { restoreModes } from './host/volume.js';
+import { withHint, type Output } from './output.js';
+import type { ServeSettings } from './settings.js';
+
+export class Host {
+  private readonly stopping = new AbortController();
+  private readonly hurrying = new AbortController();
+  private readonly systemd: Systemd;
+  private readonly gateway: GatewayProcess | null;
+  /** Why the host is not ready, until it has started and joined. */
+  private obstacle: string | null = 'this host is starting';
+  private isApiAwaited: boolean;
+  /** Work that runs beside the daemons until the stop. None of these rejects. */
+  private readonly tasks: Promise<void>[] = [];
+  private failure: { readonly error: unknown } | null = null;
+
+  constructor(
+    private readonly settings: ServeSettings,
+    private readonly output: Output,
+  ) {
+    this.systemd = new Systemd(output.say);
+    this.gateway = settings.gateway && new GatewayProcess(settings, settings.gateway, output);
+    this.isApiAwaited = settings.api !== null;
+  }
+
+  /** Returns after stop(), when all daemons have ended. Throws what has ended the host otherwise. */
+  async run(): Promise<void> {
+    const { root, listen, httpPort } = this.settings;
+    assertUsable(root);
+    makeDirectories(ownDirectory(root), 0o700);
+    await whileServing(clusterLayout(root), ownDirectory(root), async () => {
+      const closers: (() => void)[] = [];
+      try {
+        const probed = { problems: () => this.problems(), gateway: () => this.gateway?.http ?? null };
+        if (httpPort !== null) closers.push(await serveProbes({ host: listen, port: httpPort }, probed));
+        await this.runDaemons(await this.form(closers));
+      } catch (error) {
+        this.fail(error);
+      } finally {
+        for (const close of closers) close();
+      }
+    });
+    if (this.failure) throw this.failure.error;
+    this.output.say('stopped');
+  }
+
+  /** A second call ends the sessions at once. */
+  stop(): void {
+    if (this.stopping.signal.aborted) {
+      this.hurrying.abort();
+      void this.gateway?.drain();
+    } else this.output.say('stopping');
+    this.stopping.abort();
+  }
+
+  /** As "aurora reload". */
+  reload(): void {
+    const { say } = this.output;
+    new ClusterManager(this.settings.root).computes.reload({ warn: say }).then(
+      () => say('reloaded'),
+      (err: unknown) => say(`could not reload: ${withHint(err)}`),
+    );
+  }
+
+  /** Returns the entry of the peers that leads to this host. */
+  private async form(closers: (() => void)[]): Promise<string | null> {
+    const { settings } = this;
+    const { root } = settings;
+    const { say } = this.output;
+    await restoreModes(root, say);
+    const hasCluster = clearUnfinished(root, settings.tokens !== null);
+    if (hasCluster) await settleDirectory(settings, say);
+    const peers = settings.peers && new Peers(root, settings.peers, hasCluster ? 'cluster' : 'nothing');
+    if (peers) closers.push(await peers.listen(settings.listen));
+    const onWait = (reason: string): void => {
+      this.obstacle = reason;
+      // Hosts start in any order, so a unit that waits for the others has started.
+      this.systemd.started(`waiting: ${reason}`);
+    };
+    const forming = new Forming({ settings, peers, hasCluster, say, onWait, stop: this.stopping.signal });
+    await forming.run();
+    this.obstacle = 'this host is starting';
+    if (!hasCluster) await settleDirectory(settings, say);
+    return forming.self;
+  }
+
+  private async runDaemons(self: string | null): Promise<void> {
+    const { settings, output, gateway } = this;
+    const logs = new LogCopier(settings.root, output);
+    await logs.begin();
+    try {
+      await this.start(self);
+      if (!this.stopping.signal.aborted) await once(this.stopping.signal, 'abort');
+    } catch (error) {
+      this.fail(error);
+    }
+    try {
+      await Promise.all(this.tasks);
+      const drain = async (): Promise<void> => gateway?.drain();
+      await shutDown({ root: settings.root, drain, hurry: this.hurrying.signal, say: output.say });
+    } catch (error) {
+      this.failure ??= { error };
+    } finally {
+      await gateway?.drain();
+      await logs.end();
+    }
+  }
+
+  private async start(self: string | null): Promise<void> {
+    const { settings, output } = this;
+    const { root, api } = settings;
+    const { say } = output;
+    const stop = this.stopping.signal;
+    const supervisor = new Supervisor(root, say, stop);
+    const network = wantedNetwork(settings, self, say);
+    const start = async (): Promise<void> => {
+      await startDaemons(settings, network, say, stop);
+      supervisor.expectAll();
+    };
+    const joining = unfinishedJoin(settings);
+    if (!joining) await start();
+    stop.throwIfAborted();
+    if (isRestartOn()) this.keep(supervisor.run());
+    if (joining) {
+      this.obstacle = 'this host is joining the cluster';
+      this.systemd.started('joining the cluster');
+      await finishJoin(joining, { settings, start, say, stop });
+    }
+    stop.throwIfAborted();
+    this.gateway?.run().catch((error: unknown) => this.fail(error));
+    await new ClusterManager(root)
+      .finishChangeOfMain({ progress: say, warn: say, signal: stop })
+      .catch((err: unknown) =>
+        say(`warning: an interrupted change of main is not finished: ${withHint(err)}`),
+      );
+    if (api)
+      this.keep(runApi(settings, api, { output, onListening: () => (this.isApiAwaited = false), stop }));
+    this.obstacle = null;
+    this.systemd.started('running');
+    say('started');
+  }
+
+  /** Lets work run until the stop, which waits for it. Its failure ends the host. */
+  private keep(work: Promise<void>): void {
+    this.tasks.push(work.catch((error: unknown) => this.fail(error)));
+  }
+
+  /** An error after the stop has begun only says that some work was cancelled. */
+  private fail(error: unknown): void {
+    if (this.stopping.signal.aborted) return;
+    this.failure = { error };
+    this.stopping.abort();
+  }
+
+  private problems(): string[] {
+    if (this.stopping.signal.aborted) return ['this host is stopping'];
+    if (this.obstacle !== null) return [this.obstacle];
+    const layout = clusterLayout(this.settings.root);
+    const down = daemonsOf(layout).filter((name) => !isActive({ layout, name }));
+    return [
+      ...down.map((name) => `${name} is not running`),
+      ...(this.isApiAwaited ? ['the API is starting'] : []),
+    ];
+  }
+}

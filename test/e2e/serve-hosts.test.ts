@@ -1,0 +1,113 @@
+/** Three hosts with the same settings form a cluster, roll, and take their places again with other volumes. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import { PATIENCE_MS } from '../helpers/cluster.js';
+import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
+import { PASSWORD } from '../hosts/cluster.js';
+import { whyNoHosts } from '../hosts/network.js';
+import { MEMBERS, SECRET, ServedHosts } from '../hosts/served.js';
+
+describe('aurora serve on three hosts', function () {
+  this.timeout(PATIENCE_MS * 10);
+  this.bail();
+  let served: ServedHosts;
+  let volume: string;
+  let rows = 0;
+  const directory = (host: number): string => served.hosts.directory(host);
+  /** Host 1's directory from before the others had joined. */
+  const snapshot = (): string => path.join(served.hosts.root, 'snapshot');
+
+  /** Adds a row through a host's gateway, and checks that all earlier ones are there. */
+  async function write(host: number): Promise<void> {
+    const all = await served.sql(host, `insert into written values (${++rows})`, 'table written order by id');
+    assert.deepEqual(
+      all.split('\n').map(Number),
+      Array.from({ length: rows }, (_, i) => i + 1),
+    );
+  }
+
+  before(async function () {
+    const why = whyNoHosts();
+    if (why !== null) {
+      process.stderr.write(`skipped, aurora serve on three hosts: ${why}\n`);
+      this.skip();
+    }
+    served = await ServedHosts.create();
+  });
+
+  after(() => served?.destroy());
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await served.describe());
+  });
+
+  it('makes no cluster while a peer is silent, or has another secret', async () => {
+    served.start(3);
+    served.start(1);
+    await served.says(1, /waiting: .* none: 10\.66\.0\.2:5439 does not answer$/m);
+    assert.match(await served.probe(1, '/live'), /^HTTP\/1.1 200/);
+    assert.match(await served.probe(1, '/ready'), /^HTTP\/1.1 503[^]*10\.66\.0\.2:5439 does not answer/);
+    served.hosts.export(2, { AURORA_SECRET: `not ${SECRET}` });
+    served.start(2);
+    await served.says(1, /10\.66\.0\.2:5439 has another secret/);
+    assert.equal(await served.signal(2, 'SIGTERM'), 0);
+    assert.ok(MEMBERS.every((host) => !existsSync(path.join(directory(host), 'cluster.db'))));
+  });
+
+  it('forms one cluster with three copies', async () => {
+    served.hosts.export(2, { AURORA_SECRET: SECRET });
+    served.start(2);
+    // The others are held back, so that the first host's directory can be saved while it is the only member.
+    await served.says(1, /creating a PostgreSQL/);
+    for (const host of [2, 3]) await served.signal(host, 'SIGTERM');
+    await served.ready(1);
+    await served.sql(1, ...DROP_TEMPLATES, 'create table written (id int primary key)');
+    assert.equal(await served.signal(1, 'SIGTERM'), 0);
+    execFileSync('cp', ['-a', directory(1), snapshot()]);
+    for (const host of MEMBERS) served.start(host);
+    await served.ready(...MEMBERS);
+    volume = await served.assertOneCluster();
+    await write(3);
+    await served.hosts.aurora(2, 'branch', 'create', 'kept', '--no-compute');
+    for (const host of MEMBERS) assert.doesNotMatch(served.output(host), new RegExp(`${SECRET}|${PASSWORD}`));
+  });
+
+  it('rolls, with a volume that is copied and one that its group may write', async () => {
+    for (const host of MEMBERS) {
+      assert.equal(await served.signal(host, 'SIGTERM'), 0);
+      await write((host % 3) + 1);
+      if (host === 2) {
+        await fs.rename(directory(host), `${directory(host)}.old`);
+        execFileSync('cp', ['-a', `${directory(host)}.old`, directory(host)]);
+      } else if (host === 3) execFileSync('chmod', ['-R', 'g+rwX', directory(host)]);
+      served.start(host);
+      await served.ready(host);
+      await write(host);
+    }
+  });
+
+  it('rebuilds each host that loses its volume', async () => {
+    for (const host of MEMBERS) {
+      await served.loseVolume(host);
+      served.start(host);
+      await served.ready(host);
+      assert.match(served.output(host), /storage node \d was at this address/);
+      await write(host);
+    }
+    assert.equal(await served.assertOneCluster(), volume);
+    assert.equal(await served.hosts.aurora(1, 'psql', '--branch', 'kept', '-Atc', 'table written'), '1\n');
+  });
+
+  it('does not serve a volume from before the others joined', async () => {
+    await served.loseVolume(1);
+    await fs.rename(snapshot(), directory(1));
+    await served.hosts.connect(1, false);
+    served.start(1);
+    await served.says(1, /waiting: this host has all copies, unless its directory is out of date/);
+    await served.hosts.connect(1, true);
+    await served.ready(1);
+    await write(1);
+    assert.equal(await served.assertOneCluster(), volume);
+  });
+});
