@@ -47,6 +47,10 @@ const ENVIRONMENT = [
     'For storage nodes that are started now: the size of the [page pool](MEMORY.md), such as `2GB` (`0`: none), and its directory.',
   ],
   [
+    ['AURORA_FABRIC'],
+    '`tcp` or `verbs`: storage nodes that are started now serve their pool as [remote memory](MEMORY.md#remote-memory), without encryption.',
+  ],
+  [
     ['AURORA_POOL_CHECK'],
     'A file. Daemons that are started now compare every page from the pool with the page that storage builds, and append differences to it. For tests.',
   ],

@@ -247,7 +247,11 @@ export const PageNames = message(87, 'PageNames', {
   pooled: u32,
   inherited: u32,
   names: bytes,
+  isServed: bool,
 });
+/** How to read the pool as remote memory (src/net/fabric). Only for nodes whose PageNames say `isServed`. */
+export const GetPoolTicket = message(88, 'GetPoolTicket', {});
+export const PoolTicket = message(89, 'PoolTicket', { provider: str, host: str, port: u16, secret: bytes });
 export const GetControlState = message(69, 'GetControlState', { lsn });
 export const ControlStateAt = message(70, 'ControlStateAt', { state: json<ControlState>() });
 export const GetManifest = message(71, 'GetManifest', { lsn });

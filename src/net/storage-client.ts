@@ -204,6 +204,11 @@ export class StorageClient extends RequestClient {
     return reply.path === '' ? null : reply;
   }
 
+  /** Throws FABRIC_FAILED while the node does not serve its pool. */
+  poolTicket(): Promise<m.BodyOf<typeof m.PoolTicket>> {
+    return this.request(m.GetPoolTicket, {}, m.PoolTicket);
+  }
+
   /** Blocks of the fork, or null when it does not exist at that LSN. */
   async relationSize(fork: Omit<PageRun, 'blkno' | 'count'>): Promise<number | null> {
     const reply = await this.request(m.GetRelationSize, fork, m.RelationSize);

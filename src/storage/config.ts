@@ -140,6 +140,18 @@ export interface StorageConfig {
      */
     directory: string | null;
   };
+  /** Remote memory: computes on other hosts read the pool through libfabric. This traffic is not encrypted. */
+  fabric: {
+    /**
+     * `verbs` for RDMA hardware, or `tcp`; null = the pool is not served. The default is AURORA_FABRIC, if that is
+     * set.
+     */
+    provider: 'tcp' | 'verbs' | null;
+    /** Address to listen on, which computes are told; '' = the node's. For `verbs`, that of the RDMA device. */
+    host: string;
+    /** Port to listen on; 0 = any free port. */
+    port: number;
+  };
   ingest: {
     /** Longest time that replay runs before it yields to network work. */
     sliceMs: number;
@@ -223,6 +235,7 @@ export const STORAGE_DEFAULTS = {
   quorum: { voters: 3, write: 2, read: 2 },
   pages: {},
   pool: { bytes: 0, directory: null },
+  fabric: { provider: null, host: '', port: 0 },
   ingest: { sliceMs: 2, readBytes: 1024 * 1024, batchBytes: 4 * 1024 * 1024, lingerMs: 50 },
   readWaitMs: 10_000,
   peerPollMs: 1000,
@@ -263,6 +276,7 @@ export type StorageConfigInput = Pick<StorageConfig, 'volumeId' | 'nodeId' | 'di
   [K in keyof StorageConfig]?: K extends
     | 'ingest'
     | 'pool'
+    | 'fabric'
     | 'scrub'
     | 'quorum'
     | 'rebuild'
@@ -292,6 +306,7 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     vacuum: { ...STORAGE_DEFAULTS.vacuum, ...input.vacuum },
     disk: { ...STORAGE_DEFAULTS.disk, ...input.disk },
     pool: { ...STORAGE_DEFAULTS.pool, ...poolEnvironment(), ...input.pool },
+    fabric: { ...STORAGE_DEFAULTS.fabric, provider: fabricEnvironment(), ...input.fabric },
     scrub: { ...STORAGE_DEFAULTS.scrub, ...input.scrub },
     branches: { ...STORAGE_DEFAULTS.branches, ...input.branches },
     switches: storageSwitches(input.switches, input.volumeId),
@@ -390,6 +405,14 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     'pool.directory',
     'null or an absolute path',
   );
+  const { fabric } = config;
+  check([null, 'tcp', 'verbs'].includes(fabric.provider), 'fabric.provider', '"tcp", "verbs" or null');
+  check(
+    typeof fabric.host === 'string' && !['0.0.0.0', '::'].includes(fabric.host),
+    'fabric.host',
+    'one address of this host, or ""',
+  );
+  check(isPort(fabric.port), 'fabric.port', 'an integer from 0 to 65535');
   fitTimers(config);
   const { scrub } = config;
   check(scrub.dutyPercent <= 100, 'scrub.dutyPercent', 'more than 0 and at most 100');
@@ -448,6 +471,17 @@ function poolEnvironment(): Partial<StorageConfig['pool']> {
     ...(match && { bytes: Number(match[1]) * 1024 ** SIZE_UNITS.indexOf(match[2] ?? '') }),
     ...(directory && { directory }),
   };
+}
+
+/** Throws USAGE_CONFIG. */
+function fabricEnvironment(): StorageConfig['fabric']['provider'] {
+  const said = process.env['AURORA_FABRIC'] || 'off';
+  if (said === 'off') return null;
+  if (said === 'tcp' || said === 'verbs') return said;
+  throw new DbError(
+    'USAGE_CONFIG',
+    `environment variable AURORA_FABRIC must be tcp, verbs or off, not "${said}"`,
+  );
 }
 
 /** Whether redo_verify is on: as the environment says, else as configured, else off. Throws USAGE_CONFIG. */

@@ -100,6 +100,10 @@ const GAUGES: Metrics = {
     help: 'How long writers were slowed in this run of PostgreSQL because storage nodes were behind',
     value: ({ primary }) => (primary ? backPressureOf(primary.parts).slowedMs : 0) / 1000,
   },
+  remote_memory_pools: {
+    help: 'Storage nodes whose pool is read as remote memory',
+    value: (now) => pages(now).remotePools ?? 0,
+  },
   replica_received_lsn_bytes: {
     help: 'WAL that a replica has written to disk',
     value: ({ replica }) => replica?.progress.received ?? 0,
@@ -167,6 +171,18 @@ const COUNTERS: Metrics = {
     value: (now) => pages(now).poolHits ?? 0,
   },
   pool_misses_total: { help: 'Blocks that the page pool lacked', value: (now) => pages(now).poolMisses ?? 0 },
+  remote_memory_hits_total: {
+    help: "Blocks that PostgreSQL read from another host's pool",
+    value: (now) => pages(now).remoteHits ?? 0,
+  },
+  remote_memory_misses_total: {
+    help: "Blocks that PostgreSQL looked for in another host's pool in vain",
+    value: (now) => pages(now).remoteMisses ?? 0,
+  },
+  remote_memory_failures_total: {
+    help: "Times that a node's pool was lost, or too slow",
+    value: (now) => pages(now).remoteFailures ?? 0,
+  },
   pages_given_up_total: {
     help: 'Blocks whose space was returned to the file system',
     value: (now) => cache(now).blocksGivenUp ?? 0,

@@ -8,10 +8,15 @@ export class Distances {
 
   constructor(private readonly roundTripUs: ComputeSwitches['roundTripUs']) {}
 
+  /** The time that is added to each round trip to a node. */
+  extraUs(nodeId: string): number {
+    const { roundTripUs } = this;
+    return typeof roundTripUs === 'number' ? roundTripUs : (roundTripUs[nodeId] ?? 0);
+  }
+
   /** Returns the delay line to a node; null: no distance is simulated. */
   to(nodeId: string): DelayLine | null {
-    const { roundTripUs } = this;
-    const us = typeof roundTripUs === 'number' ? roundTripUs : (roundTripUs[nodeId] ?? 0);
+    const us = this.extraUs(nodeId);
     if (us === 0) return null;
     const line = this.lines.get(us) ?? new DelayLine(us / 2);
     this.lines.set(us, line);

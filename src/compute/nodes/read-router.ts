@@ -85,6 +85,8 @@ export interface ReadShare {
  * its readers no more than that wait.
  */
 export class ReadRouter {
+  /** Treats pages that are not spread as group 0, so that they fill the one pool which is read as remote memory. */
+  prefersOneNode = false;
   private readonly nodes = new Map<string, Candidate>();
   private readonly holders: Holders;
   private readonly hedging: Hedging | null;
@@ -117,6 +119,11 @@ export class ReadRouter {
   remove(client: StorageClient): void {
     if (this.nodes.get(client.nodeId)?.client === client) this.nodes.delete(client.nodeId);
     this.holders.remove(client);
+  }
+
+  /** Among the holders of a group, that with the highest number is preferred. */
+  affinity(nodeId: string, group: number): number {
+    return this.nodes.get(nodeId)?.affinity(group) ?? 0;
   }
 
   /** Reads per node, for metrics. */
@@ -318,8 +325,8 @@ export class ReadRouter {
   private pick<T>(read: Read<T>): Candidate | null {
     const nodes = this.candidates(read);
     if (nodes.length <= 1) return nodes[0] ?? null;
-    return read.stripe && this.prefersHolders
-      ? preferredHolder(nodes, read.stripe.group, read.size === 'short', this.now(), this.random)
+    return (read.stripe || this.prefersOneNode) && this.prefersHolders
+      ? preferredHolder(nodes, read.stripe?.group ?? 0, read.size === 'short', this.now(), this.random)
       : quickerOfTwo(nodes, this.now(), this.random);
   }
 

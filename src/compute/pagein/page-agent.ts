@@ -23,6 +23,7 @@ import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from '.
 import type { DatabaseDirectories } from './database-directories.js';
 import { parseDataPath } from './page-path.js';
 import type { PoolNames } from './pool-names.js';
+import type { RemotePoolCounters, RemotePools } from './remote-pools.js';
 import { ReadAhead, type ReadAheadCounters, type ReadAheadOptions } from './readahead.js';
 import type { FileOwner, RemoteMaps } from './files.js';
 import { SLRU_PAGES_PER_SEGMENT } from '../../engine/page/slru.js';
@@ -84,6 +85,8 @@ export interface PageAgentOptions {
   readAhead?: ReadAheadOptions;
   /** Lets the library read the page pool. The agent closes it. */
   pool?: PoolNames | null;
+  /** The agent closes these too. */
+  remote?: RemotePools;
   /** A request that PostgreSQL waits for failed; it may be tried again. */
   onError?: (err: unknown) => void;
   /** A request that no page-in library makes. */
@@ -91,7 +94,7 @@ export interface PageAgentOptions {
 }
 
 /** All but `connections` only grow. Blocks are pages of 8 KiB. */
-export interface PageAgentCounters extends ReadAheadCounters {
+export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePoolCounters> {
   connections: number;
   requests: number;
   blocksServed: number;
@@ -166,6 +169,7 @@ export class PageAgent {
       connections: this.connections.size,
       poolHits,
       poolMisses,
+      ...this.options.remote?.counters,
       ...this.own,
       ...this.readAhead.counters,
     };
@@ -220,8 +224,8 @@ export class PageAgent {
     for (const connection of this.connections) connection.destroy();
     this.options.pool?.close();
     this.forget();
-    if (!this.server.listening) return;
-    await new Promise<void>((resolve) => this.server.close(() => resolve()));
+    if (this.server.listening) await new Promise<void>((resolve) => this.server.close(() => resolve()));
+    await this.options.remote?.close();
   }
 
   private async answer(request: Request, connection: AgentConnection): Promise<void> {

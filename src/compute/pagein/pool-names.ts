@@ -18,6 +18,7 @@ import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { NamedRegion } from '../../net/storage-client.js';
 import type { FileOwner } from './files.js';
 import { parseDataPath } from './page-path.js';
+import type { RemotePools } from './remote-pools.js';
 import { LatelyAsked } from './sweeper.js';
 
 const HITS_AT = 0;
@@ -57,6 +58,7 @@ export interface PoolNamesOptions {
   readonly lsnOf: (file: string) => Lsn | null;
   /** Whether the disk has room for these blocks. */
   readonly keeps: (file: string, first: number, count: number) => boolean;
+  readonly remote?: Pick<RemotePools, 'isAlways' | 'sourceOf' | 'isWanted'>;
   readonly log: Logger;
 }
 
@@ -204,8 +206,8 @@ export class PoolNames {
         const answer = await namer.name(rel, segmentStart + first, lsn);
         if (era !== this.era) pauseMs = 0;
         if (era !== this.era || this.fd === null) return false;
-        const source = answer && this.sourceOf(answer);
-        pauseMs = source === null ? NO_POOL_MS : 0;
+        const source = answer && this.sourceOf(answer, nodeId);
+        pauseMs = source !== null ? 0 : options.remote?.isWanted(nodeId) ? FAILED_MS : NO_POOL_MS;
         if (answer && source !== null)
           return this.take(answer, source, { file, rel, segmentStart, first, isScan });
       } catch (err) {
@@ -219,8 +221,10 @@ export class PoolNames {
   }
 
   /** The number by which the library finds the answer's pool: 0 for this host's. Null if it is out of reach. */
-  private sourceOf(answer: NamedRegion): number | null {
-    return this.localId?.equals(answer.poolId) || this.openToLibrary(answer) ? 0 : null;
+  private sourceOf(answer: NamedRegion, nodeId: string): number | null {
+    const { remote } = this.options;
+    if (!remote?.isAlways && (this.localId?.equals(answer.poolId) || this.openToLibrary(answer))) return 0;
+    return remote?.sourceOf(nodeId, answer.isServed, this.localId !== null) ?? null;
   }
 
   /** False if that pool is not on this host, or not this account's. */

@@ -1,4 +1,5 @@
 /** The steps of a start that supply PostgreSQL with pages: the page agent and the disk cache. */
+import path from 'node:path';
 import type { Lsn } from '../../engine/lsn.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { groupOf } from '../../engine/placement/striping.js';
@@ -14,6 +15,7 @@ import { defaultLimit, DiskCache } from '../pagein/disk-cache.js';
 import { PageAgent, type PageSource, type SlotSource } from '../pagein/page-agent.js';
 import { MapFiles } from '../pagein/files.js';
 import { PoolNames, type Namer, type PoolNamesOptions } from '../pagein/pool-names.js';
+import { RemotePools } from '../pagein/remote-pools.js';
 import type { RunContext } from './context.js';
 import { onDisk, type OnFailure } from './start-steps.js';
 
@@ -80,7 +82,18 @@ export async function startAgent(
   onError?: (err: unknown) => void,
 ): Promise<PageAgent> {
   const { config, install, links, log } = context;
+  const remote = new RemotePools({
+    mode: config.switches.remoteMemory,
+    links,
+    router: context.reader,
+    delayUs: (nodeId) => context.distances.extraUs(nodeId),
+    agentSocket: dirs.agentSocket,
+    owner: install.runAs,
+    dir: path.join(dirs.root, 'fabric'),
+    log,
+  });
   const poolOptions: PoolNamesOptions = {
+    remote,
     mapsDir: dirs.maps,
     owner: install.runAs,
     namers: (rel, blkno) => namersOf(context, rel, blkno),
@@ -97,6 +110,7 @@ export async function startAgent(
     directories,
     slots,
     pool,
+    remote,
     maps: new MapFiles(dirs.maps, dirs.data),
     readAhead: { stripeBlocks: () => links.holders.striping?.stripeBlocks ?? Infinity },
     onRefused: (err) => refusals.refused(dirs.agentSocket, err),
@@ -108,13 +122,18 @@ export async function startAgent(
 }
 
 /** Holders of the block come first: they know which pages a branch has changed, and can build the others. */
-function namersOf({ links, features }: RunContext, { relNumber }: RelFileLocator, blkno: number): Namer[] {
+function namersOf(
+  { links, features, reader }: RunContext,
+  { relNumber }: RelFileLocator,
+  blkno: number,
+): Namer[] {
   const { striping } = links.holders;
-  const holders = striping ? links.holders.of(groupOf(striping, relNumber, blkno)) : [];
+  const group = striping ? groupOf(striping, relNumber, blkno) : 0;
+  const holders = striping ? links.holders.of(group) : [];
   const rank = ({ nodeId }: StorageClient): number => (holders.includes(nodeId) ? 0 : 1);
   return links
     .connected()
-    .sort((a, b) => rank(a) - rank(b))
+    .sort((a, b) => rank(a) - rank(b) || reader.affinity(b.nodeId, group) - reader.affinity(a.nodeId, group))
     .map((node) => ({
       nodeId: node.nodeId,
       name: async (rel, block, lsn) =>

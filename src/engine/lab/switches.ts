@@ -36,6 +36,11 @@ export interface ComputeSwitches {
   /** Whether PostgreSQL reads pages from the pool itself. Otherwise each comes from a storage node. */
   pagePool: boolean;
   /**
+   * Whether pools that nodes serve as remote memory are read: `auto`, `off`, or `always`, even if the pool is on this
+   * host.
+   */
+  remoteMemory: 'auto' | 'off' | 'always';
+  /**
    * Extra round-trip time to a storage node, in microseconds: for all nodes, or by a node's id. In the
    * laboratory only.
    */
@@ -54,6 +59,7 @@ export const COMPUTE_SWITCHES = {
   hedgedReads: true,
   preferredHolders: true,
   pagePool: true,
+  remoteMemory: 'auto',
   roundTripUs: 0,
 } as const satisfies ComputeSwitches;
 
@@ -81,6 +87,11 @@ export function computeSwitches(given: unknown, volumeId: string): ComputeSwitch
   check(typeof hedgedReads === 'boolean', 'hedgedReads', 'true or false');
   check(typeof preferredHolders === 'boolean', 'preferredHolders', 'true or false');
   check(typeof pagePool === 'boolean', 'pagePool', 'true or false');
+  check(
+    ['auto', 'off', 'always'].includes(switches.remoteMemory),
+    'remoteMemory',
+    '"auto", "off" or "always"',
+  );
   const byNode = isObject(roundTripUs) ? Object.values(roundTripUs) : [roundTripUs];
   check(byNode.every(isDelay), 'roundTripUs', `${DELAY}, or an object of such numbers by node`);
   return switches;

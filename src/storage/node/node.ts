@@ -28,6 +28,7 @@ import { KnownPlacement } from './placement/known-placement.js';
 import { Mover } from './placement/mover.js';
 import { nodeRoutes, poolRoute } from './requests.js';
 import { RestoreClaims } from './restore-claims.js';
+import { ServedPool } from './served-pool.js';
 import { NodeServer } from './server.js';
 import { metricsRegistry } from './status/metrics.js';
 import { nodeStatus, type ReportingNode } from './status/status.js';
@@ -45,6 +46,7 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly pace = new Pace();
   readonly loopDelay = new LoopDelay(this.pace);
   readonly disk: DiskGuard;
+  readonly servedPool: ServedPool;
   readonly logThread: LogThread;
   readonly placement: KnownPlacement;
   readonly volumes: Volumes;
@@ -78,6 +80,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     commands: OwnCommands | null,
     private readonly logger: Logger,
   ) {
+    this.servedPool = new ServedPool(config, pool, logger);
     const { nodeId, volumeId: homeId } = config;
     const memory = stores.identity.branches;
     const walDir = walDirectoryOf(config.dir);
@@ -176,6 +179,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     }
     node.pace.allowIdleMode();
     node.loopDelay.start();
+    node.servedPool.start();
     node.home.start();
     node.lowering = lowerCompaction(node.pace, node.stopping.signal, logger);
     node.upkeep.start();
@@ -238,7 +242,12 @@ export class StorageNode implements NodeServices, ReportingNode {
       placement: this.placement,
       inventory: this.inventory,
     });
-    return [...routes, poolRoute(this.pool, volume), ...this.claims.routes];
+    return [
+      ...routes,
+      poolRoute(this.pool, this.servedPool.isConfigured, volume),
+      this.servedPool.route,
+      ...this.claims.routes,
+    ];
   }
 
   /** Lets all accepted WAL become durable, then closes. Idempotent. */
@@ -262,6 +271,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     await this.lowering;
     await Promise.all([this.server.closeAll(), this.logThread.stop()]);
     await this.home.close();
+    await this.servedPool.stop();
     await this.pool.stop();
     rmSync(this.pidFile, { force: true });
     this.logger.info('storage node stopped');

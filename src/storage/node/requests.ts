@@ -75,11 +75,11 @@ export function nodeRoutes(
 }
 
 /** The names of pages in the host's pool, and where that is. */
-export function poolRoute(pool: HostPool, volume: Volume): Route {
+export function poolRoute(pool: HostPool, isServed: boolean, volume: Volume): Route {
   return route(m.NamePages, COMPUTES, async (body, reply) => {
     pool.doubt();
     const region = await volume.pageService.namePages(body);
-    reply.send(m.PageNames, region ? { ...region, path: pool.path } : NO_POOL);
+    reply.send(m.PageNames, region ? { ...region, path: pool.path, isServed } : NO_POOL);
   });
 }
 
@@ -92,4 +92,5 @@ const NO_POOL: m.BodyOf<typeof m.PageNames> = {
   pooled: 0,
   inherited: 0,
   names: Buffer.alloc(0),
+  isServed: false,
 };

@@ -83,6 +83,8 @@ void agent_configure(const char *path, int operation_ms)
     if (shared != MAP_FAILED) gave_up_ms = shared; /* otherwise only the server log has the reason */
 }
 
+const char *agent_socket_path(void) { return socket_path; }
+
 bool agent_timed_out(void)
 {
     int64_t at = gave_up_ms ? __atomic_load_n(gave_up_ms, __ATOMIC_RELAXED) : 0;

@@ -17,6 +17,8 @@
 /* Sets the socket path, which is copied, and the timeout for one operation. */
 void agent_configure(const char *socket_path, int timeout_ms);
 
+const char *agent_socket_path(void);
+
 /* Whether an operation of this server has just timed out. */
 bool agent_timed_out(void);
 

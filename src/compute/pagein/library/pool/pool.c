@@ -10,6 +10,7 @@
 #include "../agent/agent.h"
 #include "../base/real.h"
 #include "format.h"
+#include "remote.h"
 
 #define REGION_BLOCKS 512
 #define RECORDS 8192
@@ -31,7 +32,7 @@ struct packed_names {
 
 struct record {
     uint32_t crc;    /* of the rest */
-    uint32_t source; /* 0: the file on this host */
+    uint32_t source; /* 0: the file on this host; otherwise see remote.h */
     uint64_t pool_id;
     uint32_t sets, flags;
     uint32_t tablespace, database, relation, first_block;
@@ -105,10 +106,13 @@ static bool open_local(uint64_t id)
     return local.fd >= 0;
 }
 
-static bool source_of(const struct record *record, struct pool_source *source)
+/* Like pool_read(), from the record's pool. */
+static uint32_t read_pool(const struct record *record, const struct pool_name *names, uint32_t count,
+                          char *into, bool *is_found)
 {
-    *source = (struct pool_source){record->sets, read_local, NULL};
-    return record->source == 0 && open_local(record->pool_id);
+    if (record->source != 0) return remote_read(record->source, names, count, into, is_found);
+    struct pool_source source = {record->sets, read_local, NULL};
+    return open_local(record->pool_id) ? pool_read(&source, names, count, into, is_found) : 0;
 }
 
 static bool read_record(const char *rel, uint32_t region, struct record *record)
@@ -125,15 +129,13 @@ static uint32_t look_up(const char *rel, uint32_t first, uint32_t count, char *i
 {
     static struct record record;
     static struct pool_name names[RUN_MAX];
-    struct pool_source source;
     uint32_t total = 0;
     memset(found, 0, count * sizeof *found);
     flags = KEEPS_HITS | CHECKS_HITS;
     for (uint32_t done = 0, n; done < count; done += n) {
         uint32_t within = (first + done) % REGION_BLOCKS;
         n = count - done < REGION_BLOCKS - within ? count - done : REGION_BLOCKS - within;
-        if (!read_record(rel, (first + done) / REGION_BLOCKS, &record) || !source_of(&record, &source))
-            continue;
+        if (!read_record(rel, (first + done) / REGION_BLOCKS, &record)) continue;
         flags &= record.flags;
         for (uint32_t i = 0; i < n; i++) {
             uint64_t since = record.names.since[within + i];
@@ -143,7 +145,7 @@ static uint32_t look_up(const char *rel, uint32_t first, uint32_t count, char *i
             names[i] =
                 (struct pool_name){key, since & ((1ull << DEPTH_SHIFT) - 1), record.names.spaces[depth].at};
         }
-        total += pool_read(&source, names, n, into ? into + (size_t) done * BLOCK_SIZE : NULL, found + done);
+        total += read_pool(&record, names, n, into ? into + (size_t) done * BLOCK_SIZE : NULL, found + done);
     }
     return total;
 }

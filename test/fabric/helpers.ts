@@ -1,0 +1,28 @@
+/** What the tests of remote memory share. */
+import { spawnSync } from 'node:child_process';
+import { readdirSync, readFileSync } from 'node:fs';
+
+/** Skips the tests where libfabric is not installed. The long tier sets NEEDS_FABRIC, and then they fail there. */
+export function needFabric(context: Mocha.Context): void {
+  const { status } = spawnSync('cc', ['-E', '-o', '/dev/null', '-'], { input: '#include <rdma/fabric.h>' });
+  if (status !== 0 && !process.env['NEEDS_FABRIC']) context.skip();
+}
+
+/** '' if the process has exited. */
+function read(file: string): string {
+  try {
+    return readFileSync(file, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+export const isRunning = (pid: number): boolean => read(`/proc/${pid}/cmdline`) !== '';
+
+/** The fabric programs that a process has started. */
+export function fabricChildren(parent: number, mode: 'serve' | 'read'): number[] {
+  return readdirSync('/proc')
+    .filter((pid) => /^\d+$/.test(pid) && read(`/proc/${pid}/status`).includes(`\nPPid:\t${parent}\n`))
+    .filter((pid) => new RegExp(`/fabric-[^/\0]+\0${mode}\0`).test(read(`/proc/${pid}/cmdline`)))
+    .map(Number);
+}
