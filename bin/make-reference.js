@@ -20,6 +20,19 @@ const ENVIRONMENT = [
   [['AURORA_LOG_LEVEL'], 'How much daemons that are started now log; see `logLevel` above.'],
   [['AURORA_STORAGE_SETTINGS'], 'Settings for storage nodes that are started now, as a JSON object.'],
   [['AURORA_COMPUTE_SETTINGS'], 'Settings for computes that are started now, as a JSON object.'],
+  [
+    ['AURORA_SSL', 'AURORA_SSL_HOSTS', 'AURORA_SSL_CERT', 'AURORA_SSL_KEY'],
+    'For `aurora serve`: TLS for clients, as with the flags of those names.',
+  ],
+  [
+    [
+      'AURORA_BACKUP_TO',
+      'AURORA_BACKUP_SCHEDULE',
+      'AURORA_BACKUP_RETENTION',
+      'AURORA_BACKUP_PASSPHRASE_FILE',
+    ],
+    'For `aurora serve`: backups, as with the flags of those names.',
+  ],
   [['AURORA_BACKUP_PASSPHRASE'], 'Passphrase that encrypts and decrypts backups.'],
   [
     ['AURORA_CERTIFICATE_DAYS'],

@@ -110,6 +110,7 @@ export const LONG_TIER = {
   chaos: { program: 'test/chaos/run.ts' },
   'chaos-spread': { program: 'test/chaos/run.ts', args: ['--spread'] },
   hosts: { program: 'test/hosts/run.ts' },
+  rolling: { program: 'test/hosts/rolling.ts' },
   regions: { program: 'test/hosts/regions.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },

@@ -7,7 +7,7 @@ const EXIT_SETTINGS = 2;
 
 export default class Serve extends AuroraCommand {
   static override summary = 'Run this host of a cluster in the foreground, for systemd or a container.';
-  static override description = `Starts the host's daemons and a gateway, restarts them when they die, and writes their logs and PostgreSQL's to standard output. SIGTERM and SIGINT stop the host, and SIGHUP reloads PostgreSQL's settings. The exit status is 0 after a stop, 2 for invalid settings, and 1 otherwise.
+  static override description = `Starts the host's daemons and a gateway, restarts them when they die, and writes their logs and PostgreSQL's to standard output. SIGTERM and SIGINT stop the host: it hands its primaries over to other hosts, lets the gateway's sessions end, and stops its daemons; a second signal stops them at once. SIGHUP reloads PostgreSQL's settings. The exit status is 0 after a stop, 2 for invalid settings, and 1 otherwise.
 
 With an empty directory and no peers it makes a cluster. Hosts with the same --peers and secret form one cluster, in any order of starting. They make a new one only when all of them say that they have none. A host whose directory is empty, older, moved or copied takes its own place again.
 

@@ -21,6 +21,7 @@ import { directoryFlag } from './command.js';
 import { pgVersionFlag } from './flags.js';
 import { passwordIn } from './input-files.js';
 import { memberVariables } from './member-variables.js';
+import { backupWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
 
 const SECRET_LENGTH_MIN = 16;
 const API_PORT = 8080;
@@ -28,7 +29,7 @@ const SQL_PORT = 4444;
 /** PostgreSQL's limit for a name, in bytes. */
 const NAME_BYTES_MAX = 63;
 /** No daemon needs these, and PostgreSQL's superusers could read them. */
-const SECRET_VARIABLES = ['AURORA_SECRET', 'POSTGRES_PASSWORD', 'AURORA_API_KEY'];
+const SECRET_VARIABLES = ['AURORA_SECRET', 'POSTGRES_PASSWORD', 'AURORA_API_KEY', 'AURORA_BACKUP_PASSPHRASE'];
 
 const text = (
   env: string,
@@ -141,6 +142,7 @@ export const serveFlags = {
     'AURORA_STORAGE_METRICS_PORT',
     "port for the storage node's metrics (default: none)",
   ),
+  ...upkeepFlags,
   drain: Flags.integer({
     env: 'AURORA_DRAIN',
     helpValue: 'SECONDS',
@@ -170,13 +172,19 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
   const isPlainHttp = isOn(flags['plain-http'], 'AURORA_PLAIN_HTTP') ?? false;
   const hasGateway = isOn(flags.gateway, 'AURORA_GATEWAY') ?? true;
   const hasBranches = isOn(flags.branches, 'AURORA_BRANCHES') ?? (isAlone || Boolean(flags['sql-port']));
-  const mayServeHttp = isPlainHttp || isLoopback(listen);
+  const publicAddress = addressOf(flags['public-address']);
+  const ownName = flags.advertise === undefined && !isEverywhere(listen) ? listen : advertise;
+  const ssl = sslSettings({ ...flags, ssl: isOn(flags.ssl, 'AURORA_SSL') }, !isAlone, [
+    ...(peers ? peers.hosts.map(({ host }) => host) : [ownName]),
+    ...(publicAddress ? [publicAddress.host] : []),
+  ]);
+  const mayServeHttp = ssl !== null || isPlainHttp || isLoopback(listen);
   const webPort = (flag: 'api-port' | 'sql-port', usual: number, isPossible = true): number | null => {
     const number = flags[flag] ?? (isAlone && isPossible && creation.password !== null ? usual : 0);
     if (number === 0) return null;
     if (!isPossible) throw new DbError('USAGE_CONFIG', `--${flag} needs a gateway with --branches`);
     if (mayServeHttp) return number;
-    const problem = `--${flag} needs TLS or --plain-http, because ${listen} is not a loopback address`;
+    const problem = `--${flag} needs --ssl, --ssl-cert or --plain-http, because ${listen} is not a loopback address`;
     if (flags[flag] !== undefined) throw new DbError('USAGE_TLS_REQUIRED', problem);
     warn(`note: port ${number} stays closed: ${problem}`);
     return null;
@@ -207,8 +215,7 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
           hasBranches,
           sqlPort,
           publicAddress:
-            addressOf(flags['public-address']) ??
-            (isAlone ? { host: publicHost, port: flags['gateway-port'] } : null),
+            publicAddress ?? (isAlone ? { host: publicHost, port: flags['gateway-port'] } : null),
           drainMs: flags.drain * 1000,
         }
       : null,
@@ -217,6 +224,8 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
         ? null
         : { port: apiPort, key: apiKey() ?? (isAlone ? creation.password : null) ?? undefined },
     isPlainHttp,
+    ssl,
+    backups: backupWish(flags),
   };
 }
 

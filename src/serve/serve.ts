@@ -20,12 +20,14 @@ import { Systemd } from './host/systemd.js';
 import { restoreModes } from './host/volume.js';
 import { withHint, type Output } from './output.js';
 import type { ServeSettings } from './settings.js';
+import { Upkeep } from './upkeep/upkeep.js';
 
 export class Host {
   private readonly stopping = new AbortController();
   private readonly hurrying = new AbortController();
   private readonly systemd: Systemd;
   private readonly gateway: GatewayProcess | null;
+  private readonly upkeep: Upkeep;
   /** Why the host is not ready, until it has started and joined. */
   private obstacle: string | null = 'this host is starting';
   private isApiAwaited: boolean;
@@ -39,6 +41,7 @@ export class Host {
   ) {
     this.systemd = new Systemd(output.say);
     this.gateway = settings.gateway && new GatewayProcess(settings, settings.gateway, output);
+    this.upkeep = new Upkeep(settings, output.say, this.stopping.signal);
     this.isApiAwaited = settings.api !== null;
   }
 
@@ -136,6 +139,7 @@ export class Host {
       await startDaemons(settings, network, say, stop);
       supervisor.expectAll();
     };
+    await this.upkeep.prepare();
     const joining = unfinishedJoin(settings);
     if (!joining) await start();
     stop.throwIfAborted();
@@ -146,6 +150,7 @@ export class Host {
       await finishJoin(joining, { settings, start, say, stop });
     }
     stop.throwIfAborted();
+    this.keep(this.upkeep.run());
     this.gateway?.run().catch((error: unknown) => this.fail(error));
     await new ClusterManager(root)
       .finishChangeOfMain({ progress: say, warn: say, signal: stop })
@@ -153,7 +158,14 @@ export class Host {
         say(`warning: an interrupted change of main is not finished: ${withHint(err)}`),
       );
     if (api)
-      this.keep(runApi(settings, api, { output, onListening: () => (this.isApiAwaited = false), stop }));
+      this.keep(
+        runApi(settings, api, {
+          output,
+          certificate: this.upkeep.certificate,
+          onListening: () => (this.isApiAwaited = false),
+          stop,
+        }),
+      );
     this.obstacle = null;
     this.systemd.started('running');
     say('started');
@@ -178,6 +190,7 @@ export class Host {
     const down = daemonsOf(layout).filter((name) => !isActive({ layout, name }));
     return [
       ...down.map((name) => `${name} is not running`),
+      ...(this.upkeep.hasCheckedPrimary ? [] : ["the primary's release is being checked"]),
       ...(this.isApiAwaited ? ['the API is starting'] : []),
     ];
   }

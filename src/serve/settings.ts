@@ -34,6 +34,34 @@ export interface ServeSettings {
   readonly api: ApiSettings | null;
   /** The API and SQL over HTTP may do without TLS on any address. */
   readonly isPlainHttp: boolean;
+  /** The certificate for clients; null: none, unless PostgreSQL's own settings name one. */
+  readonly ssl: GivenCertificate | IssuedCertificate | null;
+  /** Null: backups stay as they are. */
+  readonly backups: BackupWish | null;
+}
+
+/** Files that someone else renews. */
+export interface GivenCertificate {
+  readonly certFile: string;
+  readonly keyFile: string;
+}
+
+/** A certificate from the cluster's CA. */
+export interface IssuedCertificate {
+  /** Its names, besides those of the loopback interface. */
+  readonly hosts: readonly string[];
+  /** There are other hosts, which must show the same one. */
+  readonly isShared: boolean;
+}
+
+/** An undefined field keeps its value, or gets the default. */
+export interface BackupWish {
+  readonly to: string;
+  /** Null: base backups are made only on request. */
+  readonly schedule: string | null | undefined;
+  readonly retentionMs: number | undefined;
+  /** Null: they are not encrypted. */
+  readonly passphrase: string | null;
 }
 
 export interface PeerSettings {

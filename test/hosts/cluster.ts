@@ -51,9 +51,21 @@ export class Writer {
     private readonly lines: AsyncIterableIterator<string>,
   ) {}
 
-  static async start(hosts: Hosts, from: number, members: number): Promise<Writer> {
+  static start(hosts: Hosts, from: number, members: number): Promise<Writer> {
     const places = Array.from({ length: members }, (_, i) => `${hosts.address(i + 1)}:${PORT}`);
-    const child = hosts.spawn(from, process.execPath, ['--import', LOADER, WRITER, PASSWORD, ...places]);
+    return Writer.to(hosts, from, places, 'written');
+  }
+
+  /** `places`: HOST:PORT of computes or gateways, in the order in which they are tried. */
+  static async to(hosts: Hosts, from: number, places: readonly string[], table: string): Promise<Writer> {
+    const child = hosts.spawn(from, process.execPath, [
+      '--import',
+      LOADER,
+      WRITER,
+      PASSWORD,
+      table,
+      ...places,
+    ]);
     const lines = createInterface({ input: child.stdout! })[Symbol.asyncIterator]();
     if ((await lines.next()).value !== 'writing') throw new Error('the writer did not begin');
     return new Writer(child, lines);

@@ -22,8 +22,9 @@ export class ServedHosts {
 
   private constructor(readonly hosts: Hosts) {}
 
-  static async create(): Promise<ServedHosts> {
-    const hosts = await Hosts.create(MEMBERS.length);
+  /** `others`: further hosts, for clients. */
+  static async create(others = 0): Promise<ServedHosts> {
+    const hosts = await Hosts.create(MEMBERS.length + others);
     for (const host of MEMBERS)
       hosts.export(host, {
         AURORA_PEERS: MEMBERS.map((peer) => hosts.address(peer)).join(),
@@ -38,8 +39,8 @@ export class ServedHosts {
     return new ServedHosts(hosts);
   }
 
-  start(host: number): void {
-    const child = this.hosts.spawn(host, process.execPath, [PROGRAM, 'serve']);
+  start(host: number, [program, ...args]: readonly string[] = [process.execPath, PROGRAM, 'serve']): void {
+    const child = this.hosts.spawn(host, program!, args);
     const served = { child, ended: once(child, 'exit'), output: '' };
     child.stdout!.on('data', (chunk: Buffer) => (served.output += chunk.toString()));
     this.processes.set(host, served);

@@ -1,6 +1,6 @@
 /**
  * A client on one of the hosts: inserts one row after the other, wherever the primary is, and reports the
- * acknowledged rows and its longest wait. Arguments: password, then HOST:PORT of each compute. SIGTERM ends
+ * acknowledged rows and its longest wait. Arguments: password, table, then HOST:PORT of each compute. SIGTERM ends
  * it. Prints a line when the first row is in, and its result, as JSON, at the end.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,7 +11,7 @@ const QUERY_MS = 3000;
 const PAUSE_MS = 20;
 const RETRY_MS = 50;
 
-const [password, ...places] = process.argv.slice(2);
+const [password, table, ...places] = process.argv.slice(2);
 let stopping = false;
 process.once('SIGTERM', () => (stopping = true));
 
@@ -53,7 +53,7 @@ while (!stopping) {
   }
   try {
     // The row may be there already, from a commit whose answer was lost.
-    await client.query('insert into written values ($1) on conflict do nothing', [next]);
+    await client.query(`insert into ${table} values ($1) on conflict do nothing`, [next]);
     if (acknowledged === 0) process.stdout.write('writing\n');
     else longestWaitMs = Math.max(longestWaitMs, performance.now() - lastMs);
     acknowledged = next++;

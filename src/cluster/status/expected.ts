@@ -14,12 +14,12 @@ export interface Expected {
   readonly pendingBackups: { readonly url: string; readonly problem: string } | null;
 }
 
-const NOTHING: Expected = { hosts: 1, pendingBackups: null };
+export const NOTHING_EXPECTED: Expected = { hosts: 1, pendingBackups: null };
 
 const fileOf = ({ run }: ClusterLayout): string => path.join(run, 'expected.json');
 
 export function readExpected(layout: ClusterLayout): Expected {
-  return { ...NOTHING, ...(JSON.parse(readIfThere(fileOf(layout)) ?? '{}') as Partial<Expected>) };
+  return { ...NOTHING_EXPECTED, ...(JSON.parse(readIfThere(fileOf(layout)) ?? '{}') as Partial<Expected>) };
 }
 
 export function writeExpected(layout: ClusterLayout, expected: Expected): void {
@@ -39,6 +39,10 @@ export function shortfallsOf(
     ...(members.length < hosts
       ? [`only ${members.length} of the ${hosts} hosts in --peers have a storage node`]
       : []),
-    ...(pendingBackups ? [`no backups are made to ${pendingBackups.url}: ${pendingBackups.problem}`] : []),
+    ...(pendingBackups
+      ? [
+          `backups to ${pendingBackups.url} are not configured as this host's settings ask: ${pendingBackups.problem}`,
+        ]
+      : []),
   ];
 }

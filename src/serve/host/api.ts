@@ -3,15 +3,21 @@ import { once } from 'node:events';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import type { Output } from '../output.js';
 import type { ApiSettings, ServeSettings } from '../settings.js';
+import type { ClientCertificate } from '../upkeep/client-certificate.js';
 
 /** The defaults of `aurora api`. */
 const LIMITS = { projectId: 'aurora', branchesMax: 50, rate: 1200 };
 
 /** Serves until `stop` fires. Throws what serveApi throws. */
 export async function runApi(
-  { root, listen, gateway, isPlainHttp }: ServeSettings,
+  { root, listen, gateway, isPlainHttp, ssl }: ServeSettings,
   { port, key }: ApiSettings,
-  { output, onListening, stop }: { output: Output; onListening: () => void; stop: AbortSignal },
+  {
+    output,
+    certificate,
+    onListening,
+    stop,
+  }: { output: Output; certificate: ClientCertificate; onListening: () => void; stop: AbortSignal },
 ): Promise<void> {
   const { serveApi } = await import('../../api/server/serve.js'); // it loads the HTTP framework
   const log = daemonLogger('api', 'info', {}, { write: (line) => output.pass('api', [line.trimEnd()]) });
@@ -19,13 +25,15 @@ export async function runApi(
     ...LIMITS,
     root,
     listen: { host: listen, port },
-    tls: null,
+    tls: ssl && { certFile: certificate.file, keyFile: certificate.file },
     isPlainAllowed: isPlainHttp,
     givenKey: key,
     gateway: gateway?.hasBranches ? gateway.publicAddress : null,
     log,
   };
-  await serveApi(options, async () => {
+  await serveApi(options, async ({ reload }) => {
+    certificate.on('changed', reload);
+    if (ssl) reload(); // it may have changed during the start
     onListening();
     if (!stop.aborted) await once(stop, 'abort');
   });

@@ -1,9 +1,14 @@
-/** The end of a host: its gateway drains, and its daemons stop. */
+/** The end of a host: it hands over, its gateway drains, and its daemons stop. */
 import { stopCluster } from '../../cluster/daemons/stop.js';
 import { isDbError } from '../../engine/errors.js';
-import type { Say } from '../output.js';
+import { within } from '../../gateway/session.js';
+import { withoutRepeats, type Say } from '../output.js';
+import { handOverAll } from '../upkeep/hand-over.js';
 
-const STOP_MS = 40_000;
+/** With the default drain and an immediate stop, these fit into the 90 s that systemd waits by default. */
+const HAND_OVER_MS = 30_000;
+const HAND_OVER_AGAIN_MS = 10_000;
+const STOP_MS = 20_000;
 
 export interface ShutDownOptions {
   readonly root: string;
@@ -16,7 +21,13 @@ export interface ShutDownOptions {
 
 /** Throws CLUSTER_TIMEOUT if even an immediate stop fails. */
 export async function shutDown({ root, drain, hurry, say }: ShutDownOptions): Promise<void> {
+  const sayOnce = withoutRepeats(say);
+  const handOver = (ms: number): Promise<void> =>
+    within(ms, [hurry], (enough) => handOverAll(root, enough, sayOnce));
+  await handOver(HAND_OVER_MS);
   await drain();
+  // Meanwhile a primary may have come to this host, or a replica may have started on another.
+  await handOver(HAND_OVER_AGAIN_MS);
   for (const mode of hurry.aborted ? (['immediate'] as const) : (['fast', 'immediate'] as const))
     try {
       return await stopCluster({ root, mode, timeoutMs: STOP_MS, wait: true, progress: say, warn: say });

@@ -1,0 +1,102 @@
+/** The flags and environment variables of `aurora serve` for clients' TLS and for backups. */
+import { isIP } from 'node:net';
+import path from 'node:path';
+import { Flags, type Interfaces } from '@oclif/core';
+import { lastDue } from '../archive/schedule.js';
+import { storePlace } from '../archive/stores/open.js';
+import { DbError } from '../engine/errors.js';
+import { certificateLifetimeMs } from '../net/renewal.js';
+import type { BackupWish, ServeSettings } from '../serve/settings.js';
+import { readGiven } from '../serve/upkeep/given-certificate.js';
+import { passphrase, retentionFlag } from './backup-flags.js';
+import { passwordIn } from './input-files.js';
+
+const HOST_NAME = /^(\*\.)?[a-z\d_]([\w.-]{0,251}[a-z\d])?$/i;
+
+export const upkeepFlags = {
+  ssl: Flags.boolean({
+    allowNo: true,
+    description:
+      "offer clients TLS, with a certificate that the cluster's CA (tls/ca.crt) issues and renews (default: AURORA_SSL, or off)",
+  }),
+  'ssl-hosts': Flags.string({
+    env: 'AURORA_SSL_HOSTS',
+    helpValue: 'HOST,...',
+    description: "names in that certificate, besides localhost, the peers' and that of --public-address",
+  }),
+  'ssl-cert': Flags.string({
+    env: 'AURORA_SSL_CERT',
+    helpValue: 'FILE',
+    description:
+      'offer clients TLS with this certificate, the same on all hosts; it is read again when it changes',
+  }),
+  'ssl-key': Flags.string({
+    env: 'AURORA_SSL_KEY',
+    helpValue: 'FILE',
+    description: "file with that certificate's private key",
+  }),
+  'backup-to': Flags.string({
+    env: 'AURORA_BACKUP_TO',
+    helpValue: 'URL',
+    description: 'destination of backups, as for "aurora backup configure" (default: they stay as they are)',
+  }),
+  'backup-schedule': Flags.string({
+    env: 'AURORA_BACKUP_SCHEDULE',
+    helpValue: 'CRON',
+    description: 'schedule of base backups, or never (default: as before, or 0 3 * * *)',
+  }),
+  'backup-retention': retentionFlag({
+    env: 'AURORA_BACKUP_RETENTION',
+    description: 'how far back a restore can go: 12h, 30d, 8w (default: as before, or 30d)',
+  }),
+  'backup-passphrase-file': Flags.string({
+    env: 'AURORA_BACKUP_PASSPHRASE_FILE',
+    helpValue: 'FILE',
+    description:
+      'file with a passphrase that encrypts the backups (default: AURORA_BACKUP_PASSPHRASE, or none)',
+  }),
+};
+
+type UpkeepFlags = Partial<Interfaces.InferredFlags<typeof upkeepFlags>>;
+
+/** `names`: those by which other settings say that clients reach the cluster. Throws USAGE_TLS. */
+export function sslSettings(
+  flags: Omit<UpkeepFlags, 'ssl'> & { readonly ssl: boolean | undefined },
+  isShared: boolean,
+  names: readonly string[],
+): ServeSettings['ssl'] {
+  certificateLifetimeMs(); // an invalid one is reported now, not at the first renewal
+  const { ssl, 'ssl-cert': certFile, 'ssl-key': keyFile, 'ssl-hosts': given = '' } = flags;
+  if (ssl === false) return null;
+  if (Boolean(certFile) !== Boolean(keyFile))
+    throw new DbError('USAGE_TLS', '--ssl-cert and --ssl-key need each other');
+  if (certFile && keyFile) {
+    const files = { certFile: path.resolve(certFile), keyFile: path.resolve(keyFile) };
+    readGiven(files);
+    return files;
+  }
+  const hosts = given.split(/[\s,]+/).filter((host) => host !== '');
+  if (!ssl && hosts.length > 0) throw new DbError('USAGE_TLS', '--ssl-hosts needs --ssl');
+  const wrong = hosts.find((host) => !isIP(host) && !HOST_NAME.test(host));
+  if (wrong !== undefined)
+    throw new DbError('USAGE_TLS', `"${wrong}" in --ssl-hosts is neither a host name nor an address`);
+  return ssl ? { hosts: [...hosts, ...names], isShared } : null;
+}
+
+/** Checks what can be checked without the destination. Throws USAGE_BACKUP_*, BACKUP_NO_CREDENTIALS, USAGE_SCHEDULE, USAGE_PASSWORD. */
+export function backupWish(flags: UpkeepFlags): BackupWish | null {
+  const { 'backup-to': to, 'backup-retention': retentionMs, 'backup-passphrase-file': file } = flags;
+  const schedule = flags['backup-schedule'] || undefined;
+  if (!to) {
+    if (schedule === undefined && retentionMs === undefined) return null;
+    throw new DbError('USAGE_BACKUP_SETTINGS', '--backup-schedule and --backup-retention need --backup-to');
+  }
+  storePlace(to);
+  if (schedule !== undefined && schedule !== 'never') lastDue(schedule, new Date());
+  return {
+    to,
+    schedule: schedule === 'never' ? null : schedule,
+    retentionMs,
+    passphrase: file ? passwordIn(file) : passphrase(),
+  };
+}

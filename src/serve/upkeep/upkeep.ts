@@ -1,0 +1,115 @@
+/** The work of `aurora serve` beside its daemons: certificates, backups, and a primary that needs a successor. */
+import { Cluster } from '../../cluster/directory/cluster.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
+import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
+import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
+import { isDue, renewalCheckMs } from '../../net/renewal.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import { withHint, withoutRepeats, type Say } from '../output.js';
+import { pause } from '../pause.js';
+import type { BackupWish, ServeSettings } from '../settings.js';
+import { applyBackups } from './backups.js';
+import { ClientCertificate } from './client-certificate.js';
+import { servedHere } from './host-computes.js';
+import { LatePrimaryWatch, takeOverFromOlder } from './take-over.js';
+
+const ROUND_MS = 5000;
+/** The pause between attempts to configure backups doubles up to this. */
+const RETRY_MS_MAX = 60_000;
+
+export class Upkeep {
+  readonly certificate: ClientCertificate;
+  /** Until then the host is not ready, or a rolling update might stop a primary that cannot hand over. */
+  hasCheckedPrimary = false;
+
+  constructor(
+    private readonly settings: ServeSettings,
+    private readonly say: Say,
+    private readonly stop: AbortSignal,
+  ) {
+    this.certificate = new ClientCertificate(settings.root, settings.ssl, say);
+  }
+
+  /** Call it before the daemons start. Throws USAGE_TLS. */
+  async prepare(): Promise<void> {
+    await this.certificate.prepare();
+    this.expect(null);
+  }
+
+  /** Returns at the stop. A failure is reported and tried again, because none is a reason to end the host. */
+  async run(): Promise<void> {
+    const { root, backups } = this.settings;
+    const checkMs = renewalCheckMs();
+    const latePrimary = new LatePrimaryWatch(root, this.say);
+    await Promise.all([
+      this.checkPrimaries(),
+      backups && this.configureBackups(backups),
+      this.repeat('renew the certificates', checkMs, () => this.renewMembers()),
+      this.repeat('renew the certificate for clients', Math.min(checkMs, ROUND_MS), () =>
+        this.certificate.refresh(),
+      ),
+      this.repeat('look for the primary', ROUND_MS, () => latePrimary.check()),
+    ]);
+    this.record(NOTHING_EXPECTED);
+  }
+
+  private async repeat(what: string, pauseMs: number, work: () => Promise<void>): Promise<void> {
+    let warn = withoutRepeats(this.say);
+    do
+      try {
+        await untilStopped(work(), this.stop);
+        warn = withoutRepeats(this.say);
+      } catch (err) {
+        if (!this.stop.aborted) warn(`warning: could not ${what}: ${withHint(err)}`);
+      }
+    while (await pause(pauseMs, this.stop));
+  }
+
+  private async checkPrimaries(): Promise<void> {
+    for (const served of servedHere(this.settings.root))
+      await takeOverFromOlder(served, this.stop, this.say).catch((err: unknown) =>
+        this.say(
+          `warning: ${served.title}: could not check the primary's release, or take over: ${withHint(err)}`,
+        ),
+      );
+    this.hasCheckedPrimary = true;
+  }
+
+  /** A storage node does this too, but a host need not have one. */
+  private async renewMembers(): Promise<void> {
+    const { root } = this.settings;
+    if (Cluster.use(root, ({ manifest }) => manifest.volume.tls?.kind) !== 'own') return;
+    if (!listCertificates(root).some(({ identity, notAfter }) => identity !== '' && isDue(notAfter))) return;
+    await renewCertificates(root, true);
+    this.say("this host's certificates are renewed");
+  }
+
+  private async configureBackups(wish: BackupWish): Promise<void> {
+    const warn = withoutRepeats(this.say);
+    for (let pauseMs = 1000; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+      try {
+        await untilStopped(applyBackups(this.settings.root, wish, this.say), this.stop);
+        return this.expect(null);
+      } catch (err) {
+        if (this.stop.aborted) return;
+        warn(`warning: backups to ${wish.to} are not configured: ${withHint(err)}`);
+        this.expect({ url: wish.to, problem: withHint(err) });
+      }
+      if (!(await pause(pauseMs, this.stop))) return;
+    }
+  }
+
+  private expect(pendingBackups: Expected['pendingBackups']): void {
+    const { peers } = this.settings;
+    this.record({ hosts: peers?.hosts.length ?? 1, pendingBackups });
+  }
+
+  /** A full disk must not end the host. */
+  private record(expected: Expected): void {
+    try {
+      writeExpected(clusterLayout(this.settings.root), expected);
+    } catch (err) {
+      this.say(`warning: "aurora status" does not know this host's settings: ${withHint(err)}`);
+    }
+  }
+}
