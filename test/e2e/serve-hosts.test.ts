@@ -11,7 +11,6 @@ import { MEMBERS, SECRET, ServedHosts } from '../hosts/served.js';
 
 describe('aurora serve on three hosts', function () {
   this.timeout(PATIENCE_MS * 10);
-  this.bail();
   let served: ServedHosts;
   let volume: string;
   let rows = 0;
@@ -21,7 +20,8 @@ describe('aurora serve on three hosts', function () {
 
   /** Adds a row through a host's gateway, and checks that all earlier ones are there. */
   async function write(host: number): Promise<void> {
-    const all = await served.sql(host, `insert into written values (${++rows})`, 'table written order by id');
+    const all = await served.sql(host, `insert into written values (${rows + 1})`, 'table written order by id');
+    rows++;
     assert.deepEqual(
       all.split('\n').map(Number),
       Array.from({ length: rows }, (_, i) => i + 1),

@@ -12,7 +12,9 @@ import type { PeerSettings } from '../settings.js';
 import type { Holding, PeerAnswer, PeerReport } from './decide.js';
 import { PeerLink } from './peer-link.js';
 
-const REPORT_MS = 2000;
+/** A member usually starts after the first round, which a lost peer should not hold up for long. */
+const FIRST_REPORT_MS = 2000;
+const REPORT_MS = 8000;
 /** The peer first asks its storage nodes, some of which may be silent. */
 const INVITATION_MS = 20_000;
 
@@ -28,6 +30,7 @@ export class Peers {
   private readonly link: PeerLink;
   private readonly names: string[];
   private changes = 0;
+  private rounds = 0;
 
   constructor(
     private readonly root: string,
@@ -55,12 +58,13 @@ export class Peers {
   }
 
   askAll(stop: AbortSignal): Promise<PeerAnswer[]> {
+    const timeoutMs = this.rounds++ === 0 ? FIRST_REPORT_MS : REPORT_MS;
     return Promise.all(
       this.names.map(async (peer): Promise<PeerAnswer> => {
         try {
           return {
             peer,
-            report: await this.link.ask<PeerReport>(endpointOf(peer)!, '/report', REPORT_MS, stop),
+            report: await this.link.ask<PeerReport>(endpointOf(peer)!, '/report', timeoutMs, stop),
           };
         } catch (err) {
           if (!isDbError(err, 'NET_CONNECT')) throw err;
