@@ -100,7 +100,10 @@ export class Host {
       this.systemd.started(`waiting: ${reason}`);
     };
     const forming = new Forming({ settings, peers, hasCluster, say, onWait, stop: this.stopping.signal });
-    await forming.run();
+    await forming.run().catch((err: unknown) => {
+      // Daemons that were running already must stop with the host.
+      if (!hasCluster || !this.stopping.signal.aborted) throw err;
+    });
     this.obstacle = 'this host is starting';
     if (!hasCluster) await settleDirectory(settings, say);
     return forming.self;

@@ -20,7 +20,11 @@ describe('aurora serve on three hosts', function () {
 
   /** Adds a row through a host's gateway, and checks that all earlier ones are there. */
   async function write(host: number): Promise<void> {
-    const all = await served.sql(host, `insert into written values (${rows + 1})`, 'table written order by id');
+    const all = await served.sql(
+      host,
+      `insert into written values (${rows + 1})`,
+      'table written order by id',
+    );
     rows++;
     assert.deepEqual(
       all.split('\n').map(Number),
@@ -97,6 +101,27 @@ describe('aurora serve on three hosts', function () {
     }
     assert.equal(await served.assertOneCluster(), volume);
     assert.equal(await served.hosts.aurora(1, 'psql', '--branch', 'kept', '-Atc', 'table written'), '1\n');
+  });
+
+  it('does not let an older volume outvote the only host that has the last commit', async () => {
+    await served.hosts.shell(1, 'aurora promote host-10-66-0-1');
+    await served.powerOff(2);
+    execFileSync('cp', ['-a', directory(2), `${directory(2)}.older`]);
+    served.start(2);
+    await served.ready(2);
+    await served.powerOff(3);
+    await write(1);
+    await served.powerOff(1);
+    await served.loseVolume(2);
+    await fs.rename(`${directory(2)}.older`, directory(2));
+    for (const host of [2, 3]) served.start(host);
+    await served.says(
+      2,
+      /waiting: this directory is a copy, and may lack commits that only 10\.66\.0\.1:5440 has/,
+    );
+    served.start(1);
+    await served.ready(...MEMBERS);
+    await write(2);
   });
 
   it('does not serve a volume from before the others joined', async () => {

@@ -123,6 +123,7 @@ class World {
             id: disk.id,
             generation: disk.voters.length,
             isSelfSufficient: disk.voters.join() === name,
+            isCopy: false,
           };
     return { instance, changes, peers: this.names, holding };
   }

@@ -18,6 +18,8 @@ export type Holding =
       readonly generation: number;
       /** By that record, its own storage nodes are enough to elect a primary. */
       readonly isSelfSufficient: boolean;
+      /** Its directory was copied or moved, and it has not started since. */
+      readonly isCopy: boolean;
     };
 
 export interface PeerReport {
@@ -92,6 +94,24 @@ function decideStart(
     if (!isUnchanged(others, before)) return { step: 'confirm' };
   }
   return { step: 'start', newer: null };
+}
+
+/**
+ * Returns why a host whose directory is a copy may not start yet, or null. An older copy has forgotten commits that it
+ * acknowledged, and together with a node that never had them it could elect a primary without them. So it waits for the
+ * `absent` voters, except for those that are copies too, and wait for it.
+ */
+export function obstacleOfCopy(
+  own: PeerReport,
+  answers: readonly PeerAnswer[],
+  absent: readonly string[],
+): string | null {
+  const copies = answers.filter(
+    ({ report }) =>
+      report?.instance !== own.instance && report?.holding.kind === 'cluster' && report.holding.isCopy,
+  );
+  if (absent.length <= copies.length) return null;
+  return `this directory is a copy, and may lack commits that only ${absent.join(' or ')} has; if it is up to date, run "aurora start"`;
 }
 
 function decideCreation(

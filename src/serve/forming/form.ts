@@ -12,12 +12,15 @@ import { parseConfiguration } from '../../engine/quorum/index.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../pause.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
-import { decide, selfIn, type PeerAnswer } from './decide.js';
+import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
+import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
 import type { Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
 import { TokenFiles } from './token-files.js';
 
 const ROUND_MS = 500;
+/** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */
+const ELECTION_MS = 20_000;
 const INITDB_DATABASES = ['postgres', 'template0', 'template1'];
 
 export interface FormOptions {
@@ -37,6 +40,8 @@ export class Forming {
   /** The entry of the peers that leads to this host, once that is known. */
   self: string | null = null;
   private readonly tokens: TokenFiles | null;
+  /** Since when all other voters have answered. */
+  private allPresentMs: number | null = null;
   private before: PeerAnswer[] | null = null;
 
   constructor(private readonly options: FormOptions) {
@@ -91,8 +96,24 @@ export class Forming {
           return { reason: 'no name in --peers leads to this host; add its name, or give --advertise' };
         return this.whileBusy(() => this.joinThrough(peers, decision.through));
       case 'start':
-        return decision.newer === null ? 'formed' : this.adoptMembers(peers, decision.newer);
+        return decision.newer === null
+          ? this.mayStart(own, answers)
+          : this.adoptMembers(peers, decision.newer);
     }
+  }
+
+  private async mayStart(own: PeerReport, answers: readonly PeerAnswer[]): Promise<Outcome> {
+    const { root } = this.options.settings;
+    const absent = isMarkedCopy(root) ? await absentVoters(root) : null;
+    const reason = absent && obstacleOfCopy(own, answers, absent);
+    if (reason !== null) {
+      this.allPresentMs = null;
+      return { reason };
+    }
+    if (absent?.length === 0 && performance.now() - (this.allPresentMs ??= performance.now()) < ELECTION_MS)
+      return { reason: 'this directory is a copy, so the other hosts may elect a primary first' };
+    forgetCopy(root);
+    return 'formed';
   }
 
   private async whileBusy(work: () => Promise<Outcome>): Promise<Outcome> {

@@ -9,6 +9,7 @@ import { quorumOf, type Configuration } from '../../engine/quorum/index.js';
 import { addressText } from '../../net/routes.js';
 import { endpointOf } from '../../storage/config.js';
 import type { PeerSettings } from '../settings.js';
+import { isMarkedCopy } from './copy.js';
 import type { Holding, PeerAnswer, PeerReport } from './decide.js';
 import { PeerLink } from './peer-link.js';
 
@@ -106,6 +107,7 @@ function holdingOf(root: string): Holding {
   return Cluster.use(root, ({ manifest: { stored } }) => {
     const { voters, electQuorum, generation } = quorumOf(stored.configuration);
     const own = stored.storageNodes.filter(({ id, dir }) => dir !== '' && voters.includes(id));
-    return { kind: 'cluster', id: stored.volumeId, generation, isSelfSufficient: own.length >= electQuorum };
+    const isSelfSufficient = own.length >= electQuorum;
+    return { kind: 'cluster', id: stored.volumeId, generation, isSelfSufficient, isCopy: isMarkedCopy(root) };
   });
 }

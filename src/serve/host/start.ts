@@ -8,6 +8,7 @@ import { computePid, isStorageActive } from '../../cluster/directory/running.js'
 import type { Network } from '../../cluster/network.js';
 import { isDbError } from '../../engine/errors.js';
 import { isLoopback } from '../../net/tls.js';
+import { markIfCopied } from '../forming/copy.js';
 import type { Say } from '../output.js';
 import { ownNetwork, type ServeSettings } from '../settings.js';
 import { linkCache } from './volume.js';
@@ -20,6 +21,7 @@ const PATIENCE_MS = 10_000;
 /** Adapts a directory that may have been copied or moved. One that has nothing to do with other hosts is left to the start. */
 export async function settleDirectory(settings: ServeSettings, say: Say): Promise<void> {
   const { root, peers, tokens, cacheDir } = settings;
+  if (peers) markIfCopied(root);
   await linkCache(root, cacheDir);
   const hasOthers = Cluster.use(root, ({ manifest }) => manifest.storageNodes.some(({ dir }) => dir === ''));
   if (peers || tokens || hasOthers)
