@@ -3,6 +3,7 @@ import http from 'node:http';
 import { isDbError } from '../engine/errors.js';
 import { NO_RESTARTS } from '../net/daemon/restart-policy.js';
 import { Gateway, listen, type GatewayOptions } from './gateway.js';
+import { withServedOptions } from './served.js';
 import { STOP_SIGNALS, workerRestarts, type WorkerMessage } from './supervisor.js';
 
 export interface RunOptions extends GatewayOptions {
@@ -34,7 +35,7 @@ export async function runGateway(options: RunOptions): Promise<void> {
     if (!process.connected) onOrphaned();
   }
   try {
-    const gateway = await Gateway.start(options);
+    const gateway = await Gateway.start(withServedOptions(options));
     let health: Awaited<ReturnType<typeof serveHealth>> | null = null;
     try {
       if (httpPort !== null) health = await serveHealth(gateway, options, httpPort);

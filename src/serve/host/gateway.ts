@@ -5,10 +5,12 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { freePort } from '../../cluster/ports.js';
+import { sslFile } from '../../cluster/tls/ssl-file.js';
 import { DbError } from '../../engine/errors.js';
 import { packageRoot } from '../../engine/package-root.js';
 import { GatewayRecord } from '../../gateway/record.js';
-import { type WorkerMessage } from '../../gateway/supervisor.js';
+import { servedEnvironment } from '../../gateway/served.js';
+import type { WorkerMessage } from '../../gateway/supervisor.js';
 import {
   DEATHS_MAX,
   NO_RESTARTS,
@@ -17,7 +19,9 @@ import {
   restartAfter,
   type Restarts,
 } from '../../net/daemon/restart-policy.js';
+import { addressText } from '../../net/routes.js';
 import type { Endpoint } from '../../net/storage-client.js';
+import { MAIN } from '../../storage/branch-row.js';
 import type { Output } from '../output.js';
 import { pause } from '../pause.js';
 import { isEverywhere, LOOPBACK, type GatewaySettings, type ServeSettings } from '../settings.js';
@@ -89,7 +93,11 @@ export class GatewayProcess {
     // Detached, so that ^C does not reach it before the hand-over. The channel ends it if this process is killed.
     const child = spawn(process.execPath, [program, 'gateway', ...this.args(port)], {
       detached: true,
-      env: { ...process.env, AURORA_GATEWAY_WORKER: JSON.stringify(restarts) },
+      env: {
+        ...process.env,
+        AURORA_GATEWAY_WORKER: JSON.stringify(restarts),
+        ...servedEnvironment({ defaultName: MAIN, isPlainAllowed: this.settings.isPlainHttp }),
+      },
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
     child.on('message', (message: WorkerMessage) => message === 'listening' && onListening(child.pid!));
@@ -104,8 +112,8 @@ export class GatewayProcess {
   }
 
   private args(httpPort: number): string[] {
-    const { root, listen } = this.settings;
-    const { port, readPort, drainMs } = this.own;
+    const { root, listen, ssl } = this.settings;
+    const { port, readPort, hasBranches, sqlPort, publicAddress, drainMs } = this.own;
     const values = {
       pgdata: root,
       listen,
@@ -113,7 +121,11 @@ export class GatewayProcess {
       'read-port': readPort,
       'http-port': httpPort,
       drain: drainMs / 1000,
+      ...(hasBranches && publicAddress && { advertise: addressText(publicAddress) }),
+      ...(hasBranches && ssl && { 'ssl-cert': sslFile(root), 'ssl-key': sslFile(root) }),
+      ...(sqlPort !== null && { 'sql-port': sqlPort }),
     };
-    return Object.entries(values).map(([flag, value]) => `--${flag}=${value}`);
+    const args = Object.entries(values).map(([flag, value]) => `--${flag}=${value}`);
+    return hasBranches ? [...args, '--branches'] : args;
   }
 }

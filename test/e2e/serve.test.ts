@@ -1,0 +1,174 @@
+/** `aurora serve` on one host, with the variables of PostgreSQL's container image. */
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { neon, neonConfig } from '@neondatabase/serverless';
+import pg from 'pg';
+import { freePort } from '../../src/cluster/ports.js';
+import { isAlive } from '../../src/net/daemon/pid-file.js';
+import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
+import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
+
+const [USER, PASSWORD, DATABASE] = ['Ünal', 'pass-of-the-job', 'my "shop"'];
+
+describe('aurora serve on one host', function () {
+  this.timeout(PATIENCE_MS * 5);
+  let temp: Awaited<ReturnType<typeof tempDirectory>>;
+  let root: string;
+  let env: Record<string, string>;
+  let child: ChildProcess | undefined;
+  let ended: Promise<CliResult> | undefined;
+  let output = '';
+
+  const url = (variable: string, rest: string): string => `http://127.0.0.1:${env[variable]}${rest}`;
+  const pidOf = (name: string): number => Number(readFileSync(path.join(root, 'run', `${name}.pid`), 'utf8'));
+  const says = (line: RegExp): Promise<boolean> =>
+    eventually(`it says ${String(line)}`, () => line.test(output));
+  const isReady = (): Promise<boolean> =>
+    fetch(url('AURORA_HTTP_PORT', '/ready')).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+
+  async function start(): Promise<void> {
+    output = '';
+    ended = aurora(['serve'], { env, started: (one) => (child = one), onOutput: (text) => (output = text) });
+    await eventually('it is ready', async () => child!.exitCode !== null || isReady(), 3 * PATIENCE_MS);
+    if (child!.exitCode !== null) assert.fail((await ended).stderr);
+  }
+
+  async function query(sql: string, options?: string): Promise<unknown[]> {
+    const port = Number(env['AURORA_GATEWAY_PORT']);
+    const client = new pg.Client({
+      host: '127.0.0.1',
+      port,
+      user: USER,
+      password: PASSWORD,
+      database: DATABASE,
+      options,
+    });
+    await client.connect();
+    return (await client.query(sql).finally(() => client.end())).rows;
+  }
+
+  before(async () => {
+    temp = await tempDirectory();
+    root = path.join(temp.dir, 'cluster');
+    env = {
+      AURORA_HOME: root,
+      AURORA_CACHE_DIR: path.join(temp.dir, 'cache'),
+      POSTGRES_USER: USER,
+      POSTGRES_PASSWORD: PASSWORD,
+      POSTGRES_DB: DATABASE,
+      POSTGRES_INITDB_ARGS: `--locale C -E UTF8 --set 'application_name=two words'`,
+    };
+    for (const name of ['', 'GATEWAY_', 'READ_', 'HTTP_', 'API_', 'SQL_'])
+      env[`AURORA_${name}PORT`] = String(await freePort('127.0.0.1', Object.values(env).map(Number)));
+  });
+
+  afterEach(function () {
+    if (this.currentTest?.state === 'failed') console.error(output.slice(-8000));
+  });
+
+  after(async () => {
+    child?.kill('SIGTERM');
+    await ended;
+    await aurora(['stop', '-D', root, '-m', 'immediate']);
+    await temp.remove();
+  });
+
+  it('refuses bad settings with status 2, before it makes anything', async () => {
+    for (const [extra, message] of [
+      [{ AURORA_PEERS: 'localhost', AURORA_SECRET: 'short' }, /a secret of at least 16 characters/],
+      [{ AURORA_LISTEN: '0.0.0.0' }, /--api-port needs .*--plain-http/],
+      [{ AURORA_BRANCHES: 'perhaps' }, /AURORA_BRANCHES must be on or off/],
+    ] as const) {
+      const { status, stderr } = await aurora(['serve'], { env: { ...env, ...extra } });
+      assert.match(stderr, message);
+      assert.equal(status, 2);
+    }
+    assert.equal(existsSync(root), false);
+  });
+
+  it("serves main, branches, the API and Neon's driver", async () => {
+    mkdirSync(path.join(root, 'lost+found'), { recursive: true });
+    await start();
+    await query(`create table t as select 'main' as place`);
+    const api = ['--api', url('AURORA_API_PORT', '')];
+    assert.match(
+      (await aurora(['branch', 'list', ...api], { env: { AURORA_API_KEY: 'guess' } })).stderr,
+      /no valid API key/,
+    );
+    const made = await aurora(['branch', 'create', 'dev', ...api], { env: { AURORA_API_KEY: PASSWORD } });
+    assert.match(made.stdout, new RegExp(`@127.0.0.1:${env['AURORA_GATEWAY_PORT']}/.*options=`), made.stderr);
+    await query(`update t set place = 'dev'`, 'branch=dev');
+    const { fetchEndpoint } = neonConfig;
+    neonConfig.fetchEndpoint = url('AURORA_SQL_PORT', '/sql');
+    try {
+      await query('create database plain');
+      const sql = neon(`postgresql://${encodeURIComponent(USER)}:${PASSWORD}@localhost/plain`);
+      assert.deepEqual(await sql`select current_user::text as name`, [{ name: USER }]);
+    } finally {
+      neonConfig.fetchEndpoint = fetchEndpoint;
+    }
+    assert.deepEqual(await query('table t'), [{ place: 'main' }]);
+    assert.deepEqual(await query('table t', 'branch=dev'), [{ place: 'dev' }]);
+  });
+
+  it("writes all logs to its output, and keeps the password out of its daemons' environment", async () => {
+    await assert.rejects(query('select no_such_column', 'branch=dev'));
+    for (const line of [
+      /^storage-1 \| \{/m,
+      /^compute-compute1 \| \{/m,
+      /^postgres-compute1 \| .*ready to accept/m,
+      /^gateway \| /m,
+      /^api \| /m,
+      /^dev\/postgres-compute1 \| .*no_such_column/m,
+    ])
+      await says(line);
+    assert.ok(!output.includes(PASSWORD));
+    assert.ok(!readFileSync(`/proc/${pidOf('compute-compute1')}/environ`, 'latin1').includes(PASSWORD));
+    assert.match((await aurora(['serve'], { env })).stderr, /served by another "aurora serve"/);
+  });
+
+  it('restarts a compute, a gateway, and a storage node that has died with its watchdog', async () => {
+    const gateway = path.join(root, 'run', `gateway-127.0.0.1-${env['AURORA_GATEWAY_PORT']}.json`);
+    const { workerPid } = JSON.parse(readFileSync(gateway, 'utf8')) as { workerPid: number };
+    const watchdog = Number(readFileSync(path.join(root, 'run', 'storage-1.next'), 'utf8'));
+    for (const pid of [-watchdog, pidOf('storage-1'), pidOf('compute-compute1'), workerPid])
+      process.kill(pid, 'SIGKILL');
+    for (const name of ['storage-1', 'compute-compute1', 'the gateway'])
+      await says(new RegExp(`${name} has ended`));
+    await eventually('it is ready again', isReady);
+    assert.deepEqual(await query('table t'), [{ place: 'main' }]);
+  });
+
+  it('leaves a cluster that a person has stopped, and is not ready meanwhile', async () => {
+    assert.equal((await aurora(['stop', '-D', root])).status, 0);
+    // A stop leaves the pid file of a compute that has just died.
+    writeFileSync(path.join(root, 'run', 'compute-compute1.pid'), `${process.pid}\n`);
+    writeFileSync(path.join(root, 'log', 'compute-compute1.log'), 'died\n', { flag: 'a' });
+    await says(/compute-compute1 stays down, because it was stopped/);
+    assert.equal(await isReady(), false);
+    assert.equal((await aurora(['start', '-D', root])).status, 0);
+    await eventually('it is ready again', isReady);
+  });
+
+  it('takes over the daemons of one that was killed, and ends them all at SIGTERM with status 0', async () => {
+    const compute = pidOf('compute-compute1');
+    child!.kill('SIGKILL');
+    await ended;
+    await eventually(
+      'its gateway has ended',
+      async () => (await processesWith(`--pgdata=${root}`)).length === 0,
+    );
+    await start();
+    assert.ok(isAlive(compute));
+    assert.deepEqual(await query('table t', 'branch=dev'), [{ place: 'dev' }]);
+    child!.kill('SIGTERM');
+    assert.equal((await ended!).status, 0);
+    assert.match(output, /^postgres-compute1 \| .*database system is shut down$/m);
+    assert.deepEqual(await processesWith(temp.dir), []);
+  });
+});
