@@ -1,11 +1,10 @@
 /** What the tests of remote memory share. */
-import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
+import { canCompileFabric } from '../../src/net/fabric/build.js';
 
 /** Skips the tests where libfabric is not installed. The long tier sets NEEDS_FABRIC, and then they fail there. */
 export function needFabric(context: Mocha.Context): void {
-  const { status } = spawnSync('cc', ['-E', '-o', '/dev/null', '-'], { input: '#include <rdma/fabric.h>' });
-  if (status !== 0 && !process.env['NEEDS_FABRIC']) context.skip();
+  if (!canCompileFabric() && !process.env['NEEDS_FABRIC']) context.skip();
 }
 
 /** '' if the process has exited. */

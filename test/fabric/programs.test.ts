@@ -120,6 +120,19 @@ describe('the programs for remote memory', function () {
     const at = fs.readFileSync(path.join(dir, 'pool')).indexOf(PAGES[3]!) + 4000;
     fs.writeSync(pool.fd, Buffer.of(PAGES[3]![4000]! ^ 1), 0, 1, at);
     assert.deepEqual(await answer([2, 3, 4]), [2, 4]);
+    // After some single pages, the reader guesses where the next one is.
+    for (const block of [...ALL.slice(10, 50), 3, 500, 4])
+      assert.deepEqual(await answer([block]), block === 3 || block === 500 ? [] : [block]);
+  });
+
+  it('return the right version of a page that is not where the others are', async () => {
+    const page = randomBytes(BLCKSZ);
+    const run = { rel: REL, first: 60, names: [{ ...NAME, since: lsn(300), at: lsn(400) }] };
+    pool.probe(run);
+    pool.write(run, [{ index: 0, page, from: lsn(300), isUnmarked: false }], true);
+    assert.deepEqual(await answer([60]), [60]);
+    PAGES[60] = page;
+    assert.deepEqual(await answer([60], 350), [60]);
   });
 
   it('end a session that sends a bad request, and no other', async () => {

@@ -58,7 +58,7 @@ export interface PoolNamesOptions {
   readonly lsnOf: (file: string) => Lsn | null;
   /** Whether the disk has room for these blocks. */
   readonly keeps: (file: string, first: number, count: number) => boolean;
-  readonly remote?: Pick<RemotePools, 'isAlways' | 'sourceOf' | 'isWanted'>;
+  readonly remote?: Pick<RemotePools, 'isAlways' | 'sourceOf' | 'isWanted' | 'onConnected'>;
   readonly log: Logger;
 }
 
@@ -104,6 +104,7 @@ export class PoolNames {
     fs.writeFileSync(file, Buffer.alloc(RECORDS_AT), { mode: 0o600 });
     if (options.owner) fs.chownSync(file, options.owner.uid, options.owner.gid);
     this.fd = fs.openSync(file, 'r+');
+    if (options.remote) options.remote.onConnected = (nodeId) => this.askSoon(nodeId);
   }
 
   /** Blocks that PostgreSQL has read from a pool. */
@@ -218,6 +219,13 @@ export class PoolNames {
       }
     }
     return false;
+  }
+
+  /** Each region's next miss asks for names, and may ask this node. */
+  private askSoon(nodeId: string): void {
+    this.pausedUntilMs.delete(nodeId);
+    for (const { regions } of this.files.values())
+      for (const region of regions.values()) region.left = region.gap = 1;
   }
 
   /** The number by which the library finds the answer's pool: 0 for this host's. Null if it is out of reach. */

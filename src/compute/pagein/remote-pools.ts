@@ -24,6 +24,8 @@ export interface RemotePoolCounters {
 }
 
 export class RemotePools {
+  /** Called when a node's pool has become readable. */
+  onConnected: ((nodeId: string) => void) | null = null;
   private readonly readers = new Map<string, { reader: FabricReader; source: number }>();
   private readonly closing = new Set<Promise<void>>();
   private readonly totals: FabricCounters = { hits: 0, misses: 0, failures: 0 };
@@ -88,6 +90,7 @@ export class RemotePools {
       socketPath: `${agentSocket}.${source}`,
       delayUs: delayUs(nodeId),
       counters: this.totals,
+      onConnected: () => this.onConnected?.(nodeId),
       owner,
       dir,
       log,

@@ -1,5 +1,5 @@
 /** Finds or compiles the fabric program (program/fabric.h). Only daemons that use remote memory need it. */
-import { execFile } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -28,6 +28,13 @@ export async function usableFabric(dir: string): Promise<string> {
   return compileOnce(sources, path.join(dir, name));
 }
 
+/** Whether this machine has a compiler and libfabric's headers. It blocks. */
+export function canCompileFabric(): boolean {
+  const [compiler, ...words] = compilerCommand();
+  const input = '#include <rdma/fabric.h>';
+  return spawnSync(compiler!, [...words, '-E', '-o', '/dev/null', '-'], { input }).status === 0;
+}
+
 /** For `npm run build`. Throws FABRIC_BUILD. */
 export async function prebuildFabric(): Promise<void> {
   const { sources, name } = await findSources();
@@ -35,6 +42,10 @@ export async function prebuildFabric(): Promise<void> {
   if (await isThere(program)) return;
   await fs.rm(path.dirname(program), { recursive: true, force: true });
   await compileOnce(sources, program);
+}
+
+function compilerCommand(): string[] {
+  return (process.env['CC'] || 'cc').trim().split(/\s+/);
 }
 
 /** The program's name has a hash of the sources. */
@@ -59,7 +70,7 @@ function canLoad(program: string): Promise<boolean> {
 
 async function compileOnce(sources: readonly string[], program: string): Promise<string> {
   if (await isThere(program)) return program;
-  const [compiler, ...words] = (process.env['CC'] || 'cc').trim().split(/\s+/);
+  const [compiler, ...words] = compilerCommand();
   await fs.mkdir(path.dirname(program), { recursive: true });
   const scratch = await fs.mkdtemp(`${program}.`);
   try {

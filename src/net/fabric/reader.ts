@@ -30,6 +30,7 @@ export interface ReaderOptions {
   /** For experiments: each round trip takes this much longer. */
   readonly delayUs: number;
   readonly counters: FabricCounters;
+  readonly onConnected?: () => void;
   readonly log: Logger;
 }
 
@@ -60,6 +61,7 @@ export class FabricReader {
       } else if (word === 'ready') {
         if (owner) await fs.lchown(socketPath, owner.uid, owner.gid);
         this.isConnected = true;
+        this.options.onConnected?.();
         log.info(
           { nodeId, provider, host, port },
           'reading a page pool as remote memory; this traffic is not encrypted',

@@ -35,7 +35,8 @@ export class ServedPool {
       this.pool.file();
       const { provider, host } = this.config.fabric;
       const listening = this.server?.listening;
-      if (!provider || !listening) throw new DbError('FABRIC_FAILED', 'the node does not serve its pool now');
+      if (!provider || !listening)
+        throw new DbError('FABRIC_FAILED', 'the node does not serve its pool now', { reaction: 'retry' });
       reply.send(m.PoolTicket, { provider, host, ...listening });
     });
   }

@@ -17,6 +17,9 @@ struct link {
     struct fid_ep *endpoint;
     struct region region;
     struct timing timing;
+    struct pool_guess guess;
+    /* The most extents in one read. */
+    int extents_max;
     /* Reads go into registered memory, and are copied from there. */
     char *buffer;
     void *descriptor;
@@ -74,11 +77,21 @@ static void read_batch(struct link *link, const struct pool_extent *extents, int
 {
     int pending = 0;
     char *at = link->buffer;
-    for (int i = 0; i < count; at += extents[i++].size, pending++) {
+    for (int i = 0; i < count; pending++) {
+        struct fi_rma_iov from[READS_MAX];
+        struct iovec into = {at, 0};
+        int length = 0;
+        for (; i < count && length < link->extents_max; into.iov_len += extents[i++].size)
+            from[length++] =
+                (struct fi_rma_iov){link->region.base + extents[i].offset, extents[i].size, link->region.key};
+        at += into.iov_len;
+        struct fi_msg_rma message = {.msg_iov = &into,
+                                     .desc = &link->descriptor,
+                                     .iov_count = 1,
+                                     .rma_iov = from,
+                                     .rma_iov_count = length};
         ssize_t result;
-        while ((result = fi_read(link->endpoint, at, extents[i].size, link->descriptor, 0,
-                                 link->region.base + extents[i].offset, link->region.key, NULL)) ==
-               -FI_EAGAIN)
+        while ((result = fi_readmsg(link->endpoint, &message, FI_COMPLETION)) == -FI_EAGAIN)
             pending -= await_reads(link, deadline_us);
         must(result, "read");
     }
@@ -116,6 +129,7 @@ struct pool_source open_link(struct fi_info *info, const uint8_t *secret, struct
     char *buffer = aligned_alloc(BLOCK_SIZE, BUFFER_BYTES);
     if (!link || !buffer) die("out of memory");
     *link = (struct link){.domain = open_domain(info), .timing = {CONNECT_MS, 0}, .buffer = buffer};
+    link->extents_max = info->tx_attr->rma_iov_limit > 1 ? (int) info->tx_attr->rma_iov_limit : 1;
     struct fid_mr *registered;
     must(register_memory(&link->domain, info, buffer, BUFFER_BYTES, FI_READ, &registered), "register memory");
     link->descriptor = fi_mr_desc(registered);
@@ -126,5 +140,5 @@ struct pool_source open_link(struct fi_info *info, const uint8_t *secret, struct
         header.crc != pool_crc(&header, offsetof(struct pool_header, crc)))
         die("the node's pool is damaged, or has another format");
     link->timing = timing;
-    return (struct pool_source){header.sets, read_extents, link};
+    return (struct pool_source){header.sets, read_extents, link, &link->guess};
 }

@@ -25,6 +25,7 @@ static bool has_crc_instruction(void) { return getauxval(AT_HWCAP) & HWCAP_CRC32
 #endif
 
 #define CRC32C_POLYNOMIAL 0x82f63b78u
+#define TRUST_MAX 8
 #define SET_BYTES (POOL_WAYS * sizeof(struct pool_entry))
 
 #ifdef CRC_TARGET
@@ -92,6 +93,31 @@ static int add_extent(struct pool_extent *list, int length, struct pool_extent e
     return length + 1;
 }
 
+/* A vote: the way that has most of the recent pages wins. `way` is POOL_WAYS after a miss. */
+static void learn(struct pool_guess *guess, uint32_t way)
+{
+    if (way == guess->way) guess->trust += guess->trust < TRUST_MAX;
+    else if (guess->trust > 0) guess->trust--;
+    else if (way < POOL_WAYS) guess->way = way;
+}
+
+static bool read_with_guess(const struct pool_source *source, const struct pool_name *name, char *page)
+{
+    struct pool_entry entries[POOL_WAYS];
+    uint32_t set = set_of(name->key, source->sets), way = 0;
+    bool guesses = source->guess->trust > TRUST_MAX / 2;
+    struct pool_extent extents[] = {{BLOCK_SIZE + (uint64_t) set * SET_BYTES, SET_BYTES, entries},
+                                    {page_offset(source->sets, set, source->guess->way), BLOCK_SIZE, page}};
+    if (!source->read(source->context, extents, guesses ? 2 : 1)) return false;
+    while (way < POOL_WAYS && !is_hit(&entries[way], name)) way++;
+    bool has_page = guesses && way == source->guess->way;
+    learn(source->guess, way);
+    if (way == POOL_WAYS) return false;
+    extents[1].offset = page_offset(source->sets, set, way);
+    return (has_page || source->read(source->context, &extents[1], 1)) &&
+           pool_crc(page, BLOCK_SIZE) == entries[way].page_crc;
+}
+
 uint32_t pool_read(const struct pool_source *source, const struct pool_name *names, uint32_t count,
                    char *pages, bool *found)
 {
@@ -101,6 +127,7 @@ uint32_t pool_read(const struct pool_source *source, const struct pool_name *nam
     int length = 0;
     memset(found, 0, count * sizeof *found);
     if (source->sets == 0 || count == 0) return 0;
+    if (source->guess && count == 1 && pages) return *found = read_with_guess(source, names, pages);
     for (uint32_t i = 0; i < count; i++) {
         sets[i] = set_of(names[i].key, source->sets);
         struct pool_extent extent = {BLOCK_SIZE + (uint64_t) sets[i] * SET_BYTES, SET_BYTES, entries[i]};

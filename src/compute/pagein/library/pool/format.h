@@ -64,11 +64,20 @@ struct pool_extent {
     void *into;
 };
 
+/*
+ * Until a pool is crowded, most pages are in the same way. A distant reader of one page can then save a round
+ * trip, by reading that way's page together with the directory. It begins as zeros.
+ */
+struct pool_guess {
+    uint32_t way, trust;
+};
+
 /* A way to a pool file. `read` fills 1 to RUN_MAX independent extents, and returns false if it could not. */
 struct pool_source {
     uint32_t sets;
     bool (*read)(void *context, const struct pool_extent *extents, int count);
     void *context;
+    struct pool_guess *guess; /* may be NULL */
 };
 
 uint32_t pool_crc(const void *bytes, size_t size);

@@ -111,7 +111,7 @@ static uint32_t read_pool(const struct record *record, const struct pool_name *n
                           char *into, bool *is_found)
 {
     if (record->source != 0) return remote_read(record->source, names, count, into, is_found);
-    struct pool_source source = {record->sets, read_local, NULL};
+    struct pool_source source = {record->sets, read_local, NULL, NULL};
     return open_local(record->pool_id) ? pool_read(&source, names, count, into, is_found) : 0;
 }
 
