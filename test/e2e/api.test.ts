@@ -10,6 +10,7 @@ import type {
   BranchObject,
   ChangeResponse,
   CreateResponse,
+  ListResponse,
   OperationObject,
   ProjectObject,
 } from '../../src/api/schemas.js';
@@ -285,6 +286,23 @@ describe('the HTTP API', function () {
       assert.deepEqual(await remote.branchNames(), [child.name, NAME]);
     }
     assert.deepEqual(await remote.branchNames(), [NAME]);
+  });
+
+  it('lets a branch without an endpoint sleep, and lists the rest of the branches after a page is deleted', async () => {
+    for (const name of ['pr-1', 'pr-2'])
+      await ask(full, 'POST /branches', 201, { branch: { name }, aurora: { password: false } });
+    let cursor: string | undefined = '';
+    while (cursor !== undefined) {
+      const page: ListResponse = await ask(full, `GET /branches?search=pr-&limit=1&cursor=${cursor}`, 200);
+      const { id, name } = page.branches[0]!;
+      assert.equal(
+        (await new ClusterManager(cluster.layout.root).branches.server(name))?.suspendAfterMs,
+        300_000,
+      );
+      await ask(full, `DELETE /branches/${id}`, 200);
+      cursor = page.pagination.next;
+    }
+    assert.equal(stored().length, 1);
   });
 
   it('stops init SQL when its client goes away, and when the branch is deleted', async () => {

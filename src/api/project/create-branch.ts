@@ -87,7 +87,7 @@ function optionsOf(caller: Caller, request: CreateRequest): NewBranchOptions {
     // It could be the port of another cluster's server, while that is stopped.
     'choose a port': aurora.port !== undefined,
   });
-  const seconds = endpoint ? endpoint.suspend_timeout_seconds || DEFAULT_SUSPEND_SECONDS : -1;
+  const seconds = endpoint?.suspend_timeout_seconds || DEFAULT_SUSPEND_SECONDS;
   return {
     start: isStarted(request),
     expiresAt: expiryOf(branch.expires_at),

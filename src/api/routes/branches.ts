@@ -8,6 +8,7 @@ import { Type } from '../../net/framework.js';
 import { deleteBranch, restoreBranch, updateBranch } from '../project/change-branch.js';
 import { createBranch } from '../project/create-branch.js';
 import { branchAt, branchObject, idOf, momentText } from '../project/objects.js';
+import { pageOf } from '../project/pages.js';
 import type { Project } from '../project/project.js';
 import { notSupported } from '../project/refusals.js';
 import { visible, type Caller } from '../project/rights.js';
@@ -18,7 +19,6 @@ import {
   ChangeResponse,
   CreateRequest,
   CreateResponse,
-  Cursor,
   DiffResponse,
   Limit,
   ListResponse,
@@ -53,7 +53,7 @@ export function addBranchRoutes(api: Api, project: Project): void {
           search: Search,
           sort_by: Type.Optional(Type.Enum(['name', 'created_at', 'updated_at'])),
           sort_order: Type.Optional(Type.Enum(['asc', 'desc'])),
-          cursor: Cursor,
+          cursor: Type.Optional(Type.String({ maxLength: 1024 })),
           limit: Limit,
           aurora: WithDetails,
         }),
@@ -63,22 +63,15 @@ export function addBranchRoutes(api: Api, project: Project): void {
     async ({ caller, query }) => {
       const { search, sort_by: by = 'updated_at', sort_order: order = 'desc', limit = Infinity } = query;
       const listed = query.aurora ? await branches.list() : [];
-      const found = (await matching(search))
-        .map((entry) => ({
-          ...branchObject(project.id, entry),
-          aurora: detailsOf(
-            caller,
-            listed.find(({ volumeId }) => volumeId === entry.volumeId),
-          ),
-        }))
-        .sort((a, b) => (order === 'asc' ? 1 : -1) * (a[by] === b[by] ? 0 : a[by] < b[by] ? -1 : 1));
-      const start = Number(query.cursor ?? 0);
-      const end = start + limit;
-      return {
-        branches: found.slice(start, end),
-        annotations: {},
-        pagination: { next: end < found.length ? String(end) : undefined },
-      };
+      const found = (await matching(search)).map((entry) => ({
+        ...branchObject(project.id, entry),
+        aurora: detailsOf(
+          caller,
+          listed.find(({ volumeId }) => volumeId === entry.volumeId),
+        ),
+      }));
+      const { items, next } = pageOf(found, { by, order, cursor: query.cursor, limit });
+      return { branches: items, annotations: {}, pagination: { next } };
     },
   );
   api.get(
