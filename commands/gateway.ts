@@ -76,6 +76,11 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
         'with --branches: its address in the URLs of branches (default: --domain or --listen, and --port)',
       dependsOn: ['branches'],
     }),
+    'no-announce': Flags.boolean({
+      description: 'with --branches: the URLs of branches do not lead to this gateway',
+      dependsOn: ['branches'],
+      exclusive: ['advertise'],
+    }),
     'ssl-cert': Flags.string({
       description: 'with --branches: file with the certificate for clients (default: no TLS)',
       helpValue: 'FILE',
@@ -196,10 +201,12 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
             source: branchesByDirectory(this.requireCluster(flags.pgdata), say),
             certificate: certFile === undefined ? null : new GatewayCertificate(certFile, keyFile!, say),
             domain: flags.domain?.replace(/^\*?\./, '') ?? null,
-            announce: {
-              runDir: clusterLayout(this.requireCluster(flags.pgdata)).run,
-              advertise: flags.advertise ?? null,
-            },
+            announce: flags['no-announce']
+              ? undefined
+              : {
+                  runDir: clusterLayout(this.requireCluster(flags.pgdata)).run,
+                  advertise: flags.advertise ?? null,
+                },
             sql:
               sqlPort === undefined
                 ? undefined

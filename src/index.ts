@@ -13,6 +13,7 @@ export type {
   Closable,
   Cluster,
   ClusterOptions,
+  Gateway,
   LocalCluster,
 } from './library/types.js';
 

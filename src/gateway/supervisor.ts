@@ -27,6 +27,11 @@ export function workerRestarts(): Restarts | null {
   return text === undefined ? null : (JSON.parse(text) as Restarts);
 }
 
+/** A worker reports over its IPC channel, and ends when that closes. */
+export function workerEnvironment(restarts: Restarts = NO_RESTARTS): NodeJS.ProcessEnv {
+  return { ...process.env, [WORKER_VARIABLE]: JSON.stringify(restarts) };
+}
+
 /**
  * Runs workers until one ends on purpose, and returns the exit status. `note`, the gateway's file in run/, is
  * null without a cluster directory.
@@ -50,8 +55,7 @@ export async function superviseGateway(
   try {
     for (let deaths = 1; !stop.signal.aborted; deaths++) {
       const begun = performance.now();
-      const env = { ...process.env, [WORKER_VARIABLE]: JSON.stringify(restarts) };
-      worker = fork(process.argv[1]!, args(), { env });
+      worker = fork(process.argv[1]!, args(), { env: workerEnvironment(restarts) });
       worker.on('message', (message: WorkerMessage) => {
         state = message;
         if (message === 'listening') record?.write(worker!.pid!, restarts);

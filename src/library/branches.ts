@@ -1,8 +1,10 @@
 /** Branches as objects that can be closed, on top of the facade or of its client for the API. */
 import { randomBytes } from 'node:crypto';
 import type { BranchService } from '../api/client/branches.js';
+import type { Access } from '../cluster/branches/access.js';
 import type { Urls } from '../cluster/branches/url.js';
 import { DbError } from '../engine/errors.js';
+import { removeOnFailure, type Whereabouts } from './leftovers.js';
 import type { Branch, BranchOptions, Cluster } from './types.js';
 
 export class ClusterBranches implements Cluster {
@@ -10,21 +12,20 @@ export class ClusterBranches implements Cluster {
   private readonly created = new Set<Branch>();
   private readonly creating = new Set<Promise<unknown>>();
 
-  constructor(private readonly branches: BranchService) {}
+  /** `whereabouts` is null for a cluster that is removed as a whole when this program fails. */
+  constructor(
+    private readonly branches: BranchService,
+    private readonly whereabouts: Whereabouts | null,
+  ) {}
 
   async createBranch(options: BranchOptions = {}): Promise<Branch> {
-    const pending = this.create(options);
-    this.creating.add(pending);
-    try {
-      return await pending;
-    } finally {
-      this.creating.delete(pending);
-    }
+    return this.beforeClose(this.create(options));
   }
 
   async branch(name: string, options: Pick<BranchOptions, 'database' | 'role'> = {}): Promise<Branch> {
-    const { url, jdbcUrl } = await this.branches.get(name, options);
-    if (url !== null && jdbcUrl !== null) return this.handleOf(name, { url, jdbcUrl });
+    const { url, jdbcUrl, connection, label } = await this.branches.get(name, options);
+    if (url !== null && jdbcUrl !== null && connection !== null)
+      return this.handleOf(name, this.urlsOf({ url, jdbcUrl, connection }, label));
     throw new DbError('BRANCH_NO_URL', `there is no URL for branch "${name}"`, {
       reaction: 'usage',
       hint: 'It is unfinished, has no server on this host, or is not available to a restricted API key.',
@@ -48,7 +49,22 @@ export class ClusterBranches implements Cluster {
     return this.close();
   }
 
-  /** Waits for the branches that are being created. Their callers get the failures. */
+  /** Returns the URLs to hand out for the branch with this label. */
+  protected urlsOf(access: Access, _label: string): Urls {
+    return access;
+  }
+
+  /** Makes close() wait for work that creates something. */
+  protected async beforeClose<T>(pending: Promise<T>): Promise<T> {
+    this.creating.add(pending);
+    try {
+      return await pending;
+    } finally {
+      this.creating.delete(pending);
+    }
+  }
+
+  /** Waits for all that is being created. The callers get the failures. */
   protected async settle(): Promise<void> {
     await Promise.allSettled(this.creating);
   }
@@ -58,17 +74,29 @@ export class ClusterBranches implements Cluster {
     this.created.clear();
   }
 
-  private async create({ name: given, password = true, ...options }: BranchOptions): Promise<Branch> {
+  private async create({
+    name: given,
+    password = true,
+    temporary,
+    ...options
+  }: BranchOptions): Promise<Branch> {
     const name = given ?? `branch-${randomBytes(8).toString('hex')}`;
     // A random name is ours in any case, so a request whose answer was lost can be repeated.
     const ifNotExists = given === undefined || options.ifNotExists;
+    const { whereabouts: of } = this;
+    const isTemporary = temporary ?? (given === undefined && options.expiresAt === undefined);
+    const watch = async (): Promise<(() => void) | undefined> =>
+      isTemporary && of !== null ? removeOnFailure({ branch: name, of }) : undefined;
+    // A given name may be that of someone else's branch. A random one stays listed after an error, which may leave it.
+    let forget = given === undefined ? await watch() : undefined;
     const made = await this.branches.create(name, { ...options, password, ifNotExists });
-    const branch = this.handleOf(name, made);
+    if (given !== undefined && made.isNew) forget = await watch();
+    const branch = this.handleOf(name, this.urlsOf(made, made.branch.label), forget);
     if (made.isNew || given === undefined) this.created.add(branch);
     return branch;
   }
 
-  private handleOf(name: string, { url, jdbcUrl }: Urls): Branch {
+  private handleOf(name: string, { url, jdbcUrl }: Urls, onDeleted?: () => void): Branch {
     const branch: Branch = {
       name,
       url,
@@ -77,6 +105,7 @@ export class ClusterBranches implements Cluster {
       delete: async () => {
         await this.branches.delete(name, { ifExists: true });
         this.created.delete(branch);
+        onDeleted?.();
       },
       close: async () => {
         if (this.created.has(branch)) await branch.delete();

@@ -6,5 +6,9 @@ import type { Implementation } from './clusters.js';
 export const implementation: Implementation = {
   create: async (options) => (await import('./local.js')).Local.create(options),
   open: async (directory) => (await import('./local.js')).Local.open(directory),
-  connect: async (options) => new ClusterBranches(new RemoteBranches(options)),
+  connect: async (options) =>
+    new ClusterBranches(new RemoteBranches(options), {
+      ...options,
+      key: options.key ?? process.env['AURORA_API_KEY'],
+    }),
 };

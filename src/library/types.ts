@@ -1,7 +1,7 @@
 /** The types with which programs manage clusters and branches; see docs/LIBRARY.md. */
 
 export interface ClusterOptions {
-  /** Must be empty or not exist. Default: a temporary directory, which close() deletes. */
+  /** Must be empty or not exist. Default: a temporary directory, which is deleted by close(), or when this program is killed or fails. */
   readonly directory?: string;
   /** Default: 3. One is enough for tests. */
   readonly storageNodes?: number;
@@ -49,6 +49,11 @@ export interface BranchOptions {
   readonly initSql?: string;
   /** It is deleted then, even if this program has died. Default: never. */
   readonly expiresAt?: Date;
+  /**
+   * Whether it is deleted when this program is killed or fails. Default: true, unless it has a `name` or an
+   * `expiresAt`.
+   */
+  readonly temporary?: boolean;
   /** The idle time after which its server sleeps. Default: never. */
   readonly suspendAfterMs?: number;
   readonly signal?: AbortSignal;
@@ -64,7 +69,7 @@ export interface Closable {
 /** Closing it deletes the branch, if the call that returned it has created it. */
 export interface Branch extends Closable {
   readonly name: string;
-  /** For libpq, pg and postgres.js. It stays the same over a reset. */
+  /** For libpq, pg and postgres.js, and with a gateway for Neon's driver. It stays the same over a reset. */
   readonly url: string;
   readonly jdbcUrl: string;
   /** Replaces its data with the present state of its parent, and ends its sessions. */
@@ -82,11 +87,31 @@ export interface Cluster extends Closable {
   branchNames(): Promise<string[]>;
 }
 
+/** A gateway for all branches, on free ports of the loopback address. It ends with this program. */
+export interface Gateway extends Closable {
+  readonly host: string;
+  /** For PostgreSQL's protocol. */
+  readonly port: number;
+  /** For SQL over HTTP and WebSocket. */
+  readonly sqlPort: number;
+  /** The settings that lead Neon's serverless driver here: `Object.assign(neonConfig, gateway.neonConfig)`. */
+  readonly neonConfig: {
+    readonly fetchEndpoint: string;
+    readonly wsProxy: string;
+    readonly useSecureWebSocket: boolean;
+  };
+}
+
 /** Closing one from createCluster() also stops it, and deletes its directory if that is temporary. */
 export interface LocalCluster extends Cluster {
   readonly directory: string;
   /** Returns a URL of main for libpq and pg. It names the superuser and the unix socket, which needs no password. */
   url(database?: string): string;
+  /**
+   * Starts a gateway, which is closed with the cluster. While it runs, the branches that this object returns have URLs
+   * that lead through it. For a cluster from createCluster() that also holds in other programs.
+   */
+  startGateway(): Promise<Gateway>;
   /** Starts whatever is not running. */
   start(): Promise<void>;
   /** Does nothing if it is not running. */

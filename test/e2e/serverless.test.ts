@@ -1,13 +1,11 @@
 /** Neon's published driver against a gateway's SQL port. The expected values are those that pg gets directly. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { chownSync, copyFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import https from 'node:https';
 import type { LookupFunction } from 'node:net';
 import path from 'node:path';
 import { text as textOf } from 'node:stream/consumers';
-import { promisify } from 'node:util';
 import { Client, neon, neonConfig, Pool } from '@neondatabase/serverless';
 import { sql as drizzleSql } from 'drizzle-orm';
 import { drizzle as overHttp } from 'drizzle-orm/neon-http';
@@ -21,16 +19,9 @@ import { NeonDialect } from 'kysely-neon';
 import type pg from 'pg';
 import { WebSocket } from 'ws';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
-import { aurora, PROGRAM } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
-import {
-  directClient,
-  PASSWORD,
-  SqlGateway,
-  startWithApp,
-  threePorts,
-  urlOf,
-} from '../helpers/serverless.js';
+import { directClient, PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
 
 const ORIGIN = 'https://app.example.org';
 const WRONG_PASSWORD = { code: '28P01' };
@@ -609,13 +600,6 @@ describe("Neon's serverless driver", function () {
       neonConfig.fetchFunction = undefined;
       await secure.stop();
     }
-  });
-
-  it('gives each test file its own branch, as the example shows', async () => {
-    const ports = await threePorts();
-    const env = { ...process.env, SQL_PORT: `${ports.pop()}`, GATEWAY_PORTS: ports.join() };
-    const example = path.join(PROGRAM, '../../examples/serverless/run.mjs');
-    assert.match((await promisify(execFile)(process.execPath, [example], { env })).stdout, /^. pass 2$/m);
   });
 
   it('has no port without TLS beyond loopback, or with an invalid origin', async () => {

@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
 import { errorMessage } from '../../src/engine/errors.js';
 import { ownRelease } from '../../src/engine/package-root.js';
-import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { missingLine } from './transcript.js';
 import {
@@ -147,6 +147,26 @@ describe('installed by npm', function () {
       run(process.execPath, [example], { cwd: project }),
       /no WAL segment files in pg_wal/,
     );
+  });
+
+  it("as a library: the example for Neon's driver passes, and leaves nothing behind", async () => {
+    const project = path.join(dir, 'all/lib/serverless');
+    await fs.cp(path.join(project, '../node_modules/openaurora/examples/serverless'), project, {
+      recursive: true,
+    });
+    await fs.mkdir(path.join(project, 'node_modules/@neondatabase'), { recursive: true });
+    for (const name of ['@neondatabase/serverless', 'drizzle-orm'])
+      await run('cp', [
+        '-r',
+        path.join(ROOT, 'node_modules', name),
+        path.join(project, 'node_modules', name),
+      ]);
+    const user = await ordinaryUser(path.join(dir, 'serverless'), [NODE_BIN, '/usr/bin', '/bin']);
+    const options = { ...user, env: { ...user.env, TMPDIR: user.cwd } };
+    const before = await fs.readdir(user.cwd);
+    const { stdout } = await run(process.execPath, [path.join(project, 'bank.test.mjs')], options);
+    assert.match(stdout, /^. pass 2$/m);
+    assert.deepEqual([await fs.readdir(user.cwd), await processesWith(user.cwd)], [before, []]);
   });
 
   it('a copy of an example that cannot import the library is told how to get it, and that helps', async () => {

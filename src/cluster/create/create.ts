@@ -76,6 +76,8 @@ export interface ClusterOptions extends FillOptions {
   tls?: 'own' | TlsFiles | null;
   /** Receives warnings, as about settings that will have no effect. */
   warn?: (line: string) => void;
+  /** The place for files that are needed only during the creation. Default: the system's. */
+  scratchIn?: string | undefined;
   /** The cluster is for `aurora lab`, so its daemons accept the switches for experiments. */
   laboratory?: boolean;
   /** Entries that the directory may have already. */
@@ -241,7 +243,7 @@ async function fillCluster(
     options.signal?.throwIfAborted();
     options.progress?.(line);
   };
-  const scratch = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-initdb-'));
+  const scratch = await fs.mkdtemp(path.join(options.scratchIn ?? os.tmpdir(), 'aurora-initdb-'));
   try {
     await giveTo(install, scratch);
     const { superuser, fileSecret, open, finish } = await prepare(install, scratch);

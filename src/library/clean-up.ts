@@ -1,0 +1,25 @@
+/** The program that removes the leftovers of another, which are listed on its standard input; see leftovers.ts. */
+import { json } from 'node:stream/consumers';
+import { RemoteBranches } from '../api/client/branches.js';
+import { ClusterManager } from '../cluster/manager/manager.js';
+import { errorMessage, isDbError } from '../engine/errors.js';
+import type { Leftover } from './leftovers.js';
+import { removeTemporary } from './temporary.js';
+
+async function remove(leftover: Leftover): Promise<void> {
+  if ('temporaryDirectory' in leftover) return removeTemporary(leftover.temporaryDirectory);
+  const { branch, of } = leftover;
+  const branches = typeof of === 'string' ? new ClusterManager(of).branches : new RemoteBranches(of);
+  await branches.delete(branch, { ifExists: true });
+}
+
+// Whoever read it may have been killed, too.
+process.stderr.on('error', () => undefined);
+// Children come before their parents.
+for (const leftover of ((await json(process.stdin)) as Leftover[]).reverse())
+  await remove(leftover).catch((err: unknown) => {
+    if (isDbError(err, 'CLUSTER_MISSING')) return; // another process of the same run has removed it
+    const what = 'branch' in leftover ? `branch "${leftover.branch}"` : leftover.temporaryDirectory;
+    process.stderr.write(`openaurora: could not remove ${what}: ${errorMessage(err)}\n`);
+    process.exitCode = 1;
+  });

@@ -1,0 +1,142 @@
+/** The library's gateway, and what becomes of the things that a program has made when it ends without closing them. */
+import assert from 'node:assert/strict';
+import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { promises as fs } from 'node:fs';
+import { createInterface } from 'node:readline';
+import pg from 'pg';
+import { ApiKeys } from '../../src/api/store/keys.js';
+import { freePort, portIsFree } from '../../src/cluster/ports.js';
+import { packageRoot } from '../../src/engine/package-root.js';
+import { openCluster, type LocalCluster } from '../../src/index.js';
+import { processesWith, tempDirectory } from '../commands/cli.js';
+import { ApiServer } from '../helpers/api-server.js';
+import { eventually } from '../helpers/cluster.js';
+
+/** Connects, and returns the port. */
+async function portOf(url: string): Promise<number> {
+  const client = new pg.Client(url);
+  await client.connect();
+  await client.end();
+  return client.port;
+}
+
+describe('a program that does not close what it has made', function () {
+  this.timeout(180_000);
+  const children: ChildProcess[] = [];
+  let dir: string;
+  let remove: () => Promise<void>;
+  /** The program that owns the temporary cluster, which the others share. */
+  let owner: { child: ChildProcess; said: { directory: string; port: number } };
+  let shared: LocalCluster;
+
+  /** Runs the body of a function in a process group of its own, and returns its result. The program then waits. */
+  async function run<T>(body: string): Promise<{ child: ChildProcess; said: T }> {
+    const text = `import * as aurora from 'openaurora';
+      console.log(JSON.stringify(await (async () => { ${body} })()));
+      process.stdin.on('data', (status) => { process.exitCode = Number(status); });`;
+    const child = spawn(process.execPath, ['--input-type=module', '-e', text], {
+      cwd: packageRoot(),
+      env: { ...process.env, TMPDIR: dir },
+      detached: true,
+      stdio: 'pipe',
+    });
+    child.stderr.pipe(process.stderr);
+    children.push(child);
+    const lines = createInterface(child.stdout);
+    const [line] = (await Promise.race([once(lines, 'line'), once(lines, 'close')])) as [string?];
+    assert.ok(line, 'the program has failed');
+    return { child, said: JSON.parse(line) as T };
+  }
+
+  const killGroup = (child: ChildProcess): void => void process.kill(-child.pid!, 'SIGKILL');
+  const isClean = async (): Promise<boolean> =>
+    (await fs.readdir(dir)).length + (await processesWith(dir)).length === 0;
+  const untilNames = (...names: string[]): Promise<unknown> =>
+    eventually(
+      'branches are deleted',
+      async () => String(await shared.branchNames()) === String(names.sort()),
+    );
+  const open = (): string => `await aurora.openCluster(${JSON.stringify(shared.directory)})`;
+
+  before(async () => {
+    ({ dir, remove } = await tempDirectory());
+    owner = await run(`const cluster = await aurora.createCluster({ storageNodes: 1 });
+      const { port } = await cluster.startGateway();
+      return { directory: cluster.directory, port };`);
+    shared = await openCluster(owner.said.directory);
+  });
+  after(async () => {
+    for (const child of children) child.kill('SIGKILL');
+    await eventually('nothing is left', isClean).finally(remove);
+  });
+
+  it('loses its gateway and its temporary branches when it is killed, and keeps the others', async () => {
+    const { child, said } = await run<{
+      url: string;
+      port: number;
+      sqlPort: number;
+    }>(`const cluster = ${open()};
+      await cluster.createBranch({ name: 'kept' });
+      await cluster.createBranch({ name: 'kept', ifNotExists: true, temporary: true });
+      const { port, sqlPort } = await cluster.startGateway();
+      const { name } = await cluster.createBranch({ name: 'parent', temporary: true });
+      const { url } = await cluster.createBranch({ parent: name });
+      // The gateway serves while the program is blocked.
+      (await import('node:child_process')).execFileSync(process.execPath,
+        ['-e', 'const db = new (require("pg").Client)(process.argv[1]); db.connect().then(() => db.end())', url]);
+      return { url, port, sqlPort };`);
+    assert.equal(await portOf(said.url), said.port);
+    const { url } = await shared.branch('kept');
+    assert.equal(await portOf(url), owner.said.port, "others get only the owner's gateway");
+    killGroup(child);
+    await untilNames('kept');
+    await eventually(
+      'the gateway has ended',
+      async () => (await portIsFree(said.port)) && portIsFree(said.sqlPort),
+    );
+    await portOf(url);
+  });
+
+  it('leaves its branch when it succeeds', async () => {
+    const { child, said: name } = await run<string>(`const cluster = ${open()};
+      await cluster.startGateway();
+      return (await cluster.createBranch()).name;`);
+    child.stdin!.end('0');
+    // The clean-up shares its standard error, so that is closed when both have ended.
+    assert.deepEqual(await once(child, 'close'), [0, null]);
+    await (await shared.branch(name)).delete();
+  });
+
+  it('loses its branch behind an API server when it fails', async () => {
+    const { key } = ApiKeys.use(shared.directory, (keys) => keys.create('tests'));
+    const address = `127.0.0.1:${await freePort()}`;
+    const server = new ApiServer(shared.directory, ['--listen', address]);
+    await server.start();
+    try {
+      const { child, said: name } = await run<string>(`
+        const cluster = await aurora.connectCluster(${JSON.stringify({ url: `http://${address}`, key })});
+        return (await cluster.createBranch()).name;`);
+      await untilNames(name, 'kept');
+      child.stdin!.end('1');
+      await untilNames('kept');
+    } finally {
+      await server.stop();
+    }
+  });
+
+  it('loses its temporary cluster when it is killed, with all branches and its gateway', async () => {
+    killGroup(owner.child);
+    await eventually('nothing is left', isClean);
+    assert.ok(await portIsFree(owner.said.port));
+  });
+
+  it('loses a cluster that it was still creating', async () => {
+    const { child } = await run('void aurora.createCluster({ storageNodes: 1 }); return null;');
+    await eventually('initdb runs', async () =>
+      (await processesWith(dir)).some((line) => /initdb/.test(line)),
+    );
+    child.kill('SIGKILL');
+    await eventually('nothing is left', isClean);
+  });
+});
