@@ -55,8 +55,8 @@ setFlags(DEFAULTS);
 // A daemon that is started with other options, by hand for instance, must not replace the code of the others.
 const variant = `-${cachedDataVersionTag().toString(36)}`;
 // A daemon that stopped in order has compiled the code that the next one will need. The first one may have done little,
-// or have lived so long that V8 dropped the code of its start: one in four looks for more.
-const grows = Math.random() < 1 / 4;
+// or have lived so long that V8 dropped the code of its start: one in sixteen looks for more.
+const grows = Math.random() < 1 / 16;
 const { run } = requireWithCode(BUNDLE, (status) => status === 0, { variant, grows });
 setFlags(RUNNING);
 const status = await run(args);

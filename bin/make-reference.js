@@ -84,6 +84,7 @@ const ENVIRONMENT = [
     'Set by a compute that sleeps, for its activator and for the daemons that the activator starts.',
   ],
   [['AURORA_LOG_FILE'], 'Set by the commands: the log that such a daemon opens again after a rotation.'],
+  [['AURORA_SPARE'], 'Set by the commands: the compute of a new branch waits until its start is due.'],
   [
     [
       'AURORA_PAGEIN_DATA',

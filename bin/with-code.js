@@ -67,7 +67,9 @@ export function requireWithCode(bundle, worthKeeping, { variant = '', grows = fa
   const stem = path.join(directory, `${name}-${made}-${process.version}-${process.arch}`);
   const code = `${stem}${variant}.code`;
   const require = createRequire(bundle);
-  const source = Module.wrap(readFileSync(bundle, 'latin1'));
+  // Joined as bytes: V8 would copy a joined string into its heap.
+  const [head, tail] = Module.wrapper.map((text) => Buffer.from(text));
+  const source = Buffer.concat([head, readFileSync(bundle), tail]).toString('latin1');
   const own = readCode(code);
   const cachedData = own ?? readCode(`${stem}.code`);
   const script = new vm.Script(source, { filename: bundle, cachedData });

@@ -20,7 +20,6 @@ import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { requestedMajor, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { RefusalLog } from '../net/refusal-log.js';
-import { addClientTlsMetric, addTlsMetrics } from '../net/metrics.js';
 import { IsolationWatch } from './failover/isolation.js';
 import { Beacon } from './failover/beacon.js';
 import { DiskWatch } from './failover/disk-watch.js';
@@ -35,7 +34,6 @@ import { assertDemotable, assertPromotable, changeMode, type PromotionTerms } fr
 import { checkPromotion } from './follow/promotion-checks.js';
 import { FollowingRun } from './follow/run.js';
 import { readSource, writeSource } from './replication/source.js';
-import { clientCertificateEnd, computeMetrics } from './control/metrics.js';
 import { PrimaryDuties } from './primary/duties.js';
 import { removeLastPrimary, writeLastPrimary } from './failover/last-primary.js';
 import { exchangeReleases } from './failover/releases.js';
@@ -139,7 +137,9 @@ export class ComputeDaemon {
   static async create(config: ComputeConfig, log: Logger, activator: Activator): Promise<ComputeDaemon> {
     const { context, tls } = await makeContext(config, log, activator.exists);
     const { links } = context;
-    const metrics = (): Registry => {
+    const metrics = async (): Promise<Registry> => {
+      const { clientCertificateEnd, computeMetrics } = await import('./control/metrics.js');
+      const { addClientTlsMetric, addTlsMetrics } = await import('../net/metrics.js');
       const registry = computeMetrics(() => daemon.present, context);
       addTlsMetrics(registry, 'aurora_compute_', tls);
       addClientTlsMetric(registry, 'aurora_compute_', () => clientCertificateEnd(config));

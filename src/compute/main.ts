@@ -8,7 +8,7 @@
 import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
-import { writeOwnPid } from '../net/daemon/pid-file.js';
+import { SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
 import { loadComputeConfig, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
@@ -27,6 +27,7 @@ export async function run(args: readonly string[]): Promise<number> {
   logCrashes(log);
   const activator = new Activator(log);
   try {
+    if (SPARE_VARIABLE in process.env && !(await isToldToBegin())) return EXIT_FAILED;
     writeOwnPid();
     const config = activator.resumed(loadComputeConfig(args[0] ?? ''));
     log.level = config.logLevel;
@@ -71,6 +72,20 @@ export async function run(args: readonly string[]): Promise<number> {
       : activator.leaveAsleep(errorMessage(err)));
     return code === 'EPOCH_FENCED' ? EXIT_FENCED : EXIT_FAILED;
   }
+}
+
+/** Loads the daemon while the parent prepares its start. False: the parent has gone. */
+async function isToldToBegin(): Promise<boolean> {
+  delete process.env[SPARE_VARIABLE];
+  const told = new Promise<boolean>((resolve) => {
+    process.once('message', () => resolve(true));
+    // Node.js delivers a message that came before any listener in the next tick.
+    const onGone = (): void => void setImmediate(resolve, false);
+    if (process.connected) process.once('disconnect', onGone);
+    else onGone();
+  });
+  await import('./daemon.js');
+  return told;
 }
 
 /** The channel to the parent closes when the parent exits, for whatever reason. */

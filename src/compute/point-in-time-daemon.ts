@@ -5,7 +5,6 @@ import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { RefusalLog } from '../net/refusal-log.js';
 import type { ComputeConfig, PointInTimeConfig } from './config.js';
-import { computeMetrics } from './control/metrics.js';
 import { controlSocketPath, type ComputeState, type ComputeStatus } from './control/status.js';
 import { statusReport, type PresentPointInTime } from './control/report.js';
 import { ControlServer } from './control/server.js';
@@ -64,7 +63,7 @@ export class PointInTimeDaemon {
         handOver: never,
         follow: never,
       },
-      () => computeMetrics(() => daemon.present, context),
+      async () => (await import('./control/metrics.js')).computeMetrics(() => daemon.present, context),
       (where, err) => refusals.refused(where, err),
     );
     const daemon: PointInTimeDaemon = new PointInTimeDaemon(context, past, configFile, control);

@@ -83,7 +83,9 @@ export async function makeDirectory(
   const dir = path.join(directories.computes, compute);
   await fs.mkdir(dir, { mode: 0o711 });
   await copyTried(volume.socketDir, directories.sockets);
-  await copyFirstReads(volume.socketDir, directories.sockets);
+  // The list of the last deleted branch has the reads of a set-up too, which main's lacks.
+  for (const from of [volume.socketDir, clusterLayout(home).run])
+    await copyFirstReads(from, directories.sockets);
   const { generation, members, writeQuorum, readQuorum } = configuration;
   const { systemId, superuser, pgBindir, runAs, cacheBytes } = volume;
   const taken = port ?? (await unassignedPort(home));
@@ -132,6 +134,10 @@ async function linkToHome(layout: ClusterLayout, home: string): Promise<void> {
 export async function removeDirectory(root: string): Promise<void> {
   if (existsSync(clusterLayout(root).manifest)) {
     const socketDir = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
+    // It is only a hint, and a deletion must work on a full disk.
+    await copyFirstReads(socketDir, clusterLayout(homeOfBranch(clusterLayout(root))).run).catch(
+      () => undefined,
+    );
     unlinkSockets(clusterLayout(root), socketDir);
     // If the branch's path is too long for sockets, they are in a private directory elsewhere.
     const sockets = path.dirname(socketDir);
@@ -141,9 +147,9 @@ export async function removeDirectory(root: string): Promise<void> {
 }
 
 /** Stops a branch's computes, if any run. Its directory may be unfinished. */
-export async function stopComputes(root: string): Promise<void> {
+export async function stopComputes(root: string, mode: 'fast' | 'immediate' = 'fast'): Promise<void> {
   try {
-    await stopCluster({ root, mode: 'fast', timeoutMs: STOP_MS, wait: true });
+    await stopCluster({ root, mode, timeoutMs: STOP_MS, wait: true });
   } catch (err) {
     if (err instanceof DbError && ['CLUSTER_NOT_RUNNING', 'CLUSTER_MISSING'].includes(err.code)) return;
     throw err;

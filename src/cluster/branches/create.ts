@@ -45,6 +45,8 @@ export interface CreateBranchOptions {
   readonly suspendAfterMs?: number | undefined;
   /** A server is about to start in it: storage nodes open it at once, and not when that connects. */
   readonly isAwaited?: boolean;
+  /** Gets the branch's directory and the name of its compute, while the storage nodes are still at work. */
+  readonly onPlaced?: ((root: string, compute: string) => void) | undefined;
   /** Ends the wait for voters that have to copy the branch. */
   readonly stop?: AbortSignal | undefined;
   readonly progress: (line: string) => void;
@@ -126,7 +128,11 @@ export async function makeFrom(
       const answered = statuses.flatMap(({ value }) => value ?? []);
       const first = firstVoters(found.configuration, answered, lsn);
       const { configuration } = first ?? found;
-      const place = makeDirectory(home, volumeId, { ...found, configuration }, port);
+      const place = makeDirectory(home, volumeId, { ...found, configuration }, port).then((placed) => {
+        options.onPlaced?.(root, found.compute);
+        return placed;
+      });
+      place.catch(() => undefined); // it is awaited below
       const voters = votersOf(configuration);
       const made = await nodes.askAllSettled(async (client) => {
         const { nodeId } = client;

@@ -21,6 +21,7 @@ import { expiring, recordNextExpiry, unfinishedVolumes } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 import { shownBranch, type ShownBranch } from './shown.js';
+import { stopForGood } from './stop-for-good.js';
 import { whileWritten } from '../computes/own-writer.js';
 
 const DROP_MS = 30_000;
@@ -34,7 +35,7 @@ export interface DeleteBranchOptions {
 }
 
 /**
- * Deletes a branch: its computes end, the storage nodes drop its volume, its directory and name go last. A
+ * Deletes a branch: its computes end, the storage nodes drop its volume, its name goes last. A
  * state that a restore has kept is deleted even while others share its pages, as main does. Throws
  * BRANCH_UNKNOWN, BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
@@ -219,15 +220,17 @@ function abandoned(registry: BranchRegistry, volumeId: string): Branch | undefin
 /** `nodes`: of the cluster, or of the branch's parent. */
 export async function discardBranch(home: string, branch: Branch, nodes: NodeClients): Promise<void> {
   const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
-  await stopComputes(root);
+  await stopForGood(root);
   const { writeQuorum, membership } = nodes.members().volume;
-  const answers = await nodes.askAllSettled((client) => client.dropBranch(branch.volumeId, DROP_MS));
+  const [answers] = await Promise.all([
+    nodes.askAllSettled((client) => client.dropBranch(branch.volumeId, DROP_MS)),
+    removeDirectory(root),
+  ]);
   const failed = answers.filter(({ problem }) => problem !== null);
   const votes = (id: string): boolean => !membership?.members.some((m) => m.id === id && !m.voter);
   // The other nodes learn of it from these.
   if (answers.filter(({ id, problem }) => problem === null && votes(id)).length < writeQuorum)
     throw failed[0]!.cause;
-  await removeDirectory(root);
   await changeBranches(home, (registry) => registry.remove(branch));
 }
 

@@ -4,16 +4,18 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import { computeStatus } from '../daemons/control-client.js';
+import { spawnSpare } from '../daemons/daemon-process.js';
 import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
-import { clusterLayout } from '../directory/layout.js';
+import { clusterLayout, daemonLogFile } from '../directory/layout.js';
 import { isBeingSetUp } from '../directory/lock.js';
+import { computeDaemonName } from '../directory/running.js';
 import { dataAgeNotice } from '../status/data-age.js';
 import { shellWord } from '../shell-word.js';
 import { accessAt, addressElsewhere, addressHere, runsHere, type Access } from './access.js';
 import { homeOf, type BranchAt } from './branch-directory.js';
 import { copyNotice } from './copy-notice.js';
-import { createBranch, type CreatedBranch } from './create.js';
+import { createBranch, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { deleteBranch } from './delete.js';
 import { followBranches } from './hosts.js';
 import { assertInitSql, digestOf } from './init-sql/stored-script.js';
@@ -87,9 +89,27 @@ function lastingOf(home: string, { database, password, role, initSql }: WantedBr
 }
 
 async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasting): Promise<NewBranch> {
+  const drops: (() => void)[] = [];
+  const onPlaced = (root: string, compute: string): void => {
+    const [layout, name] = [clusterLayout(root), computeDaemonName(compute)];
+    drops.push(spawnSpare({ name, runDir: layout.run, logFile: daemonLogFile(layout, name) }));
+  };
+  try {
+    return await createWith(home, wanted, lasting, wanted.start ? onPlaced : undefined);
+  } finally {
+    for (const drop of drops) drop();
+  }
+}
+
+async function createWith(
+  home: string,
+  wanted: WantedBranch,
+  lasting: Lasting,
+  onPlaced: CreateBranchOptions['onPlaced'],
+): Promise<NewBranch> {
   const { start, warn, onDirectory } = wanted;
   const isSetUp = needsSetUp(lasting) || wanted.upgrade !== undefined;
-  const options = { ...wanted, lasting, isAwaited: start, progress: warn };
+  const options = { ...wanted, lasting, isAwaited: start, onPlaced, progress: warn };
   const { branch, root, port, clockWarning } = isSetUp
     ? await (await import('./set-up.js')).createAndSetUp(options)
     : await createBranch(options);

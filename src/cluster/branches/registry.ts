@@ -6,7 +6,7 @@ import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
 import type { MainPeriod, MainReason } from '../../engine/main-periods.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../../engine/majors.js';
-import { openSqlite } from '../../engine/sqlite.js';
+import { connect } from '../directory/connections.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { VolumeInfo } from '../directory/cluster-info.js';
 import { FORMAT_MAIN, FORMAT_SET_UP } from '../directory/format.js';
@@ -106,12 +106,11 @@ export class BranchRegistry {
   /** `home`: the cluster's directory. */
   static use<T>(home: string, work: (registry: BranchRegistry) => T): T {
     const layout = clusterLayout(home);
-    const db = openSqlite(layout.manifest, { fileMustExist: true });
+    const { db, close } = connect(layout.manifest, { fileMustExist: true });
     try {
-      db.pragma('synchronous = FULL');
       return work(new BranchRegistry(db, layout));
     } finally {
-      db.close();
+      close();
     }
   }
 

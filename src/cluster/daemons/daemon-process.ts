@@ -13,12 +13,14 @@ import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import {
   LOG_FILE_VARIABLE,
   PID_FILE_VARIABLE,
+  SPARE_VARIABLE,
   writePid,
   gone,
   watchdogFile,
 } from '../../net/daemon/pid-file.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
+import { keepSpare, takeSpare } from './spare-process.js';
 
 /**
  * Local daemons, pg_ctl style: each runs detached, its pid in run/NAME.pid, its output in
@@ -107,7 +109,10 @@ function entryPoint(kind: DaemonKind): string[] {
   return [...extra, '--import', loader, path.join(packageRoot(), 'src', kind, 'main.ts')];
 }
 
-function spawnDaemon(spec: DaemonSpec, config: string): ChildProcess {
+type Spawned = Pick<DaemonSpec, 'kind' | 'name' | 'runDir' | 'logFile'>;
+
+function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProcess {
+  mkdirSync(path.dirname(spec.logFile), { recursive: true, mode: 0o700 });
   const log = openSync(spec.logFile, 'a', 0o600);
   try {
     return spawn(process.execPath, [...entryPoint(spec.kind), config], {
@@ -118,12 +123,19 @@ function spawnDaemon(spec: DaemonSpec, config: string): ChildProcess {
         ...serverEnvironment(),
         [PID_FILE_VARIABLE]: pidFile(spec.runDir, spec.name),
         [LOG_FILE_VARIABLE]: spec.logFile,
+        ...(isSpare && { [SPARE_VARIABLE]: '1' }),
       },
       stdio: ['ignore', log, log, 'ipc'],
     });
   } finally {
     closeSync(log);
   }
+}
+
+/** Spawns the process for the next startDaemon() of a compute; see spare-process.ts. Returns as keepSpare(). */
+export function spawnSpare(spec: Omit<Spawned, 'kind'>): () => void {
+  const config = configFile(spec.runDir, spec.name);
+  return keepSpare(config, spawnDaemon({ ...spec, kind: 'compute' }, config, true));
 }
 
 /**
@@ -142,11 +154,11 @@ export async function startDaemon(
   const running = runningPid(spec.runDir, spec.name);
   if (running !== null)
     throw new DbError('CLUSTER_DAEMON_RUNNING', `${spec.name} is already running (PID: ${running})`);
-  mkdirSync(path.dirname(spec.logFile), { recursive: true, mode: 0o700 });
   const config = configFile(spec.runDir, spec.name);
   // A failed write must leave the options of the last start (last-start.ts).
   replaceFileNow(config, JSON.stringify(spec.config, null, 2), { isDurable: false, isShared: true });
-  const child = spawnDaemon(spec, config);
+  const spare = takeSpare(config);
+  const child = spare ?? spawnDaemon(spec, config);
   let timer: NodeJS.Timeout | undefined;
   let onEnough = (): void => undefined;
   let isUp = false;
@@ -157,7 +169,7 @@ export async function startDaemon(
           new DbError('CLUSTER_DAEMON_DIED', `could not start ${spec.name}: ${cause.message}`, { cause }),
         ),
       );
-      child.once('spawn', () => {
+      const onSpawned = (): void => {
         // A tied daemon removes its files if this process is killed, so a file that is being written here at
         // that moment would be left behind.
         try {
@@ -168,7 +180,9 @@ export async function startDaemon(
         }
         if (until === 'spawned') resolve({ pid: child.pid! });
         else if (enough?.aborted) onEnough();
-      });
+      };
+      if (spare) spare.send('begin', onSpawned); // if that fails, it has ended
+      else child.once('spawn', onSpawned);
       child.once('exit', (code, signal) =>
         reject(
           new DbError(

@@ -57,7 +57,7 @@ export function rebase(file: string, from: string, to: string): string | null {
 /** Resolves symbolic links; a directory that is gone keeps its name. */
 export function realPath(directory: string): string {
   try {
-    return realpathSync(directory);
+    return realpathSync.native(directory);
   } catch (err) {
     const { code } = err as NodeJS.ErrnoException;
     if (code === 'ENOENT' || code === 'ENOTDIR' || code === 'EACCES') return path.resolve(directory);

@@ -8,23 +8,25 @@ import { accessSync, chmodSync, constants } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { openSqlite } from '../../engine/sqlite.js';
 import { shellWord } from '../shell-word.js';
 import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
+import { connect, type Connection } from './connections.js';
 import { FORMAT, FORMAT_BRANCH, FORMAT_HOSTS, FORMAT_SPREAD, FORMATS } from './format.js';
 import { clusterDenied, storageDir, type ClusterLayout } from './layout.js';
 import { placeOf, realPath, rebase, standingOf, type Standing } from './place.js';
 
 export class RecordFile {
+  readonly db: Database.Database;
   private readonly selectInfo: Database.Statement<[], { info: string }>;
   /** The volume's row as it was read last, with the values derived from it. */
   private cached: { text: string; info: VolumeInfo; standing?: Standing } | null = null;
 
   private constructor(
-    readonly db: Database.Database,
+    private readonly connection: Connection,
     readonly layout: ClusterLayout,
   ) {
-    this.selectInfo = db.prepare('select info from volume');
+    this.db = connection.db;
+    this.selectInfo = this.db.prepare('select info from volume');
   }
 
   /** `compute`: null on a host that joins a cluster, which may have none. */
@@ -34,14 +36,14 @@ export class RecordFile {
     nodes: readonly StorageNodeInfo[],
     compute: ComputeInfo | null,
   ): void {
-    const db = openDurable(layout.manifest);
+    const { db, close } = connect(layout.manifest);
     chmodSync(layout.manifest, 0o600); // SQLite's journals get the same mode
-    db.exec(`
+    db.transaction(() => {
+      db.exec(`
       create table volume (format integer not null, info text not null) strict;
       create table storage_node (id text primary key, host text not null, port integer not null, dir text not null) strict;
       create table compute (name text primary key, role text not null, port integer not null, dir text not null) strict;
     `);
-    db.transaction(() => {
       db.prepare('insert into volume values (?, ?)').run(
         volume.isBranch
           ? FORMAT_BRANCH
@@ -56,7 +58,7 @@ export class RecordFile {
       for (const node of nodes) addNode.run(node);
       if (compute) db.prepare('insert into compute values (@name, @role, @port, @dir)').run(compute);
     })();
-    db.close();
+    close();
   }
 
   /**
@@ -74,10 +76,10 @@ export class RecordFile {
       });
     }
     try {
-      const db = openDurable(layout.manifest);
-      const row = db.prepare('select format from volume').get() as { format: number } | undefined;
-      if (FORMATS.includes(row?.format)) return new RecordFile(db, layout);
-      db.close();
+      const connection = connect(layout.manifest);
+      const row = connection.db.prepare('select format from volume').get() as { format: number } | undefined;
+      if (FORMATS.includes(row?.format)) return new RecordFile(connection, layout);
+      connection.close();
       throw new DbError(
         'CLUSTER_FORMAT',
         `cluster "${layout.root}" has format ${row?.format ?? 'unknown'}, this release reads ${FORMATS.join(', ')}`,
@@ -150,7 +152,8 @@ export class RecordFile {
     const { storedRoot, layout } = this;
     if (storedRoot === null) return null;
     // Keep the stored paths while they lead to this directory, because sockets need short ones.
-    const isHere = this.standing !== 'elsewhere' && realPath(storedRoot) === realPath(layout.root);
+    const isSame = storedRoot === layout.root || realPath(storedRoot) === realPath(layout.root);
+    const isHere = isSame && this.standing !== 'elsewhere';
     return isHere ? file : rebase(file, storedRoot, layout.root);
   }
 
@@ -170,7 +173,7 @@ export class RecordFile {
   }
 
   close(): void {
-    this.db.close();
+    this.connection.close();
   }
 }
 
@@ -178,11 +181,4 @@ export class RecordFile {
 export function unreadable({ manifest }: ClusterLayout, cause: unknown): DbError {
   if (cause instanceof DbError) return cause;
   return new DbError('CLUSTER_MANIFEST', `could not read ${manifest}: ${errorMessage(cause)}`, { cause });
-}
-
-function openDurable(file: string): Database.Database {
-  const db = openSqlite(file);
-  db.pragma('journal_mode = DELETE');
-  db.pragma('synchronous = FULL');
-  return db;
 }

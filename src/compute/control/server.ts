@@ -6,7 +6,6 @@ import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { HOSTS_FEATURE } from '../../net/features.js';
-import { metricsPage } from '../../net/metrics.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
@@ -81,12 +80,12 @@ const CONNECTIONS_MAX = 64;
  */
 export class ControlServer {
   private readonly servers: http.Server[] = [];
-  private registry: Registry | null = null;
+  private registry: Promise<Registry> | null = null;
 
   constructor(
     private readonly daemon: Controlled,
-    /** Called at the first request for metrics: some of them are measured all the time from then on. */
-    private readonly metrics: () => Registry,
+    /** Called at the first request for metrics. It loads their code, and some are measured all the time from then on. */
+    private readonly metrics: () => Promise<Registry>,
     /** Called for requests that are not HTTP, and for connections beyond the limit. */
     private readonly onRefused: (where: string, err: DbError) => void = () => undefined,
   ) {}
@@ -163,8 +162,9 @@ export class ControlServer {
     const [pathname = '', query = ''] = url.split('?', 2);
     const route = `${method} ${pathname}`;
     if (route === 'GET /metrics') {
-      this.registry ??= this.metrics();
-      return { status: 200, type: this.registry.contentType, body: await metricsPage(this.registry) };
+      const registry = await (this.registry ??= this.metrics());
+      const { metricsPage } = await import('../../net/metrics.js');
+      return { status: 200, type: registry.contentType, body: await metricsPage(registry) };
     }
     if (route === 'GET /healthz') {
       const { state, problem } = this.daemon.status();

@@ -3,29 +3,43 @@
  * superuser must not be able to use a link named like a settings file to make it read what PostgreSQL's own
  * account cannot.
  */
-import { constants, promises as fs } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  openSync,
+  readFile,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+} from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
 
 const ABSENT = new Set(['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP', 'ENXIO']);
+/** Up to this size a file is read at once, which costs less than waking a thread of the pool. */
+const SMALL_BYTES = 256 * 1024;
 
 /**
  * Returns the file's content, or its real path if that is outside `dataDir`, or null if it does not exist.
  */
 export async function readInside(dataDir: string, name: string): Promise<Buffer | string | null> {
-  let handle: fs.FileHandle;
+  let fd: number;
   try {
-    handle = await fs.open(path.join(dataDir, name), constants.O_RDONLY | constants.O_NONBLOCK);
+    fd = openSync(path.join(dataDir, name), constants.O_RDONLY | constants.O_NONBLOCK);
   } catch (err) {
     if (ABSENT.has((err as NodeJS.ErrnoException).code ?? '')) return null;
     throw err;
   }
   try {
     // The real path of the open file, whatever the links on the way are by now.
-    const real = await fs.readlink(`/proc/self/fd/${handle.fd}`);
-    if (!isWithin(await fs.realpath(dataDir), real)) return real;
-    return (await handle.stat()).isFile() ? await handle.readFile() : null;
+    const real = readlinkSync(`/proc/self/fd/${fd}`);
+    if (!isWithin(realpathSync.native(dataDir), real)) return real;
+    const stat = fstatSync(fd);
+    if (!stat.isFile()) return null;
+    return stat.size <= SMALL_BYTES ? readFileSync(fd) : await promisify(readFile)(fd);
   } finally {
-    await handle.close();
+    closeSync(fd);
   }
 }
 

@@ -25,7 +25,7 @@ export interface PostgresOptions {
 const STOP_SIGNAL = { smart: 'SIGTERM', fast: 'SIGINT', immediate: 'SIGQUIT' } as const;
 /** Status words of postmaster.pid, line 8 (pidfile.h), padded with blanks there. */
 const READY_STATUS = new Set(['ready', 'standby']);
-const READY_POLL_MS = 10;
+const READY_POLL_MS = 4;
 const TAIL_BYTES = 16 * 1024;
 /** The postmaster itself kills children that do not heed SIGQUIT after 5 s. */
 const KILL_AFTER_MS = 7000;

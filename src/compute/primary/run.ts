@@ -133,6 +133,8 @@ export class PrimaryRun extends PostgresRun {
           'the files that PostgreSQL wrote at its stop were not stored in the volume',
         );
       await attempt(listed, 'the list of hot blocks');
+      // A branch may be deleted within seconds, and later branches get its list.
+      if (this.context.config.ofBranch) await this.parts.source.savePrefetchList();
     } finally {
       await this.release();
       await this.parts.lease.confirmEnd();

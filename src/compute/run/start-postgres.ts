@@ -1,11 +1,12 @@
 /** The step of a start that launches PostgreSQL, with the page-in library preloaded. */
 import { readFile } from 'node:fs/promises';
-import { DbError } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
 import { type RunDirs, activatorSocketPath } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
 import { pageinEnvironment, probePagein } from '../pagein/build.js';
 import { createSweepCounter, type DiskCache } from '../pagein/disk-cache.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
+import { hasUsualWorkers, startWithOneWorker } from './io-workers.js';
 import { PostgresProcess } from '../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
 import { withoutEffect } from '../settings/without-effect.js';
@@ -39,7 +40,9 @@ export async function startPostgres(
     ...(config.past ? {} : { activatorSocket: activatorSocketPath(config.socketDir, config.name) }),
   });
   const logFile = config.postgresLog ?? dirs.postgresLog;
-  const settings = { ...insteadOfRefused(await settingValues(dirs.data), context.log), ...wanted };
+  const values = await settingValues(dirs.data);
+  const settings = { ...insteadOfRefused(values, context.log), ...wanted };
+  const isPrimaryOfBranch = config.ofBranch && walGate !== undefined;
   const where = "the compute's configuration";
   const given = Object.entries(config.settings).map(([name, value]) => [name, { value, where }] as const);
   context.warnings.set('given', withoutEffect(given, settings));
@@ -47,7 +50,11 @@ export async function startPostgres(
     const server = { install, dataDir: dirs.data, settings: inUse };
     // The WAL of a point-in-time compute never reaches storage.
     if (!config.past) await untilStopped(refuseCustomRmgrs(server), stop);
-    return PostgresProcess.start({ ...server, env, logFile }, stop);
+    const start = (): Promise<PostgresProcess> => PostgresProcess.start({ ...server, env, logFile }, stop);
+    if (!isPrimaryOfBranch || !hasUsualWorkers(values, inUse)) return start();
+    const onError = (err: unknown): void =>
+      context.log.warn({ err: errorMessage(err) }, 'could not add I/O workers');
+    return startWithOneWorker({ dataDir: dirs.data, given: inUse, pace: context.links.pace, onError }, start);
   }).catch(async (err: unknown) => {
     await forgetTried(config); // a part of it may be missing, which the next start fixes
     throw err;

@@ -9,6 +9,8 @@ import { replaceFileNow } from '../../engine/replace-file.js';
 export const PID_FILE_VARIABLE = 'AURORA_PID_FILE';
 /** The name of the file that is such a daemon's standard output. */
 export const LOG_FILE_VARIABLE = 'AURORA_LOG_FILE';
+/** Set for a compute that must wait for a message from its parent before it writes its pid or reads its configuration. */
+export const SPARE_VARIABLE = 'AURORA_SPARE';
 
 export function writePid(file: string, pid: number): void {
   replaceFileNow(file, `${pid}\n`, { isDurable: false, isShared: true });
@@ -71,9 +73,9 @@ export function isAlive(pid: number): boolean {
  */
 export async function gone(pid: number, timeoutMs: number): Promise<boolean> {
   const deadline = performance.now() + timeoutMs;
-  while (isAlive(pid)) {
+  for (let pauseMs = 2; isAlive(pid); pauseMs = Math.min(pauseMs + 1, 20)) {
     if (performance.now() > deadline) return false;
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   return true;
 }

@@ -86,6 +86,9 @@ export async function removeSavedStatistics(root: string): Promise<void> {
  * ... PASSWORD. It collects them even if no database has the extension, so its function is declared here.
  */
 export async function resetStatementTexts(wire: Wire): Promise<void> {
+  // The view would make a new branch fetch several catalogs.
+  const [setting] = await sql(wire, `select current_setting('pg_stat_statements.max', true)`);
+  if (setting![0] === null) return;
   if ((await sql(wire, `select 1 from pg_settings where name = 'pg_stat_statements.max'`)).length === 0)
     return;
   await sql(

@@ -34,6 +34,7 @@
 #include "prewarm.h"
 #include "refusals.h"
 #include "tablespaces.h"
+#include "zero-pages.h"
 
 /*
  * Asks the kernel to stop this process when the daemon dies. A fork clears this, so backends are left to the
@@ -117,6 +118,7 @@ static void join(void)
         _exit(1);
     }
     server_joined = true;
+    zero_pages_return();
     defaults_join();
     commits_join();
     messages_join();
