@@ -1,23 +1,34 @@
-# The image for templates/compose and templates/kubernetes. In a clone of the repository:
+# One host of a cluster, or a whole cluster for a laptop or a CI job: see docs/SERVICE.md. In a clone of the repository:
 #   docker build -f templates/container/Dockerfile -t openaurora .
-# The package is built in the first stage, for the processor of the image: the host needs no Node.js.
+
+# The package is built for the processor of the image: the host needs no Node.js.
 FROM node:24-bookworm AS build
 WORKDIR /source
+COPY package.json package-lock.json ./
+RUN npm ci --ignore-scripts
 COPY . .
-RUN npm ci --ignore-scripts && npm run build && npm pack --ignore-scripts
+RUN npm run build && npm pack --ignore-scripts
 
 FROM node:24-bookworm
-COPY --from=build /source/openaurora-*.tgz /tmp/
 # PostgreSQL 18 comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
 RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
  && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common \
  && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y \
- && apt-get install --yes --no-install-recommends postgresql-18 && rm -rf /var/lib/apt/lists/* \
- && npm install --global --ignore-scripts /tmp/openaurora-*.tgz && rm /tmp/openaurora-*.tgz \
+ && apt-get install --yes --no-install-recommends postgresql-18 && rm -rf /var/lib/apt/lists/*
+COPY --from=build /source/openaurora-*.tgz /tmp/
+# /tokens and openaurora-member are for containers that are configured with MEMBER_* variables.
+RUN npm install --global --ignore-scripts /tmp/openaurora-*.tgz && rm /tmp/openaurora-*.tgz \
  && install -d -o node -g node /data /tokens \
  && ln -s "$(npm root --global)/openaurora/templates/container/member.sh" /usr/local/bin/openaurora-member
-USER node
+# The account node, by number: Kubernetes cannot tell from a name that it is not root.
+USER 1000:1000
+ENV AURORA_HOME=/data/cluster AURORA_LISTEN=0.0.0.0 AURORA_PLAIN_HTTP=on
 VOLUME /data
 WORKDIR /data
+# Writers, readers, health and metrics, the API, Neon's driver.
+EXPOSE 6432 6433 6480 8080 4444
+HEALTHCHECK --interval=5s --timeout=5s --start-period=10m \
+  CMD curl --silent --fail-with-body "http://127.0.0.1:${AURORA_HTTP_PORT:-6480}/ready"
 # tini: daemons are detached, and process 1 must reap those that end.
-ENTRYPOINT ["tini", "--", "openaurora-member"]
+ENTRYPOINT ["tini", "--"]
+CMD ["aurora", "serve"]

@@ -1,8 +1,8 @@
 # A cluster in Kubernetes: three pods, each with a storage node on a volume, a compute whose disk is a cache, and a gateway.
-#   kubectl create secret generic openaurora-password --from-literal=password=...    the superuser's, which clients need
-#   kubectl apply -k templates/kubernetes      the first pod makes the cluster
-#   sh templates/kubernetes/invite.sh          lets the others in, one after the other
+#   kubectl create secret generic openaurora --from-literal=POSTGRES_PASSWORD=... --from-literal=AURORA_SECRET=...
+#   kubectl apply -k templates/kubernetes
 # Clients connect to the services openaurora-rw (the primary, wherever it is) and openaurora-ro (replicas), port 5432.
+# See docs/SERVICE.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -18,3 +18,12 @@ images:
   - name: openaurora
     newName: openaurora
     newTag: latest
+configMapGenerator:
+  # The settings that are not secret. Applying a change restarts the pods, one at a time.
+  - name: openaurora
+    literals:
+      - AURORA_DRAIN=10
+      # - AURORA_BACKUP_TO=s3://BUCKET/PREFIX
+      # With "kubectl create secret tls openaurora-tls":
+      # - AURORA_SSL_CERT=/tls/tls.crt
+      # - AURORA_SSL_KEY=/tls/tls.key

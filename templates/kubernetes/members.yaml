@@ -18,7 +18,7 @@ metadata:
 spec:
   serviceName: openaurora
   replicas: 3
-  # After all pods are lost, a quorum must start together.
+  # A cluster is made only when all pods answer, and later a quorum must start together.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/component: member }
@@ -26,56 +26,72 @@ spec:
     metadata:
       labels: { app.kubernetes.io/component: member }
     spec:
+      # The primary's pod hands over, and each drains its gateway, before it stops.
       terminationGracePeriodSeconds: 120
-      securityContext: { runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch }
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: { app.kubernetes.io/component: member }
+      automountServiceAccountToken: false
+      # The variables of another service could be taken for settings, such as AURORA_PORT.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      # Two pods on one machine would be lost together, and the quorum with them. Remove this for a trial on one machine.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app.kubernetes.io/component: member }
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: { app.kubernetes.io/component: member }
       containers:
         - name: member
           image: openaurora
           # With the tag "latest" the default is Always, which ignores an image that was loaded into the nodes.
           imagePullPolicy: IfNotPresent
+          envFrom:
+            - configMapRef: { name: openaurora }
+            - secretRef: { name: openaurora }
           env:
-            - name: MEMBER_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - { name: MEMBER_HOST, value: $(MEMBER_NAME).openaurora }
-            - { name: MEMBER_FIRST, value: openaurora-0 }
-            - { name: MEMBER_PASSWORD, value: /password/password }
-            - { name: MEMBER_TOKENS, value: /tokens }
-            - { name: MEMBER_CACHE, value: /cache }
+            - { name: AURORA_PEERS, value: "openaurora-0.openaurora,openaurora-1.openaurora,openaurora-2.openaurora" }
+            - { name: AURORA_CACHE_DIR, value: /cache }
+            - { name: AURORA_COMPUTE_METRICS_PORT, value: "9188" }
+            - { name: AURORA_STORAGE_METRICS_PORT, value: "9189" }
             # 10 GiB, half of the volume's sizeLimit, beyond which the pod is evicted: free space does not show that limit.
             # The other half is for WAL, temporary files and unlogged tables.
             - { name: AURORA_COMPUTE_SETTINGS, value: '{"cacheBytes": 10737418240}' }
           ports:
             - { name: write, containerPort: 6432 }
             - { name: read, containerPort: 6433 }
+            # Also the gateway's metrics.
             - { name: health, containerPort: 6480 }
-          # /live checks only the gateway: it accepts clients even while there is no primary, and lets them wait.
-          startupProbe: { httpGet: { path: /live, port: health }, periodSeconds: 5, failureThreshold: 720 }
-          # /ready also asks whether this pod's storage node votes and has caught up: the disruption budget and rolling
-          # updates count ready pods.
-          readinessProbe: { httpGet: { path: /ready, port: health }, periodSeconds: 5 }
-          livenessProbe: { httpGet: { path: /live, port: health }, periodSeconds: 10, failureThreshold: 6 }
+            - { name: compute-metrics, containerPort: 9188 }
+            - { name: storage-metrics, containerPort: 9189 }
+          # /live also answers while the pod waits for its peers, or gets its copy of the data.
+          startupProbe: { httpGet: { path: /live, port: health }, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 60 }
+          livenessProbe: { httpGet: { path: /live, port: health }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
+          # The disruption budget and rolling updates count ready pods.
+          readinessProbe: { httpGet: { path: /ready, port: health }, periodSeconds: 5, timeoutSeconds: 5 }
           resources:
             requests: { cpu: "1", memory: 4Gi }
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: cache, mountPath: /cache }
-            - { name: tokens, mountPath: /tokens }
-            - { name: password, mountPath: /password }
+            - { name: tls, mountPath: /tls, readOnly: true }
             - { name: shm, mountPath: /dev/shm }
       volumes:
         - name: cache
           emptyDir: { sizeLimit: 20Gi }
-        - name: tokens
-          secret: { secretName: openaurora-tokens, optional: true }
-        - name: password
-          secret: { secretName: openaurora-password }
+        - name: tls
+          secret: { secretName: openaurora-tls, optional: true, defaultMode: 0440 }
         - name: shm
           emptyDir: { medium: Memory, sizeLimit: 256Mi }
   volumeClaimTemplates:

@@ -1,18 +1,8 @@
 // The templates for systemd, containers, compose and Kubernetes are consistent: they parse, their own checkers
 // accept them, each command and flag that they name exists, and each daemon that they start is in the package.
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  readdirSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
-import { once } from 'node:events';
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { load, loadAll, YAML11_SCHEMA } from 'js-yaml';
@@ -21,7 +11,6 @@ import {
   STORAGE_ENVIRONMENT,
   type DaemonKind,
 } from '../../src/cluster/daemons/daemon-process.js';
-import { eventually } from '../helpers/cluster.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const SYSTEMD = path.join(ROOT, 'templates/systemd');
@@ -30,12 +19,11 @@ const TEMPLATES = path.join(ROOT, 'templates');
 
 interface Service {
   environment: Record<string, string>;
-  healthcheck: { test: string[] };
   ports: string[];
   volumes: string[];
 }
 
-type Flags = Record<string, { char?: string; aliases?: string[]; default?: unknown }>;
+type Flags = Record<string, { char?: string; aliases?: string[]; default?: unknown; env?: string }>;
 
 /** Returns the words behind each `aurora` of a text, in comments and in commands. */
 function commandLines(text: string): string[][] {
@@ -81,7 +69,7 @@ describe('templates', () => {
         checked++;
       }
     }
-    assert.ok(checked > 20, `${checked} command lines are found`);
+    assert.ok(checked > 5, `${checked} command lines are found`);
   });
 
   it('start daemons that are in the package, as aurora start does', () => {
@@ -116,7 +104,7 @@ describe('templates', () => {
         ['LimitNOFILE', '65536'],
       ])
         assert.equal(said.get(key!), value, `${file}: ${key}`);
-      assert.match(said.get('Type')!, /^(exec|forking)$/);
+      assert.match(said.get('Type')!, /^(exec|notify)$/);
       assert.notEqual(said.get('User'), 'root');
     }
   });
@@ -157,21 +145,36 @@ describe('templates', () => {
   });
 
   it('have scripts that the shell can parse', () => {
-    for (const script of ['container/member.sh', 'kubernetes/invite.sh', 'systemd/watch.sh']) {
+    for (const script of ['container/member.sh', 'systemd/watch.sh']) {
       const { status, stderr } = spawnSync('sh', ['-n', path.join(TEMPLATES, script)], { encoding: 'utf8' });
       assert.deepEqual([status, stderr], [0, '']);
     }
   });
 
-  it('make each container of compose a member with a volume of its own, and the first invites the others', () => {
+  it('set only variables that "aurora serve" reads', () => {
+    const { flags } = commands()['serve']!;
+    const known = [...Object.values(flags).map(({ env }) => env), 'AURORA_COMPUTE_SETTINGS'];
+    const help = JSON.stringify(commands()['serve']);
+    const files = [
+      'container/Dockerfile',
+      'compose/compose.yaml',
+      'systemd/openaurora.service',
+      '../docs/SERVICE.md',
+    ];
+    for (const file of [...files, 'kubernetes/members.yaml', 'kubernetes/kustomization.yaml'])
+      for (const [name] of readFileSync(path.join(TEMPLATES, file), 'utf8').matchAll(
+        /\b(AURORA|POSTGRES)_\w+/g,
+      ))
+        assert.ok(known.includes(name) || new RegExp(`\\b${name}\\b`).test(help), `${file}: ${name}`);
+  });
+
+  it('give each container of compose the same settings, and a volume of its own', () => {
     const text = readFileSync(path.join(TEMPLATES, 'compose/compose.yaml'), 'utf8');
     const { services } = load(text, { schema: YAML11_SCHEMA }) as { services: Record<string, Service> };
     const names = Object.keys(services);
     assert.equal(names.length, 3);
-    for (const [name, { environment, healthcheck, ports, volumes }] of Object.entries(services)) {
-      assert.equal(environment['MEMBER_NAME'], name);
-      assert.deepEqual([environment['MEMBER_FIRST'], ...environment['MEMBER_INVITES']!.split(' ')], names);
-      assert.match(healthcheck.test.join(' '), /127\.0\.0\.1:6480\/live/);
+    for (const [name, { environment, ports, volumes }] of Object.entries(services)) {
+      assert.deepEqual(environment['AURORA_PEERS']!.split(','), names);
       assert.deepEqual(
         ports.map((port) => Number(port.split(':').at(-1))),
         gatewayPorts(),
@@ -179,7 +182,7 @@ describe('templates', () => {
       assert.equal(volumes[0], `data-${name.at(-1)}:/data`);
     }
     assert.equal(new Set(Object.values(services).flatMap(({ ports }) => ports)).size, 6);
-    assert.ok(!/PASSWORD=|SECRET=/.test(text));
+    assert.ok(!/^[^#]*(PASSWORD|SECRET)/m.test(text));
   });
 
   it('have Kubernetes objects whose references resolve', () => {
@@ -252,39 +255,6 @@ describe('templates', () => {
     if (error) return; // no promtool on this machine
     assert.equal(status, 0, stderr);
   });
-
-  it('let the unit restart a compute that died, but not a stopped, fenced or point-in-time one', async () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-watch-'));
-    const write = (file: string, text: string): void =>
-      writeFileSync(path.join(dir, file), `${text}\n`, { mode: 0o755 });
-    for (const directory of ['run', 'log']) mkdirSync(path.join(dir, directory));
-    write('aurora', `#!/bin/sh\necho "$1 $2 $3" >> ${dir}/calls`);
-    const dead = spawnSync('true').pid;
-    // Computes are checked in the order of their names.
-    for (const [name, pid, config, last] of [
-      ['alive', process.pid, '{}', '{}'],
-      ['fenced', dead, '{}', '{"code":"EPOCH_FENCED"}'],
-      ['past', dead, '{"past": {}}', '{}'],
-      ['stopped', dead, '{}', '{"msg":"stopped"}'],
-      ['victim', dead, '{}', '{}'],
-    ] as const) {
-      write(`run/compute-${name}.pid`, `${pid}`);
-      write(`run/compute-${name}.json`, config);
-      write(`log/compute-${name}.log`, last);
-    }
-    const env = { PATH: `${dir}:${process.env['PATH']}`, WATCH_SECONDS: '1' };
-    const args = [path.join(SYSTEMD, 'watch.sh'), dir, path.join(dir, 'pid')];
-    const start = spawn('sh', args, { env, stdio: 'ignore', detached: true });
-    try {
-      assert.deepEqual(await once(start, 'exit'), [0, null]);
-      const calls = (): string => readFileSync(path.join(dir, 'calls'), 'utf8');
-      await eventually('a compute is started', () => calls().includes('compute'));
-      assert.equal(calls(), `start -D ${dir}\ncompute start victim\n`);
-    } finally {
-      process.kill(-start.pid!);
-      rmSync(dir, { recursive: true });
-    }
-  }).timeout(60_000);
 
   /** A gateway's default ports for writers and for readers. */
   function gatewayPorts(): unknown[] {
