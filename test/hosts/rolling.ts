@@ -54,7 +54,7 @@ async function startEarlier(served: ServedHosts, release: string): Promise<void>
       MEMBER_HOST: hosts.address(host),
       MEMBER_DIR: hosts.directory(host),
       MEMBER_FIRST: 'node-1',
-      MEMBER_INVITES: 'node-2 node-3',
+      MEMBER_INVITES: host === 1 ? 'node-2 node-3' : '',
       MEMBER_TOKENS: tokens,
       MEMBER_PASSWORD: password,
     };

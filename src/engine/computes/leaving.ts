@@ -44,9 +44,9 @@ export function firstWithoutPrimary(
   computes: readonly KnownCompute[],
   own: readonly string[],
 ): string | null {
-  if (computes.some(({ role, state }) => role === 'primary' || state !== 'starting')) return null;
+  if (computes.some(({ role, state }) => role === 'primary' || state === 'promoting')) return null;
   const [first] = heardOf(computes)
-    .filter(({ failover }) => failover)
+    .filter(({ failover, state }) => failover && (state === 'running' || state === 'starting'))
     .sort((a, b) => b.priority - a.priority || (a.name < b.name ? -1 : 1));
   return first && own.includes(first.name) ? first.name : null;
 }

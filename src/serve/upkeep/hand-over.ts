@@ -19,7 +19,7 @@ import { HostComputes, servedHere, type Served } from './host-computes.js';
 const POLL_MS = 100;
 const UNLOGGED_MS = 1000;
 /** Time for computes that were woken to send their first heartbeats. */
-const WAKING_MS = 5000;
+const WAKING_MS = 10_000;
 /** More switchovers at once would only make each one slower. */
 const BRANCHES_AT_ONCE = 4;
 
@@ -50,9 +50,11 @@ async function handOver(host: HostComputes, enough: AbortSignal, say: Say): Prom
     const known = await untilStopped(host.heartbeats(), enough);
     if (known === null) return say('too few storage nodes run for a switchover');
     const step = leavingStep(await withoutUnable(host, known), host.own);
+    // The last heartbeats may still be those from before the sleep.
+    if (asked === null && step.kind !== 'hand-over' && performance.now() < patientUntilMs) continue;
     if (step.kind === 'done')
       return asked === null ? undefined : say(`the primary is "${primaryOf(known)?.name}" now`);
-    if (step.kind === 'alone' && performance.now() > patientUntilMs) {
+    if (step.kind === 'alone') {
       if (known.some(({ name }) => !host.own.includes(name))) say('no compute of another host can take over');
       return;
     }

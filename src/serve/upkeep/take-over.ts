@@ -58,9 +58,13 @@ async function replayNewWal({ nodes }: HostComputes): Promise<boolean> {
   return lacking(HEAP_MAPS_FEATURE, heard).length === 0;
 }
 
-/** Ends the wait for a primary whose host has not come back from a restart of all hosts. */
+/**
+ * Ends the wait for a primary whose host has not come back from a restart of all hosts. Once this host's replica has
+ * heard of a primary, it notices that one's loss by itself.
+ */
 export class LatePrimaryWatch {
   private sinceMs: number | null = null;
+  private isOver = false;
 
   constructor(
     private readonly root: string,
@@ -68,25 +72,16 @@ export class LatePrimaryWatch {
   ) {}
 
   /** Call it every few seconds. */
-  check(): Promise<void> {
-    return HostComputes.use(this.root, async (host) => {
-      const name = (await this.isWaiting(host))
-        ? firstWithoutPrimary((await host.heartbeats()) ?? [], host.own)
-        : null;
+  async check(): Promise<void> {
+    if (this.isOver) return;
+    await HostComputes.use(this.root, async (host) => {
+      const known = (await host.heartbeats()) ?? [];
+      this.isOver = known.some(({ role, epoch }) => role === 'primary' && epoch > 0);
+      const name = firstWithoutPrimary(known, host.own);
       this.sinceMs = name === null ? null : (this.sinceMs ?? performance.now());
       if (name === null || performance.now() - this.sinceMs! < LATE_PRIMARY_MS) return;
       this.say(`no primary has started for ${LATE_PRIMARY_MS / 1000} s, so "${name}" takes over`);
       await host.ask(name, 'POST', '/promote');
     });
-  }
-
-  /** Spares the storage nodes a connection while all is well. */
-  private async isWaiting(host: HostComputes): Promise<boolean> {
-    const statuses = await Promise.allSettled(
-      host.own.map((name) => host.ask<ComputeStatus>(name, 'GET', '/status')),
-    );
-    return statuses.some(
-      (one) => one.status === 'fulfilled' && one.value.role === 'replica' && one.value.state === 'starting',
-    );
   }
 }

@@ -70,7 +70,7 @@ describe('a host that is about to stop', () => {
 
 describe('replicas that wait for a primary', () => {
   it('agree on the one that takes over, if the storage nodes know of no primary', () => {
-    const waiting = [starting('a', { failover: false }), starting('b'), starting('c')];
+    const waiting = [starting('a', { failover: false }), starting('b'), knownCompute('c')];
     assert.deepEqual(
       ['a', 'b', 'c'].map((own) => firstWithoutPrimary(waiting, [own])),
       [null, 'b', null],
@@ -79,6 +79,6 @@ describe('replicas that wait for a primary', () => {
       firstWithoutPrimary([...waiting, primary('d', { ageMs: 60_000, resigned: 'stopped' })], ['b']),
       null,
     );
-    assert.equal(firstWithoutPrimary([...waiting, knownCompute('d')], ['b']), null);
+    assert.equal(firstWithoutPrimary([...waiting, knownCompute('d', { state: 'promoting' })], ['b']), null);
   });
 });
