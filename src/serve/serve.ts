@@ -30,6 +30,7 @@ export class Host {
   private readonly upkeep: Upkeep;
   /** Why the host is not ready, until it has started and joined. */
   private obstacle: string | null = 'this host is starting';
+  private peers: Peers | null = null;
   private isApiAwaited: boolean;
   /** Work that runs beside the daemons until the stop. None of these rejects. */
   private readonly tasks: Promise<void>[] = [];
@@ -93,6 +94,7 @@ export class Host {
     const hasCluster = clearUnfinished(root, settings.tokens !== null);
     if (hasCluster) await settleDirectory(settings, say);
     const peers = settings.peers && new Peers(root, settings.peers, hasCluster ? 'cluster' : 'nothing');
+    this.peers = peers;
     if (peers) closers.push(await peers.listen(settings.listen));
     const onWait = (reason: string): void => {
       this.obstacle = reason;
@@ -150,7 +152,7 @@ export class Host {
     if (joining) {
       this.obstacle = 'this host is joining the cluster';
       this.systemd.started('joining the cluster');
-      await finishJoin(joining, { settings, start, say, stop });
+      await finishJoin(joining, { settings, peers: this.peers, start, say, stop });
     }
     stop.throwIfAborted();
     this.keep(this.upkeep.run());

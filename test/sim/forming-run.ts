@@ -124,6 +124,7 @@ class World {
             generation: disk.voters.length,
             isSelfSufficient: disk.voters.join() === name,
             isCopy: false,
+            isJoining: false,
           };
     return { instance, changes, peers: this.names, holding };
   }

@@ -20,6 +20,8 @@ export type Holding =
       readonly isSelfSufficient: boolean;
       /** Its directory was copied or moved, and it has not started since. */
       readonly isCopy: boolean;
+      /** It has yet to get its storage node or compute. */
+      readonly isJoining: boolean;
     };
 
 export interface PeerReport {
@@ -112,6 +114,12 @@ export function obstacleOfCopy(
   );
   if (absent.length <= copies.length) return null;
   return `this directory is a copy, and may lack commits that only ${absent.join(' or ')} has; if it is up to date, run "aurora start"`;
+}
+
+/** The peers that answer, and have not finished joining. */
+export function stillJoining(answers: readonly PeerAnswer[]): string[] {
+  const isJoining = ({ holding }: PeerReport): boolean => holding.kind !== 'cluster' || holding.isJoining;
+  return answers.filter(({ report }) => report && isJoining(report)).map(({ peer }) => peer);
 }
 
 function decideCreation(

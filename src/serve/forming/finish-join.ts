@@ -19,11 +19,14 @@ import { DEATHS_MAX, pauseSeconds } from '../../net/daemon/restart-policy.js';
 import { withHint, withoutRepeats, type Say } from '../output.js';
 import { pause } from '../pause.js';
 import { computeName, DEFAULT_PORT, type ServeSettings } from '../settings.js';
+import { stillJoining } from './decide.js';
+import type { Peers } from './peers.js';
 import { readProgress, recordProgress, type Progress } from './progress.js';
 
 /** One attempt may copy all data. */
 const ATTEMPT_MS = 24 * 3_600_000;
 const TURN_MS = 500;
+const SAFE_COPIES = 3;
 
 type Joining = Extract<Progress, { step: 'joining' }>;
 
@@ -31,6 +34,7 @@ export interface JoinOptions {
   readonly settings: ServeSettings;
   /** Starts the daemons that the directory lists. */
   readonly start: () => Promise<void>;
+  readonly peers: Peers | null;
   readonly say: Say;
   readonly stop: AbortSignal;
 }
@@ -68,6 +72,18 @@ export async function finishJoin(joining: Joining, options: JoinOptions): Promis
   }
   recordProgress(settings.root, { step: 'member' });
   say('this host has joined');
+  await awaitThirdCopy(options);
+}
+
+/** A cluster of two voters may not outlive the loss of either, so this host invites no clients while a third is coming. */
+async function awaitThirdCopy({ settings, peers, say, stop }: JoinOptions): Promise<void> {
+  if (!peers || Cluster.use(settings.root, ({ manifest }) => manifest.volume.copies) >= SAFE_COPIES) return;
+  const sayOnce = withoutRepeats(say);
+  do {
+    const others = stillJoining(await peers.askAll(stop));
+    if (others.length === 0) return;
+    sayOnce(`waiting for the third copy: ${others.join(', ')}`);
+  } while (await pause(TURN_MS, stop));
 }
 
 async function attempt({ parts, name }: Joining, { settings, start, say, stop }: JoinOptions): Promise<void> {

@@ -12,6 +12,7 @@ import type { PeerSettings } from '../settings.js';
 import { isMarkedCopy } from './copy.js';
 import type { Holding, PeerAnswer, PeerReport } from './decide.js';
 import { PeerLink } from './peer-link.js';
+import { readProgress } from './progress.js';
 
 /** A member usually starts after the first round, which a lost peer should not hold up for long. */
 const FIRST_REPORT_MS = 2000;
@@ -108,6 +109,13 @@ function holdingOf(root: string): Holding {
     const { voters, electQuorum, generation } = quorumOf(stored.configuration);
     const own = stored.storageNodes.filter(({ id, dir }) => dir !== '' && voters.includes(id));
     const isSelfSufficient = own.length >= electQuorum;
-    return { kind: 'cluster', id: stored.volumeId, generation, isSelfSufficient, isCopy: isMarkedCopy(root) };
+    return {
+      kind: 'cluster',
+      id: stored.volumeId,
+      generation,
+      isSelfSufficient,
+      isCopy: isMarkedCopy(root),
+      isJoining: readProgress(root)?.step === 'joining',
+    };
   });
 }
