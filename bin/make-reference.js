@@ -57,7 +57,7 @@ const ENVIRONMENT = [
   ],
   [
     ['AURORA_POOL_SIZE', 'AURORA_POOL_DIR'],
-    'For storage nodes that are started now: the size of the [page pool](MEMORY.md), such as `2GB` (`0`: none), and its directory.',
+    'For storage nodes that are started now: the size of the [page pool](MEMORY.md), such as `2GB` or `auto` (`0`: none), and its directory.',
   ],
   [
     ['AURORA_FABRIC'],

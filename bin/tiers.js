@@ -119,7 +119,7 @@ export const LONG_TIER = {
 };
 
 export const BENCHMARKS = Object.fromEntries(
-  `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages redo releases replicas scale serverless size sleep startup steady throughput upgrade`
+  `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput upgrade`
     .split(' ')
     .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
 );

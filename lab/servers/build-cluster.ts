@@ -26,7 +26,7 @@ const IDLE_SHARE = 0.02;
 /** The list of the blocks that a compute fetches first, in the socket directory. */
 const FIRST_READS = 'first-reads.json';
 /** No block is fetched in the background, wherever its list is. Releases without the setting ignore it. */
-const NO_PREWARM = { AURORA_COMPUTE_SETTINGS: JSON.stringify({ prewarmBytes: 0 }) };
+const NO_PREWARM = { prewarmBytes: 0 };
 
 type Compute = Pick<ComputeReport, 'name' | 'port'>;
 
@@ -177,7 +177,7 @@ export class BuildCluster {
   }
 
   /** Starts the stopped primary on an empty disk. It fetches only the blocks that are asked for. */
-  async startPrimaryCold(): Promise<void> {
+  async startPrimaryCold(settings: DaemonSettings = {}): Promise<void> {
     const dir = path.join(this.root, 'compute', this.primary.name);
     const files = [
       ...(await fs.readdir(dir)).flatMap((name) => (name.endsWith('.log') ? [] : path.join(dir, name))),
@@ -185,7 +185,9 @@ export class BuildCluster {
     ];
     await run('rm', ['-rf', '--', ...files]);
     this.signal.throwIfAborted();
-    await this.command(['compute', 'start', this.primary.name, ...WAIT], NO_PREWARM);
+    await this.command(['compute', 'start', this.primary.name, ...WAIT], {
+      AURORA_COMPUTE_SETTINGS: JSON.stringify({ ...NO_PREWARM, ...settings }),
+    });
   }
 
   /** Puts the primary to sleep. The next client wakes it. */

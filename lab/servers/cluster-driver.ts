@@ -19,6 +19,7 @@ import { unlessAbsent } from '../../src/engine/absent-files.js';
 import { DbError, errorMessage } from '../../src/engine/errors.js';
 import type { Settings } from '../../src/experiment.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
+import { removePoolOf } from '../../src/storage/pool-files.js';
 import { Sessions } from './sessions.js';
 
 /** The name of the first compute. */
@@ -154,7 +155,9 @@ export abstract class ClusterDriver {
         await freeMemoryOfKilled(layout, dir);
       }
     }
-    if (existsSync(this.layout.manifest)) for (const { id } of this.storageNodes) await this.killStorage(id);
+    const nodes = existsSync(this.layout.manifest) ? this.storageNodes : [];
+    for (const { id } of nodes) await this.killStorage(id);
+    for (const { dir } of nodes) if (dir !== '') removePoolOf(dir);
   }
 
   /** Sends the signal, and SIGKILL if that does not end the process. */

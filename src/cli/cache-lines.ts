@@ -1,5 +1,5 @@
-/** The lines of `aurora status` that say how warm each compute is. */
-import type { ComputeReport } from '../cluster/status/status.js';
+/** The lines of `aurora status` that say how warm each compute is, and the page pool. */
+import type { ClusterReport, ComputeReport } from '../cluster/status/status.js';
 import type { ColdReason } from '../compute/warm/rule.js';
 import { printable } from '../engine/printable.js';
 import { shortBytes } from '../terminal/units.js';
@@ -32,4 +32,14 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
       return [cold, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
     return prewarmedBytes > 0 ? [cold, `  prewarmed with ${fetched}`] : [cold];
   });
+}
+
+/** None until a page has gone into a pool. The size is that of the fullest pool, since each host has its own. */
+export function poolLines({ storage, computes }: Pick<ClusterReport, 'storage' | 'computes'>): string[] {
+  const [pool] = storage.flatMap((node) => node.pool ?? []).sort((a, b) => b.usedBytes - a.usedBytes);
+  if (!pool?.usedBytes) return [];
+  const sum = (key: 'poolHits' | 'poolMisses'): number =>
+    computes.reduce((total, { pages }) => total + (pages?.[key] ?? 0), 0);
+  const size = `${shortBytes(pool.usedBytes)} of ${shortBytes(pool.limitBytes)}`;
+  return [`page pool: ${size}; ${sum('poolHits')} hits, ${sum('poolMisses')} misses`];
 }

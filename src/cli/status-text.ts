@@ -9,7 +9,7 @@ import { restartsText } from '../net/daemon/restart-policy.js';
 import { paintLines, tableLines, type Column, type TonePiece } from '../terminal/table.js';
 import { shortBytes } from '../terminal/units.js';
 import { backupLine } from './backup-line.js';
-import { cacheLines } from './cache-lines.js';
+import { cacheLines, poolLines } from './cache-lines.js';
 import {
   computeSummaryColumns,
   followLines,
@@ -66,7 +66,7 @@ export function statusText(report: ClusterReport): string {
   const columns = zones ? [STORAGE_COLUMNS[0]!, ZONE_COLUMN, ...STORAGE_COLUMNS.slice(1)] : STORAGE_COLUMNS;
   lines.push(`\n${table(placement ? [...columns, GROUPS_COLUMN] : columns, report.storage)}`);
   lines.push(`\n${table(computeSummaryColumns(report.computes), report.computes)}`);
-  lines.push(...cacheLines(report.computes));
+  lines.push(...cacheLines(report.computes), ...poolLines(report));
   const slots = report.computes.flatMap(({ name, role, slots: own }) =>
     own.map((slot) => (role === 'replica' ? { ...slot, name: `${slot.name} on ${name}` } : slot)),
   );

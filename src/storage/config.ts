@@ -462,13 +462,14 @@ function poolEnvironment(): Partial<StorageConfig['pool']> {
   const size = process.env['AURORA_POOL_SIZE'];
   const directory = process.env['AURORA_POOL_DIR'];
   const match = /^(\d+)\s*([kmgt]b)?$/.exec(size?.toLowerCase() ?? '');
-  if (size && !match)
+  if (size && !match && size !== 'auto')
     throw new DbError(
       'USAGE_CONFIG',
-      `environment variable AURORA_POOL_SIZE must be a size such as 512MB, or 0 for no pool, not "${size}"`,
+      `environment variable AURORA_POOL_SIZE must be a size such as 512MB, auto, or 0 for no pool, not "${size}"`,
     );
   return {
     ...(match && { bytes: Number(match[1]) * 1024 ** SIZE_UNITS.indexOf(match[2] ?? '') }),
+    ...(size === 'auto' && { bytes: null }),
     ...(directory && { directory }),
   };
 }

@@ -5,6 +5,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { removePoolOf } from '../../storage/pool-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
@@ -108,6 +109,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
       throw new DbError('CLUSTER_TIMEOUT', `storage node ${left.join(', ')} does not shut down`, {
         hint: 'Try again with "-m immediate".',
       });
+    for (const { dir } of manifest.storageNodes) if (dir !== '') removePoolOf(dir);
     if (!found && nodes.length === 0)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`);
   });

@@ -113,6 +113,8 @@ export interface StorageNodeReport {
    * With redo_verify: pages compared with PostgreSQL's since the node started, and how many were different.
    */
   redoVerify: { compared: number; mismatched: number } | null;
+  /** The page pool, which the nodes of a host share. Absent if the node has none, or does not answer. */
+  pool?: { usedBytes: number; limitBytes: number };
 }
 
 type FindingReport = Omit<ScrubFinding, 'lsn'> & { lsn: string };
@@ -413,6 +415,7 @@ function nodeReport(
       findings: status.scrub.findings.map(findingReport),
     },
     redoVerify: redoVerified(status.metrics),
+    ...poolOf(status.metrics),
   });
   return report;
 }
@@ -421,6 +424,10 @@ function rebuilding({ rebuild }: NodeStatus): StorageNodeReport['rebuild'] {
   if (!rebuild) return null;
   const { state, peer, lsn, pagesDone, pagesTotal, copiedBytes, lastError } = rebuild;
   return { state, peer, lsn: formatLsn(lsn), pagesDone, pagesTotal, copiedBytes, lastError };
+}
+
+function poolOf({ poolBytes = 0, poolLimitBytes }: NodeStatus['metrics']): Pick<StorageNodeReport, 'pool'> {
+  return poolLimitBytes ? { pool: { usedBytes: poolBytes, limitBytes: poolLimitBytes } } : {};
 }
 
 function redoVerified(metrics: NodeStatus['metrics']): StorageNodeReport['redoVerify'] {

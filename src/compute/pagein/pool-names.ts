@@ -23,6 +23,8 @@ import { LatelyAsked } from './sweeper.js';
 
 const HITS_AT = 0;
 const PATH_AT = 8;
+const IN_USE_AT = 8190;
+const SHORT_AT = 8191;
 const RECORDS_AT = 8192;
 const RECORDS = 8192;
 const NAMES_AT = 128;
@@ -31,7 +33,7 @@ const REL_AT = 44;
 const KEEPS_HITS = 1;
 const CHECKS_HITS = 2;
 /** A reader waits this long for names. They are still used if they come later. */
-const WAIT_MS = 200;
+const WAIT_MS = 500;
 /** A node whose pool is out of reach, or that has failed to answer, is not asked for so long. */
 const NO_POOL_MS = 60_000;
 const FAILED_MS = 1000;
@@ -132,6 +134,7 @@ export class PoolNames {
 
   /** Tells it that the disk is short of space, so that hits are no longer written there. */
   spareDisk(): void {
+    if (this.fd !== null) fs.writeSync(this.fd, Buffer.of(1), 0, 1, SHORT_AT);
     if (this.keepsHits) this.forget();
   }
 
@@ -271,6 +274,7 @@ export class PoolNames {
     const isSparse = answer.pooled < answer.blocks * DENSE_SHARE;
     const isShared = answer.inherited > answer.blocks / 2;
     named.isShared = isShared && source === 0;
+    if (!this.hasPool) fs.writeSync(this.fd!, Buffer.of(1), 0, 1, IN_USE_AT);
     this.hasPool = true;
     this.isWarm = answer.isPooled && !(isScan && isSparse);
     if ((isScan && isSparse) || answer.names.length !== PACKED_NAMES_BYTES) return false;

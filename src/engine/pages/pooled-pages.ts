@@ -14,9 +14,28 @@ import type { PageNames } from './versions/page-names.js';
 /** A longer read is taken for part of a scan. */
 const SCAN_PAGES = 8;
 const REFRESHED_PER_STEP = 8;
+/** A reader waits meanwhile. */
+const REFRESH_MS = 100;
+/** A new branch's pages are built for at most so long, for so many relations that were read within this time. */
+const PREPARE_MS = 2000;
+const SHARED_MAX = 256;
+const SHARED_MS = 3_600_000;
 const FIRST_USER_RELATION = 16384;
 /** Holds one page at a time, never across steps. */
 const scratch = Buffer.alloc(BLCKSZ);
+
+interface Survey {
+  readonly file: PoolFile;
+  readonly names: readonly StoredName[];
+  readonly presence: readonly Presence[];
+}
+
+interface SharedRelation {
+  readonly rel: RelFileLocator;
+  readonly atMs: number;
+}
+
+const sharedByParent = new WeakMap<object, Map<string, SharedRelation>>();
 
 /** What a node tells a compute about a region of a main fork. */
 export interface RegionNames {
@@ -113,10 +132,8 @@ export class PooledPages {
     const first = blkno - (blkno % REGION_BLOCKS);
     let region = this.survey(rel, first, at);
     if (region === null) return null;
-    const { names, presence } = region;
-    const stale = presence.flatMap((is, i) => (is === 'stale' && names[i]!.depth > 0 ? [first + i] : []));
-    if (stale.length > 0 && this.pool.hasRoom) {
-      yield* this.refreshInSteps(rel, stale, at);
+    if (region.names.some(({ depth }) => depth > 0)) this.noteShared(rel);
+    if (yield* this.refreshInSteps(rel, first, region, at, performance.now() + REFRESH_MS)) {
       region = this.survey(rel, first, at);
       if (region === null) return null;
     }
@@ -132,11 +149,29 @@ export class PooledPages {
     };
   }
 
-  private survey(
-    rel: RelFileLocator,
-    first: number,
-    at: Lsn,
-  ): { file: PoolFile; names: StoredName[]; presence: Presence[] } | null {
+  /**
+   * For a new branch: does the same for the relations that its siblings have read, while its compute starts. Throws
+   * what the store throws.
+   */
+  *prepareInSteps(): Generator<void, void> {
+    const { store } = this;
+    const at = store.appliedLsn;
+    if (at !== store.sharedFrom?.lsn) return;
+    const begunMs = performance.now();
+    const endMs = begunMs + PREPARE_MS;
+    for (const { rel, atMs } of [...this.shared.values()].reverse()) {
+      if (atMs < begunMs - SHARED_MS) return;
+      const blocks = store.relationSize(rel, ForkNumber.main, at) ?? 0;
+      for (let first = 0; first < blocks; first += REGION_BLOCKS) {
+        yield;
+        const region = performance.now() < endMs ? this.survey(rel, first, at) : null;
+        if (region === null) return;
+        yield* this.refreshInSteps(rel, first, region, at, endMs);
+      }
+    }
+  }
+
+  private survey(rel: RelFileLocator, first: number, at: Lsn): Survey | null {
     this.store.partsAsOf(at, null);
     const file = this.pool.file();
     if (file === null) return null;
@@ -151,17 +186,45 @@ export class PooledPages {
     return { file, names, presence };
   }
 
-  private *refreshInSteps(rel: RelFileLocator, blocks: readonly number[], at: Lsn): Generator<void, void> {
-    for (const [i, blkno] of blocks.entries()) {
+  /** Builds the region's stale inherited pages until `endMs`. Returns whether it had any. */
+  private *refreshInSteps(
+    rel: RelFileLocator,
+    first: number,
+    { names, presence }: Survey,
+    at: Lsn,
+    endMs: number,
+  ): Generator<void, boolean> {
+    const { store } = this;
+    const stale = presence.flatMap((is, i) => (is === 'stale' && names[i]!.depth > 0 ? [first + i] : []));
+    for (const [i, blkno] of stale.entries()) {
       if (i % REFRESHED_PER_STEP === 0) yield;
+      if (performance.now() > endMs || !this.pool.hasRoom) break;
       try {
-        if (this.store.holdings.holds(rel.relNumber, ForkNumber.main, blkno))
+        if (store.holdings.holds(rel.relNumber, ForkNumber.main, blkno))
           this.readPages(rel, ForkNumber.main, blkno, 1, at, scratch, null);
       } catch (err) {
-        if (isDbError(err)) return; // a compute that needs the page gets this error itself
+        if (isDbError(err)) break; // a compute that needs the page gets this error itself
         throw err;
       }
     }
+    return stale.length > 0;
+  }
+
+  /** The relations that this branch and its siblings have lately read through the pool, the latest last. */
+  private get shared(): Map<string, SharedRelation> {
+    const { origin } = this.store.parts;
+    if (!origin.isKept) return new Map();
+    const { lender } = origin.kept();
+    if (!sharedByParent.has(lender)) sharedByParent.set(lender, new Map());
+    return sharedByParent.get(lender)!;
+  }
+
+  private noteShared({ spcOid, dbOid, relNumber }: RelFileLocator): void {
+    const { shared } = this;
+    const key = `${spcOid}/${dbOid}/${relNumber}`;
+    shared.delete(key);
+    shared.set(key, { rel: { spcOid, dbOid, relNumber }, atMs: performance.now() });
+    if (shared.size > SHARED_MAX) shared.delete(shared.keys().next().value!);
   }
 
   private attempt<T>(use: () => T): T | null {

@@ -47,6 +47,7 @@ const NODE_COLUMNS: readonly Column<TopNode>[] = [
   { title: 'READ ms', rank: 2, align: 'right', cell: (n) => shortMs(n.readLatencyMs) },
   { title: 'LOG', rank: 8, align: 'right', cell: (n) => shortBytes(n.logBytes) },
   { title: 'PAGES', rank: 8, align: 'right', cell: (n) => shortBytes(n.pagesBytes) },
+  { title: 'POOL', rank: 5, align: 'right', cell: (n) => shortBytes(n.poolBytes ?? null) },
   {
     title: 'DISK',
     rank: 3,
@@ -87,6 +88,7 @@ const COMPUTE_COLUMNS: readonly Column<TopCompute>[] = [
   { title: 'LAG ms', rank: 2, align: 'right', cell: (c) => shortMs(c.lagMs) },
   { title: 'CACHE HIT', rank: 2, align: 'right', cell: (c) => percent(c.cacheHitRatio) },
   { title: 'FETCH/s', rank: 3, align: 'right', cell: (c) => shortCount(c.blocksFetchedPerSecond) },
+  { title: 'POOL HIT', rank: 5, align: 'right', cell: poolHitCell },
   {
     title: 'ACTIVE',
     rank: 4,
@@ -192,6 +194,11 @@ function nodeStateCell(node: TopNode): ReturnType<typeof piece> {
     `${text}${node.pageNode ? ', page node' : ''}${node.groups?.draining ? ', draining' : ''}`,
     tone,
   );
+}
+
+function poolHitCell({ poolHitsPerSecond, poolMissesPerSecond }: TopCompute): string {
+  const [hits, misses] = [poolHitsPerSecond ?? 0, poolMissesPerSecond ?? 0];
+  return percent(hits + misses > 0 ? hits / (hits + misses) : null);
 }
 
 function lagCell(bytes: number | null): ReturnType<typeof piece> {

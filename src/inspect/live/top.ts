@@ -53,6 +53,8 @@ export interface TopNode {
   logBytes: number | null;
   pagesBytes: number | null;
   freeBytes: number | null;
+  /** The memory that the page pool of its host takes. */
+  poolBytes?: number | null;
   /** As in `aurora status`. */
   health: NodeHealth | null;
   problem: string | null;
@@ -85,6 +87,9 @@ export interface TopCompute {
   cacheHitRatio: number | null;
   /** Blocks fetched from storage. */
   blocksFetchedPerSecond: number | null;
+  /** Blocks that PostgreSQL has read from the page pool, and those that the pool lacked. */
+  poolHitsPerSecond?: number | null;
+  poolMissesPerSecond?: number | null;
   sessions: number | null;
   activeSessions: number | null;
   /**
@@ -287,6 +292,7 @@ function nodeReport(
     logBytes: disk?.logBytes ?? null,
     pagesBytes: disk?.pagesBytes ?? null,
     freeBytes: disk?.freeBytes ?? null,
+    poolBytes: value?.metrics['poolBytes'] ?? null,
     health: value ? nodeHealth(nodeProblems(value)) : null,
     problem: value ? problemText(value) : problem,
     ...(now.spread && { groups: now.spread.groupsOf(id), pageNode: value && isPageNode(value) }),
@@ -362,6 +368,8 @@ function computeReport(
     blocksFetchedPerSecond: isSameRun
       ? rate(status?.pages.blocksFetched, earlier?.status?.pages.blocksFetched)
       : null,
+    poolHitsPerSecond: isSameRun ? rate(status?.pages.poolHits, earlier?.status?.pages.poolHits) : null,
+    poolMissesPerSecond: isSameRun ? rate(status?.pages.poolMisses, earlier?.status?.pages.poolMisses) : null,
     sessions: server?.sessions ?? null,
     activeSessions: server?.activeSessions ?? null,
     replayLsn: status?.replica?.replayLsn ?? null,

@@ -14,14 +14,19 @@ import { differenceReporter } from '../../engine/pages/pool/check.js';
 import type { Pool } from '../../engine/pages/pool/names.js';
 import { PoolFile, setsFor } from '../../engine/pages/pool/pool-file.js';
 import type { StorageConfig } from '../config.js';
+import {
+  defaultPoolDirectory,
+  openIfExists,
+  OWNER_AT,
+  poolsIn,
+  readAt,
+  SHARED_MEMORY,
+} from '../pool-files.js';
 
-const SHARED_MEMORY = '/dev/shm';
-const FILE_NAME = /^pool-[0-9a-f]{32}(\.\d+)?$/;
 /** In the node's directory, from a clean stop to the next start. */
 const TOKEN_FILE = 'pool-token';
-/** The rest of the header's block: the tokens of nodes, and the directory that has the nodes' own. */
+/** The nodes' tokens, in the header's block. */
 const TOKENS = { at: 1024, count: 96, bytes: 32 } as const;
-const OWNER = { at: 4096, bytes: 4096 } as const;
 /** How long a node may go on using a file that has been removed. Its pages are right, but nobody finds them. */
 const CHECK_MS = 1000;
 const COMPLAIN_MS = 600_000;
@@ -29,7 +34,6 @@ const DEFAULT_BYTES_MAX = 4 * 1024 ** 3;
 const MEMORY_SHARE = 1 / 8;
 /** PostgreSQL needs /dev/shm too. By default the pool takes this share of it, and it always leaves as much free. */
 const FILE_SYSTEM_SHARE = 1 / 4;
-const { O_RDWR, O_NOFOLLOW } = fs.constants;
 
 type PoolConfig = Pick<StorageConfig, 'pool' | 'dir' | 'nodeId' | 'volumeId'>;
 
@@ -59,7 +63,7 @@ export class HostPool implements Pool {
   ) {
     const { directory } = config.pool;
     this.isKept = directory !== null;
-    this.directory = directory ?? path.join(SHARED_MEMORY, `openaurora-pools-${process.geteuid?.()}`);
+    this.directory = directory ?? defaultPoolDirectory();
     fs.mkdirSync(config.dir, { recursive: true, mode: 0o700 });
     this.owner = fs.realpathSync(path.dirname(config.dir));
     const { dev, ino } = fs.statSync(this.owner, { bigint: true });
@@ -199,7 +203,7 @@ export class HostPool implements Pool {
     const fd = fs.openSync(draft, 'wx', 0o600);
     try {
       PoolFile.create(fd, setsFor(this.limit()));
-      fs.writeSync(fd, this.owner, OWNER.at);
+      fs.writeSync(fd, this.owner, OWNER_AT);
       fs.linkSync(draft, this.path);
     } catch (err) {
       if ((err as NodeJS.ErrnoException).code !== 'EEXIST') throw err; // another node was quicker
@@ -259,14 +263,8 @@ export class HostPool implements Pool {
 
   /** Removes the pools of clusters that were killed and then deleted, and this one's from before a new secret. */
   private removeOrphans(): void {
-    for (const name of fs.readdirSync(this.directory)) {
-      const file = path.join(this.directory, name);
-      const fd = FILE_NAME.test(name) && !file.startsWith(this.path) ? openIfExists(file) : null;
-      if (fd === null) continue;
-      const [owner] = readAt(fd, OWNER.at, OWNER.bytes).toString().split('\0');
-      fs.closeSync(fd);
-      if (owner && (owner === this.owner || !fs.existsSync(owner))) this.remove(file);
-    }
+    for (const { file, owner } of poolsIn(this.directory))
+      if (!file.startsWith(this.path) && (owner === this.owner || !fs.existsSync(owner))) this.remove(file);
   }
 
   /** Nodes whose tokens have the same place only make each other start cold. */
@@ -313,19 +311,4 @@ export class HostPool implements Pool {
 /** Another release may build a page differently. */
 function stampOf(token: Buffer): Buffer {
   return createHash('sha256').update(token).update(ownRelease()).digest();
-}
-
-function openIfExists(file: string): number | null {
-  try {
-    return fs.openSync(file, O_RDWR | O_NOFOLLOW);
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw err;
-  }
-}
-
-function readAt(fd: number, offset: number, length: number): Buffer {
-  const bytes = Buffer.alloc(length);
-  fs.readSync(fd, bytes, 0, length, offset);
-  return bytes;
 }

@@ -6,6 +6,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { unlessAbsent } from '../../../src/engine/absent-files.js';
 import { formatLsn, type Lsn } from '../../../src/engine/lsn.js';
+import type { PoolOptions } from '../../../src/engine/pages/pool/names.js';
 import { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
 import { WalReader } from '../../../src/engine/wal/reader.js';
@@ -84,9 +85,10 @@ export class StoreDirectory {
     name: string,
     options: PageStoreOptions = {},
     parent: PageStore | null = null,
+    pool: PoolOptions | null = null,
   ): Promise<PageStore> {
     const sizes = { memtableBytes: 16 << 20, ...options };
-    const store = await PageStore.open(path.join(this.root, name), sizes, parent);
+    const store = await PageStore.open(path.join(this.root, name), sizes, parent, pool);
     this.open.add(store);
     return store;
   }

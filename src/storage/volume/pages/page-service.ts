@@ -3,7 +3,7 @@
  * that are rebuilt.
  */
 import { setImmediate as turn } from 'node:timers/promises';
-import { DbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { SlruName } from '../../../engine/page/slru.js';
@@ -75,6 +75,17 @@ export class PageService {
     return run.lsn <= this.pages.appliedLsn
       ? build()
       : this.ingest.waitApplied(run.lsn, this.waitMs).then(build);
+  }
+
+  /** Brings the pool up to a new branch's point, in the background. Rejects only for a bug. */
+  async preparePool(isStopping: () => boolean): Promise<void> {
+    const steps = this.pooled?.prepareInSteps();
+    if (!steps) return;
+    try {
+      while (!isStopping() && !steps.next().done) await turn();
+    } catch (err) {
+      if (!isDbError(err)) throw err; // a compute that needs the pages gets this error itself
+    }
   }
 
   /** Null: there is no pool. It does not wait for the LSN, since the compute can do without the names. */

@@ -92,10 +92,13 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 /* PageHeaderData, and ItemIdData: offset in 15 bits, 2 of flags, length in 15 */
 #define PD_LSN_HIGH 0
 #define PD_LSN_LOW 4
+#define PD_FLAGS 10
 #define PD_LOWER 12
 #define PD_UPPER 14
 #define PD_SPECIAL 16
+#define PD_PRUNE_XID 20
 #define ITEMS_AT 24
+#define PD_PAGE_FULL 0x0002u
 #define LP_NORMAL 1u
 
 /* HeapTupleHeaderData */

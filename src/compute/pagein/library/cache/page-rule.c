@@ -96,6 +96,19 @@ bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment the
     return save_fields(page, then.oldest_xid, fixup);
 }
 
+/* Two of these bits together mean a frozen tuple, but freezing also changes the page's LSN. */
+bool clear_heap_hints(uint8_t *page)
+{
+    if (u16_at(page + PD_SPECIAL) != BLOCK_SIZE || page_lsn(page) < FIRST_LSN) return false;
+    put_bits(page + PD_FLAGS, PD_PAGE_FULL, 0);
+    memset(page + PD_PRUNE_XID, 0, sizeof(uint32_t));
+    for (uint32_t item = 1, items = item_count(page); item <= items; item++) {
+        uint32_t at = tuple_at(page, item);
+        if (at != 0) put_bits(page + at + T_INFOMASK, XMIN_ENDED | XMAX_ENDED, 0);
+    }
+    return true;
+}
+
 /*
  * A base backup bypasses shared buffers and may get a page that is newer than its fixup. Items may be gone
  * then, and no other field is touched.

@@ -91,6 +91,8 @@ bool page_is_sequence(const uint8_t *page);
 bool file_may_leave(const char *rel);
 /* Checks rules 3 and 4 for a page that has passed rule 2. Fills `fixup`. */
 bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct fixup *fixup);
+/* Clears the commit status bits and the hints for pruning in a logged heap page. False for any other page. */
+bool clear_heap_hints(uint8_t *page);
 /* Puts the saved fields back into a page that came from storage. */
 void restore_page(const struct fixup *fixup, uint8_t *page);
 

@@ -22,6 +22,7 @@
 #include "../sleep/session-state.h"
 #include "../files/copies.h"
 #include "../files/databases.h"
+#include "../files/hints.h"
 #include "../wal/bulk-load-limit.h"
 #include "../wal/commits.h"
 #include "../wal/flushes.h"
@@ -81,7 +82,7 @@ __attribute__((constructor)) static void start(void)
     if (sweeps && sweeper) _exit(sweep_main());
     const char *prewarm = getenv("AURORA_PAGEIN_PREWARM");
     if (prewarm) _exit(prewarm_main(prewarm));
-    pool_configure(maps); /* the prewarmer is to fill the disk */
+    if (pool_configure(maps)) hints_configure(); /* not for the prewarmer, which is to fill the disk */
     const char *gate = getenv("AURORA_PAGEIN_WALGATE"), *keeper = getenv("AURORA_PARENT_PID");
     if (gate && walgate_configure(gate, keeper ? (pid_t) atol(keeper) : 0) < 0) {
         complain("%s: cannot be used: %s", gate, strerror(errno));

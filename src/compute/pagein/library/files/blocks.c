@@ -14,6 +14,7 @@
 #include "../base/server.h"
 #include "../cache/marks.h"
 #include "../pool/pool.h"
+#include "hints.h"
 #include "neighbours.h"
 
 /*
@@ -277,6 +278,7 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
     const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
     int result = pages ? deliver(read_request, run, pages, -1) : -1, err = errno;
     if (result == 0 && keep) keep_pages(t, fd, lock_fd, pages, run);
+    else if (result == 0) hints_note(t, run, pages);
     agent_unlock();
     errno = err;
     return result;
@@ -380,6 +382,8 @@ ssize_t write_locked(const struct tracked *t, int fd, const struct iovec *iov, i
     size_t size = total_size(iov, count);
     struct range r = blocks_of(t, offset, size);
     if (r.first == r.end) return real.pwritev(fd, iov, count, offset);
+    if (count == 1 && size == BLOCK_SIZE && offset % BLOCK_SIZE == 0 && hints_drop(t, r.first, iov->iov_base))
+        return BLOCK_SIZE;
     int64_t deadline_ms = agent_deadline();
     /* No other process extends the file meanwhile, because PostgreSQL has a lock for that. */
     struct range changed = with_marks_ahead(t, r, length_of(t, fd));

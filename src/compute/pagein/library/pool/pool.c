@@ -17,7 +17,7 @@
 #define SPACES_MAX 8
 #define DEPTH_SHIFT 56
 /* The offsets in MAPS/pool. */
-enum { HITS_AT = 0, PATH_AT = 8, RECORDS_AT = 8192 };
+enum { HITS_AT = 0, PATH_AT = 8, IN_USE_AT = 8190, SHORT_AT = 8191, RECORDS_AT = 8192 };
 enum { KEEPS_HITS = 1, CHECKS_HITS = 2 };
 /* The count of hits in the file is at most this old while there are hits. */
 #define REPORT_MS 20
@@ -58,14 +58,33 @@ static char pages[RUN_MAX * BLOCK_SIZE] __attribute__((aligned(4096)));
 static bool found[RUN_MAX];
 static uint32_t flags;
 
-void pool_configure(const char *maps)
+bool pool_configure(const char *maps)
 {
     char path[PATH_MAX];
-    if (snprintf(path, sizeof path, "%s/pool", maps) >= (int) sizeof path) return;
+    if (snprintf(path, sizeof path, "%s/pool", maps) >= (int) sizeof path) return false;
     void *shared = mmap(NULL, sizeof *hits, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (shared == MAP_FAILED) return;
+    if (shared == MAP_FAILED) return false;
     hits = shared;
     names_fd = real.open(path, O_RDWR | O_CLOEXEC);
+    return names_fd >= 0;
+}
+
+/* The agent never clears such a byte. */
+static bool is_set(char *known, off_t at)
+{
+    return *known || (real.pread(names_fd, known, 1, at) == 1 && *known);
+}
+
+bool pool_is_in_use(void)
+{
+    static char known;
+    return is_set(&known, IN_USE_AT);
+}
+
+bool pool_disk_is_short(void)
+{
+    static char known;
+    return is_set(&known, SHORT_AT);
 }
 
 __attribute__((destructor)) static void report_hits(void)

@@ -12,8 +12,14 @@
 
 #pragma GCC visibility push(hidden)
 
-/* Without MAPS/pool, or after any error, all blocks come from the agent. Call it before the first fork. */
-void pool_configure(const char *maps);
+/* Call it before the first fork. False without MAPS/pool, or after an error: all blocks then come from the
+ * agent. */
+bool pool_configure(const char *maps);
+
+/* Whether a storage node has offered a pool in this run. */
+bool pool_is_in_use(void);
+/* Whether blocks have been evicted from the disk in this run. */
+bool pool_disk_is_short(void);
 
 /* Like agent_fetch(), which it calls for the blocks that the pool lacks. */
 char *pool_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why,

@@ -1,0 +1,66 @@
+#define _GNU_SOURCE
+#include "hints.h"
+
+#include <string.h>
+#include <sys/mman.h>
+
+#include "../cache/page-rule.h"
+#include "../pool/format.h"
+#include "../pool/pool.h"
+
+#define PLACES (1u << 17)
+/* The lowest bit of a note. */
+#define WAS_DROPPED 1u
+
+/* Shared by the server's processes. A note that another block has replaced only costs a write. */
+static uint64_t *notes;
+
+void hints_configure(void)
+{
+    void *shared =
+        mmap(NULL, PLACES * sizeof *notes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared != MAP_FAILED) notes = shared;
+}
+
+static uint64_t mix(uint64_t x)
+{
+    x = (x ^ x >> 30) * 0xbf58476d1ce4e5b9u;
+    x = (x ^ x >> 27) * 0x94d049bb133111ebu;
+    return x ^ x >> 31;
+}
+
+/* A hash of the block, its page's LSN, and the checksum of all but the hints. 0 if it is no heap page. */
+static uint64_t note_of(uint32_t file, uint32_t block, const char *page)
+{
+    uint8_t copy[BLOCK_SIZE];
+    uint64_t lsn;
+    memcpy(copy, page, sizeof copy);
+    if (!clear_heap_hints(copy)) return 0;
+    memcpy(&lsn, copy, sizeof lsn);
+    uint64_t hash = mix(mix(mix((uint64_t) file << 32 | block) ^ lsn) ^ pool_crc(copy, sizeof copy));
+    return hash & ~(uint64_t) WAS_DROPPED;
+}
+
+static uint32_t file_of(const struct tracked *t) { return pool_crc(t->rel, strlen(t->rel)); }
+
+void hints_note(const struct tracked *t, struct range run, const char *pages)
+{
+    if (!notes || !file_may_leave(t->rel) || !pool_is_in_use()) return;
+    uint32_t file = file_of(t);
+    for (uint32_t block = run.first; block < run.end; block++, pages += BLOCK_SIZE) {
+        uint64_t *place = &notes[(file + block) % PLACES], note = note_of(file, block, pages);
+        if ((__atomic_load_n(place, __ATOMIC_RELAXED) & ~(uint64_t) WAS_DROPPED) != note)
+            __atomic_store_n(place, note, __ATOMIC_RELAXED);
+    }
+}
+
+bool hints_drop(const struct tracked *t, uint32_t block, const char *page)
+{
+    if (!notes || state_of(t, block) != REMOTE) return false;
+    uint32_t file = file_of(t);
+    uint64_t *place = &notes[(file + block) % PLACES], noted = __atomic_load_n(place, __ATOMIC_RELAXED);
+    if (noted <= WAS_DROPPED || (noted & ~(uint64_t) WAS_DROPPED) != note_of(file, block, page)) return false;
+    if (noted & WAS_DROPPED) return pool_disk_is_short();
+    __atomic_store_n(place, noted | WAS_DROPPED, __ATOMIC_RELAXED);
+    return true;
+}

@@ -1,0 +1,53 @@
+/** The files of page pools in a directory, for the nodes that own them and for the command that kills those. */
+import fs from 'node:fs';
+import path from 'node:path';
+
+export const SHARED_MEMORY = '/dev/shm';
+/** In a pool's header: the parent of its nodes' directories. */
+export const OWNER_AT = 4096;
+const OWNER_BYTES = 4096;
+const FILE_NAME = /^pool-[0-9a-f]{32}(\.\d+)?$/;
+
+/** The directory of this account's pools, unless another is set. */
+export function defaultPoolDirectory(): string {
+  return path.join(SHARED_MEMORY, `openaurora-pools-${process.geteuid?.()}`);
+}
+
+/** The pools in a directory, with their owners. */
+export function poolsIn(directory: string): { file: string; owner: string }[] {
+  return fs.readdirSync(directory).flatMap((name) => {
+    const file = path.join(directory, name);
+    const fd = FILE_NAME.test(name) ? openIfExists(file) : null;
+    if (fd === null) return [];
+    try {
+      const [owner] = readAt(fd, OWNER_AT, OWNER_BYTES).toString().split('\0');
+      return owner ? [{ file, owner }] : [];
+    } finally {
+      fs.closeSync(fd);
+    }
+  });
+}
+
+/** Frees the shared memory that killed nodes have left. `nodeDir`: the directory of one of them. */
+export function removePoolOf(nodeDir: string): void {
+  const directory = defaultPoolDirectory();
+  const found = fs.lstatSync(directory, { throwIfNoEntry: false });
+  if (!found?.isDirectory() || found.uid !== process.geteuid?.() || !fs.existsSync(nodeDir)) return;
+  const own = fs.realpathSync(path.dirname(nodeDir));
+  for (const { file, owner } of poolsIn(directory)) if (owner === own) fs.rmSync(file, { force: true });
+}
+
+export function openIfExists(file: string): number | null {
+  try {
+    return fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_NOFOLLOW);
+  } catch (err) {
+    if ((err as NodeJS.ErrnoException).code === 'ENOENT') return null;
+    throw err;
+  }
+}
+
+export function readAt(fd: number, offset: number, length: number): Buffer {
+  const bytes = Buffer.alloc(length);
+  fs.readSync(fd, bytes, 0, length, offset);
+  return bytes;
+}
