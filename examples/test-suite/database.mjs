@@ -6,7 +6,7 @@ import pg from 'pg';
 /** Returns a connected client, and the function that deletes the copy: for after() of node:test or of mocha. */
 export async function ownDatabase() {
   const cluster = await openCluster(process.env.TEST_CLUSTER);
-  const branch = await cluster.createBranch();
+  const branch = await cluster.createBranch({ temporary: true });
   const db = new pg.Client(branch.url);
   await db.connect();
   const close = async () => {

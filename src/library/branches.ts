@@ -49,6 +49,11 @@ export class ClusterBranches implements Cluster {
     return this.close();
   }
 
+  /** Whether the URLs of new branches end with this program. */
+  protected get hasGateway(): boolean {
+    return false;
+  }
+
   /** Returns the URLs to hand out for the branch with this label. */
   protected urlsOf(access: Access, _label: string): Urls {
     return access;
@@ -84,7 +89,8 @@ export class ClusterBranches implements Cluster {
     // A random name is ours in any case, so a request whose answer was lost can be repeated.
     const ifNotExists = given === undefined || options.ifNotExists;
     const { whereabouts: of } = this;
-    const isTemporary = temporary ?? (given === undefined && options.expiresAt === undefined);
+    const isTemporary =
+      temporary ?? (this.hasGateway && given === undefined && options.expiresAt === undefined);
     const watch = async (): Promise<(() => void) | undefined> =>
       isTemporary && of !== null ? removeOnFailure({ branch: name, of }) : undefined;
     // A given name may be that of someone else's branch. A random one stays listed after an error, which may leave it.

@@ -122,6 +122,10 @@ export class Local extends ClusterBranches implements LocalCluster {
     return (this.closing ??= this.temporary.remove());
   }
 
+  protected override get hasGateway(): boolean {
+    return this.gateways.some(({ isOpen }) => isOpen);
+  }
+
   protected override urlsOf(access: Access, label: string): Urls {
     const gateway = this.gateways.findLast(({ isOpen }) => isOpen);
     return gateway ? throughGateway(access, gateway, label) : access;

@@ -50,8 +50,8 @@ export interface BranchOptions {
   /** It is deleted then, even if this program has died. Default: never. */
   readonly expiresAt?: Date;
   /**
-   * Whether it is deleted when this program is killed or fails. Default: true, unless it has a `name` or an
-   * `expiresAt`.
+   * Whether it is deleted when this program is killed or fails. Default: true after startGateway(), unless it has a
+   * `name` or an `expiresAt`.
    */
   readonly temporary?: boolean;
   /** The idle time after which its server sleeps. Default: never. */

@@ -108,18 +108,19 @@ describe('a program that does not close what it has made', function () {
     await (await shared.branch(name)).delete();
   });
 
-  it('loses its branch behind an API server when it fails', async () => {
+  it('loses only its temporary branch behind an API server when it fails', async () => {
     const { key } = ApiKeys.use(shared.directory, (keys) => keys.create('tests'));
     const address = `127.0.0.1:${await freePort()}`;
     const server = new ApiServer(shared.directory, ['--listen', address]);
     await server.start();
     try {
-      const { child, said: name } = await run<string>(`
+      const { child, said } = await run<[string, string]>(`
         const cluster = await aurora.connectCluster(${JSON.stringify({ url: `http://${address}`, key })});
-        return (await cluster.createBranch()).name;`);
-      await untilNames(name, 'kept');
+        return [(await cluster.createBranch({ temporary: true })).name, (await cluster.createBranch()).name];`);
+      await untilNames(...said, 'kept');
       child.stdin!.end('1');
-      await untilNames('kept');
+      await once(child, 'close');
+      await untilNames(said[1], 'kept');
     } finally {
       await server.stop();
     }
