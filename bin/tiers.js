@@ -114,6 +114,7 @@ export const LONG_TIER = {
   regions: { program: 'test/hosts/regions.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
+  tools: { program: 'test/gateway/tools.ts' },
   arm64: { command: ['test/arm64/run.sh'] },
   ...Object.fromEntries(Object.entries(SOAKS).map(([name, job]) => [`soak-${name}`, job])),
 };
