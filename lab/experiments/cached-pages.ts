@@ -1,6 +1,7 @@
 /**
  * A spread cluster whose nodes have small caches of pages, and computes that read working sets of chosen sizes from
- * it. A working set has the same blocks of many small tables, so it is on all nodes.
+ * it. A working set has the same blocks of many small tables, so it is on all nodes. Or one node that serves its
+ * pool as remote memory, with the same tables.
  */
 import { randomInt } from 'node:crypto';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
@@ -15,7 +16,7 @@ import type { AuroraServer, Bench, Session } from '../../src/experiment.js';
 import { daemonLogger } from '../../src/net/daemon/daemon-log.js';
 import { until } from '../servers/waiting.js';
 import { quantile } from '../statistics.js';
-import { metricsAt, microseconds } from './metrics.js';
+import { metricsAt, microseconds, valueOf } from './metrics.js';
 
 export const NODES = 6;
 export const COPIES = 3;
@@ -32,6 +33,15 @@ const WARMING_READS = 1.5 * NODES * CACHE_PAGES;
  * are so small that no block is fetched with its neighbours.
  */
 const PRACTICE = { tables: 4, blocks: 460 };
+const WITH_CACHES = {
+  storageNodes: NODES,
+  copies: COPIES,
+  storage: { pages: { pageCachePages: CACHE_PAGES }, pool: { bytes: 0 } },
+};
+/** The pool's file is sparse. It is so large that most reads need one round trip, where a full pool needs two. */
+const WITH_POOL = { storageNodes: 1, storage: { pool: { bytes: 2 ** 30 }, fabric: { provider: 'tcp' } } };
+/** A compute asks for the names of a table's pages at its second miss. */
+const NAMING_READS = 2;
 const TIMEOUT_MS = 60_000;
 const SILENT = daemonLogger('lab', 'silent', {}, { write: () => undefined });
 
@@ -65,7 +75,7 @@ export interface RemoteReads {
   readonly us: number;
   /** The part of it that was simulated, as long as it really took. */
   readonly roundTripUs: number;
-  /** The share of the reads that a node found in its cache. */
+  /** The share of the reads that a node found in its cache, or that PostgreSQL found in its pool. */
   readonly hits: number;
 }
 
@@ -77,12 +87,14 @@ export class CachedPages {
     private readonly tables: readonly RelFileLocator[],
     private readonly blocks: number,
     private readonly lsn: Lsn,
+    private readonly isPooled: boolean,
+    private readonly signal: AbortSignal,
   ) {}
 
-  static async make(bench: Bench): Promise<CachedPages> {
-    const storage = { pages: { pageCachePages: CACHE_PAGES } };
-    const server = await bench.cluster({ storageNodes: NODES, copies: COPIES, storage });
-    const blocks = Math.max(DEPTH_MAX, SETS * bench.plan.rounds + 1);
+  static async make(bench: Bench, isPooled: boolean): Promise<CachedPages> {
+    const shape = isPooled ? WITH_POOL : WITH_CACHES;
+    const server = await bench.cluster(shape);
+    const blocks = Math.max(DEPTH_MAX, SETS * bench.plan.rounds + NAMING_READS + 1);
     const client = await server.client();
     await client.query(TIMED_READS);
     // One row in each block.
@@ -99,7 +111,9 @@ export class CachedPages {
     await client.end();
     await server.settle();
     const links = Cluster.use(server.root, ({ layout, manifest }) => {
-      const options = { ...toolAccess(layout, manifest.volume), clientId: 'lab', log: SILENT };
+      // Only the reads of computes fill the pool.
+      const role = isPooled ? ('compute' as const) : ('tool' as const);
+      const options = { ...toolAccess(layout, manifest.volume), role, clientId: 'lab', log: SILENT };
       return new StorageLinks(manifest.storageNodes, options, manifest.configuration);
     });
     const router = (prefersHolders: boolean): ReadRouter =>
@@ -112,19 +126,33 @@ export class CachedPages {
         timeoutMs: TIMEOUT_MS,
         signal: bench.signal,
       };
-      await until(async () => links.connected().length === NODES, waiting);
+      await until(async () => links.connected().length === shape.storageNodes, waiting);
       await links.holders.refresh();
     } catch (err) {
       await links.close();
       throw err;
     }
-    return new CachedPages(server, links, routers, tables, blocks, parseLsn(rows[0]!.lsn));
+    return new CachedPages(
+      server,
+      links,
+      routers,
+      tables,
+      blocks,
+      parseLsn(rows[0]!.lsn),
+      isPooled,
+      bench.signal,
+    );
   }
 
   /** Starts a replica, which has practised, and has created the tables' files by reading their last blocks. */
   async addProber(roundTripUs: number, prefersHolders: boolean): Promise<Prober> {
     const metricsPort = await freePort();
-    const switches = { roundTripUs, preferredHolders: prefersHolders, hedgedReads: false };
+    const switches = {
+      roundTripUs,
+      preferredHolders: prefersHolders,
+      hedgedReads: false,
+      remoteMemory: 'always',
+    };
     const replica = await this.server.addReader('select 1', { compute: { metricsPort, switches } });
     const session = await replica.client();
     await session.query(
@@ -133,6 +161,7 @@ export class CachedPages {
     );
     const prober = { session, metricsPort, roundTripUs, prefersHolders, firstLocal: this.blocks - 1 };
     await this.readLocal(prober);
+    if (this.isPooled) await this.connect(prober);
     return prober;
   }
 
@@ -149,17 +178,35 @@ export class CachedPages {
   async readRemote(prober: Prober, depth: number): Promise<RemoteReads> {
     prober.firstLocal--;
     await this.warm(prober, depth);
-    const before = await this.hits();
+    const counter = this.isPooled ? 'pagesServed' : 'pageCacheHits';
+    const before = await this.total(counter);
     const us = await this.readLocal(prober);
-    const hits = Math.min(1, ((await this.hits()) - before) / TABLES);
+    const share = Math.min(1, ((await this.total(counter)) - before) / TABLES);
+    // A node never learns of a hit in its pool.
+    if (this.isPooled) return { us, roundTripUs: prober.roundTripUs, hits: 1 - share };
     const metrics = await metricsAt(prober.metricsPort);
     const lateUs = microseconds(metrics, 'aurora_compute_pretended_round_trip_late_seconds');
-    return { us, roundTripUs: prober.roundTripUs + lateUs, hits };
+    return { us, roundTripUs: prober.roundTripUs + lateUs, hits: share };
   }
 
   /** Safe to repeat. */
   close(): Promise<void> {
     return this.links.close();
+  }
+
+  /** Waits until the compute can read the pool, and has the names of the tables' pages. */
+  private async connect(prober: Prober): Promise<void> {
+    const isConnected = async (): Promise<boolean> =>
+      valueOf(await metricsAt(prober.metricsPort), 'aurora_compute_remote_memory_pools') > 0;
+    await until(isConnected, {
+      failure: 'the compute does not reach remote memory',
+      timeoutMs: TIMEOUT_MS,
+      signal: this.signal,
+    });
+    for (let i = 0; i < NAMING_READS; i++) {
+      prober.firstLocal--;
+      await this.readLocal(prober);
+    }
   }
 
   /** Reads the working set at random, as other computes with the same switch would. */
@@ -175,8 +222,8 @@ export class CachedPages {
     if (size > CACHE_PAGES) for (let i = 0; i < WARMING_READS; i++) await read(randomInt(size));
   }
 
-  private async hits(): Promise<number> {
+  private async total(counter: string): Promise<number> {
     const statuses = await Promise.all(this.links.connected().map((node) => node.status()));
-    return statuses.reduce((sum, { metrics }) => sum + metrics['pageCacheHits']!, 0);
+    return statuses.reduce((sum, { metrics }) => sum + metrics[counter]!, 0);
   }
 }
