@@ -116,6 +116,12 @@ export const LONG_TIER = {
   jobs: { program: 'test/api/jobs.ts' },
   tools: { program: 'test/gateway/tools.ts' },
   arm64: { command: ['test/arm64/run.sh'] },
+  ...Object.fromEntries(
+    ['systemd', 'containers', 'kubernetes', 'alerts'].map((part) => [
+      part,
+      { program: 'test/deploy/run.ts', args: [part] },
+    ]),
+  ),
   ...Object.fromEntries(Object.entries(SOAKS).map(([name, job]) => [`soak-${name}`, job])),
 };
 

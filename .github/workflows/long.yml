@@ -47,6 +47,12 @@ jobs:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
       - run: sudo apt-get update && sudo apt-get install -y iproute2 jq pgbouncer
+      - name: Install the runtimes of the templates
+        if: contains(fromJSON('["systemd", "containers", "kubernetes", "alerts"]'), matrix.part)
+        run: |
+          sudo apt-get install -y --no-install-recommends mmdebstrap debian-archive-keyring catatonit systemd-container \
+            podman runc netavark aardvark-dns iptables prometheus
+          micromamba create -qy -p "$RUNNER_TEMP/runtimes" -c conda-forge kubernetes-server kubernetes-client etcd docker-compose
       # As root and outside the home directory, for the reasons in ci.yml.
       - name: Run the part
         shell: bash
@@ -55,7 +61,7 @@ jobs:
         run: |
           sudo cp -r . /opt/openaurora
           cd /opt/openaurora
-          sudo env "PATH=$RUNNER_TEMP/bin:$PATH" npm run test:long -- "$PART" 2>&1 | tee "$RUNNER_TEMP/output.log"
+          sudo env "PATH=$RUNNER_TEMP/bin:$RUNNER_TEMP/runtimes/bin:$PATH" npm run test:long -- "$PART" 2>&1 | tee "$RUNNER_TEMP/output.log"
       - uses: actions/upload-artifact@v4
         if: always()
         with:
