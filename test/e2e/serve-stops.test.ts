@@ -80,7 +80,10 @@ describe('a host that stops', function () {
     };
     for (const host of MEMBERS) served.hosts.export(host, settings);
     served.hosts.export(1, { AURORA_DRAIN: '3600' });
-    await start(...MEMBERS);
+    await start(...MEMBERS).catch(async (err: unknown) => {
+      console.error(await served.describe());
+      throw err;
+    });
     await served.sql(1, 'create table written (id int primary key)');
   });
   after(() => served?.destroy());
@@ -227,6 +230,12 @@ thoroughSuite('a host that stops while it follows another server', function () {
     await hosts.aurora(SOURCE, 'start');
     const onSource = (sql: string): Promise<string> => hosts.aurora(SOURCE, 'psql', '-qc', sql);
     await onSource(`alter role postgres password '${PASSWORD}'; create table written (id int)`);
+    const rules = `$(aurora psql -AtXc 'show data_directory')/pg_hba.conf`;
+    const admitted = await hosts.shell(
+      SOURCE,
+      `echo 'host replication all samenet scram-sha-256' >> "${rules}" && aurora reload`,
+    );
+    assert.equal(admitted.status, 0, admitted.output);
     const follow = ['follow', 'start', `postgresql://postgres@${hosts.address(SOURCE)}/postgres`];
     await hosts.aurora(1, ...follow, '--checkpoint', 'fast');
     await hosts.aurora(1, 'stop');
