@@ -1,0 +1,166 @@
+/** The page pool under real computes, with every hit compared with the page that storage builds. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { statusText } from '../../src/cli/status-text.js';
+import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
+import { eventually, TestCluster } from '../helpers/cluster.js';
+
+const ROWS = 20_000;
+const DIGEST = `select md5(string_agg(id || ':' || n, ',' order by id)) as digest from t`;
+const SETTINGS = { shared_buffers: '2MB', autovacuum: 'off', max_parallel_workers_per_gather: '0' };
+
+describe('e2e: the page pool', function () {
+  this.timeout(240_000);
+  const environment = { ...process.env };
+  let cluster: TestCluster;
+  let scratch: string;
+  let differences: string;
+  let blocks = 0;
+  let second: TestCluster;
+
+  before(async () => {
+    scratch = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-pool-'));
+    fs.chmodSync(scratch, 0o711);
+    differences = path.join(scratch, 'differences');
+    Object.assign(process.env, { AURORA_POOL_SIZE: '64MB', AURORA_POOL_CHECK: differences });
+    cluster = await TestCluster.start({ storageNodes: 1, settings: SETTINGS });
+    await cluster.sql(`create table t (id int primary key, n int not null, filler text not null);
+      insert into t select g, 0, repeat('x', 300) from generate_series(1, ${ROWS}) g`);
+    blocks = Number((await cluster.sql(`select pg_relation_size('t') / 8192 as n`))[0]!['n']);
+  });
+  after(async () => {
+    await cluster?.destroy();
+    for (const name of ['AURORA_POOL_SIZE', 'AURORA_POOL_CHECK', 'AURORA_POOL_DIR']) delete process.env[name];
+    Object.assign(process.env, environment);
+    fs.rmSync(scratch, { recursive: true, force: true });
+  });
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
+    assert.equal(fs.existsSync(differences) ? fs.readFileSync(differences, 'utf8') : '', '');
+  });
+
+  const digest = async (of: TestCluster): Promise<unknown> => (await of.sql(DIGEST))[0]!['digest'];
+  const hits = async (of: TestCluster): Promise<number> => (await of.status()).computes[0]!.pages!.poolHits!;
+  const mostAreHits = (of: TestCluster): Promise<unknown> =>
+    eventually('most blocks come from the pool', async () => (await hits(of)) > blocks / 2);
+
+  function poolFiles(directory = defaultPoolDirectory()): string[] {
+    const owner = fs.realpathSync(path.dirname(cluster.storageNodes[0]!.dir));
+    return poolsIn(directory).flatMap((pool) => (pool.owner === owner ? [pool.file] : []));
+  }
+
+  async function startCold(): Promise<void> {
+    await cluster.eraseCompute();
+    await cluster.start();
+  }
+
+  it('gives a branch the pages that another has read, although the parent has changed between them', async () => {
+    const first = await cluster.branch('first');
+    const before = await digest(cluster);
+    assert.equal(await digest(first), before);
+    await cluster.sql('update t set n = 1 where id % 400 = 0');
+    const expected = await digest(cluster);
+    second = await cluster.branch('second');
+    await cluster.sql('update t set n = 2 where id % 700 = 0');
+    const onDisk = second.bytesOnDisk();
+    assert.equal(await digest(second), expected);
+    await mostAreHits(second);
+    await second.sql('checkpoint');
+    const added = (second.bytesOnDisk() - onDisk) / 8192;
+    assert.ok(added < blocks / 2, `${added} of ${blocks} blocks went to the disk of the branch`);
+    assert.equal(await digest(first), before);
+    await first.stop();
+    assert.match(
+      statusText(await second.status()),
+      /^page pool: \S+ MB of 64 MB; [1-9]\d+ hits, \d+ misses$/m,
+    );
+  });
+
+  it('loses no change that a branch makes to a page from the pool', async () => {
+    await second.sql('update t set n = 7 where id % 50 = 1; checkpoint');
+    const count = async (): Promise<unknown> =>
+      (await second.sql('select count(*)::int from t where n = 7'))[0]!['count'];
+    assert.deepEqual([await count(), await count()], [ROWS / 50, ROWS / 50]);
+    await second.sql('vacuum t');
+    await second.amcheck();
+  });
+
+  it('is closed to an ordinary role, even one that may call pg_read_binary_file', async () => {
+    const [file] = poolFiles();
+    assert.equal(fs.statSync(file!).mode & 0o027, 0);
+    assert.equal(fs.statSync(path.dirname(file!)).mode & 0o066, 0);
+    await second.sql(
+      'create role preview login; grant execute on function pg_read_binary_file(text) to preview',
+    );
+    const client = await second.client('postgres', 'preview');
+    for (const name of [file, '/proc/self/fd/3', '../maps/pool'])
+      await assert.rejects(client.query('select pg_read_binary_file($1)', [name]), { code: '42501' });
+    await second.stop();
+  });
+
+  it('costs only time when it is overwritten, truncated or deleted under a running compute', async () => {
+    const expected = await digest(cluster);
+    const branch = await cluster.branch('third');
+    assert.equal(await digest(branch), expected);
+    await mostAreHits(branch);
+    const [file] = poolFiles();
+    const { size } = fs.statSync(file!);
+    const fd = fs.openSync(file!, 'r+');
+    for (let at = size - 8192 + 8000; at > size / 64; at -= 2 * 8192) fs.writeSync(fd, 'torn', at);
+    fs.closeSync(fd);
+    assert.equal(await digest(branch), expected);
+    await branch.stop();
+    for (const damage of [
+      (): void => fs.truncateSync(file!, 0),
+      (): void => fs.rmSync(file!, { force: true }),
+    ]) {
+      await branch.eraseCompute();
+      await branch.start();
+      await branch.sql('select * from t where id in (1, 1000, 2000, 3000, 15000, 16000)');
+      damage();
+      assert.equal(await digest(branch), expected);
+      await branch.stop();
+    }
+  });
+
+  it('leaves no shared memory after a stop, even an immediate one', async () => {
+    for (const mode of ['immediate', 'fast'] as const) {
+      await cluster.stop();
+      await startCold();
+      await digest(cluster);
+      assert.equal(poolFiles().length, 1);
+      await cluster.stop(mode);
+      assert.deepEqual(poolFiles(), []);
+      await cluster.start();
+    }
+  });
+
+  it('outlasts a clean stop in a directory of its own, but not storage that was put back', async () => {
+    const directory = (process.env['AURORA_POOL_DIR'] = path.join(scratch, 'pool'));
+    await cluster.stop();
+    await startCold();
+    const expected = await digest(cluster);
+    await cluster.stop();
+    const { dir } = cluster.storageNodes[0]!;
+    const saved = path.join(scratch, 'saved');
+    fs.cpSync(dir, saved, { recursive: true });
+    await startCold();
+    assert.equal(await digest(cluster), expected);
+    await mostAreHits(cluster);
+
+    await cluster.sql('update t set n = 3 where id % 10 = 0');
+    await cluster.stop();
+    await startCold();
+    await digest(cluster);
+    await cluster.stop();
+    fs.rmSync(dir, { recursive: true });
+    fs.renameSync(saved, dir);
+    assert.equal(poolFiles(directory).length, 1);
+    await startCold();
+    assert.equal(await hits(cluster), 0);
+    assert.equal(await digest(cluster), expected);
+    assert.ok((await hits(cluster)) < blocks / 2);
+  });
+});
