@@ -167,7 +167,7 @@ class Project {
   /** Replaces one container after the other, with the manual's command. */
   roll(): Promise<void> {
     return whileWriting(GATEWAYS, async () => {
-      for (const service of SERVICES) {
+      for (const service of SERVICES.toReversed()) {
         await this.compose(`up --detach --force-recreate ${service}`);
         await this.ready(service);
       }
