@@ -4,6 +4,7 @@ import type { BranchService } from '../api/client/branches.js';
 import type { Access } from '../cluster/branches/access.js';
 import type { Urls } from '../cluster/branches/url.js';
 import { DbError } from '../engine/errors.js';
+import { MAIN } from '../storage/branch-row.js';
 import { removeOnFailure, type Whereabouts } from './leftovers.js';
 import type { Branch, BranchOptions, Cluster } from './types.js';
 
@@ -25,7 +26,7 @@ export class ClusterBranches implements Cluster {
   async branch(name: string, options: Pick<BranchOptions, 'database' | 'role'> = {}): Promise<Branch> {
     const { url, jdbcUrl, connection, label } = await this.branches.get(name, options);
     if (url !== null && jdbcUrl !== null && connection !== null)
-      return this.handleOf(name, this.urlsOf({ url, jdbcUrl, connection }, label));
+      return this.handleOf(name, label, this.urlsOf({ url, jdbcUrl, connection }, label));
     throw new DbError('BRANCH_NO_URL', `there is no URL for branch "${name}"`, {
       reaction: 'usage',
       hint: 'It is unfinished, has no server on this host, or is not available to a restricted API key.',
@@ -91,25 +92,36 @@ export class ClusterBranches implements Cluster {
     const { whereabouts: of } = this;
     const isTemporary =
       temporary ?? (this.hasGateway && given === undefined && options.expiresAt === undefined);
-    const watch = async (): Promise<(() => void) | undefined> =>
-      isTemporary && of !== null ? removeOnFailure({ branch: name, of }) : undefined;
+    const watch = async (label?: string): Promise<(() => void) | undefined> =>
+      isTemporary && of !== null ? removeOnFailure({ branch: name, label, of }) : undefined;
     // A given name may be that of someone else's branch. A random one stays listed after an error, which may leave it.
-    let forget = given === undefined ? await watch() : undefined;
+    const forgetName = given === undefined ? await watch() : undefined;
     const made = await this.branches.create(name, { ...options, password, ifNotExists });
-    if (given !== undefined && made.isNew) forget = await watch();
-    const branch = this.handleOf(name, this.urlsOf(made, made.branch.label), forget);
-    if (made.isNew || given === undefined) this.created.add(branch);
+    const { label } = made.branch;
+    const isOurs = made.isNew || given === undefined;
+    const forget = isOurs ? await watch(label) : undefined;
+    forgetName?.();
+    const branch = this.handleOf(name, label, this.urlsOf(made, label), forget);
+    if (isOurs) this.created.add(branch);
     return branch;
   }
 
-  private handleOf(name: string, { url, jdbcUrl }: Urls, onDeleted?: () => void): Branch {
+  private handleOf(name: string, label: string, { url, jdbcUrl }: Urls, onDeleted?: () => void): Branch {
+    // The URLs stay with a branch that is renamed, and its former name may have passed to another.
+    const nameNow = async (): Promise<string | null> => (name === MAIN ? name : this.branches.nameOf(label));
     const branch: Branch = {
       name,
       url,
       jdbcUrl,
-      reset: async () => void (await this.branches.reset(name)),
+      reset: async () => {
+        const now = await nameNow();
+        if (now === null)
+          throw new DbError('BRANCH_UNKNOWN', `branch "${name}" has been deleted`, { reaction: 'usage' });
+        await this.branches.reset(now);
+      },
       delete: async () => {
-        await this.branches.delete(name, { ifExists: true });
+        const now = await nameNow();
+        if (now !== null) await this.branches.delete(now, { ifExists: true });
         this.created.delete(branch);
         onDeleted?.();
       },

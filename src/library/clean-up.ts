@@ -8,9 +8,10 @@ import { removeTemporary } from './temporary.js';
 
 async function remove(leftover: Leftover): Promise<void> {
   if ('temporaryDirectory' in leftover) return removeTemporary(leftover.temporaryDirectory);
-  const { branch, of } = leftover;
+  const { branch, label, of } = leftover;
   const branches = typeof of === 'string' ? new ClusterManager(of).branches : new RemoteBranches(of);
-  await branches.delete(branch, { ifExists: true });
+  const name = label === undefined ? branch : await branches.nameOf(label);
+  if (name !== null) await branches.delete(name, { ifExists: true });
 }
 
 // Whoever read it may have been killed, too.

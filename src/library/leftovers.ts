@@ -14,7 +14,8 @@ export type Whereabouts = string | ApiOptions;
 
 export type Leftover =
   | { readonly temporaryDirectory: string }
-  | { readonly branch: string; readonly of: Whereabouts };
+  /** Once the branch's `label` is known, its name no longer counts. */
+  | { readonly branch: string; readonly label: string | undefined; readonly of: Whereabouts };
 
 /**
  * It runs in the background of its shell, so that it is no descendant for tools that kill a tree of processes. The

@@ -6,6 +6,7 @@ import { promises as fs } from 'node:fs';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
 import { ApiKeys } from '../../src/api/store/keys.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { packageRoot } from '../../src/engine/package-root.js';
 import { openCluster, type LocalCluster } from '../../src/index.js';
@@ -106,6 +107,25 @@ describe('a program that does not close what it has made', function () {
     // The clean-up shares its standard error, so that is closed when both have ended.
     assert.deepEqual(await once(child, 'close'), [0, null]);
     await (await shared.branch(name)).delete();
+  });
+
+  it('resets and loses the branch that it has made, and not one that has taken its name', async () => {
+    const { branches } = new ClusterManager(shared.directory);
+    const { child } = await run(
+      `await (${open()}).createBranch({ name: 'own', temporary: true }); return null;`,
+    );
+    const handle = await shared.branch('own');
+    await branches.rename('own', 'renamed');
+    await branches.rename('kept', 'own');
+    const { volumeId } = await branches.get('own');
+    await handle.reset();
+    child.stdin!.end('1');
+    await once(child, 'close');
+    await handle.delete();
+    await assert.rejects(handle.reset(), { code: 'BRANCH_UNKNOWN' });
+    assert.deepEqual(await shared.branchNames(), ['own']);
+    assert.equal((await branches.get('own')).volumeId, volumeId);
+    await branches.rename('own', 'kept');
   });
 
   it('loses only its temporary branch behind an API server when it fails', async () => {

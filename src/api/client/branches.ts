@@ -38,7 +38,7 @@ type Restored = Pick<RestoredBranch, 'branch' | 'from' | 'keptAs'>;
 /** What both a ClusterManager's `branches` and RemoteBranches can do. */
 export interface BranchService extends Pick<
   Branches,
-  'create' | 'list' | 'get' | 'rename' | 'protect' | 'setExpiration' | 'delete'
+  'create' | 'list' | 'get' | 'nameOf' | 'rename' | 'protect' | 'setExpiration' | 'delete'
 > {
   reset(name: string, options?: ResetOptions): Promise<Restored>;
   restore(name: string, source: string, options?: ResetOptions): Promise<Restored>;
@@ -103,6 +103,10 @@ export class RemoteBranches implements BranchService {
 
   async list(options: OperationOptions = {}): Promise<ListedBranch[]> {
     return (await this.all(options, { aurora: 'true' })).flatMap(({ aurora }) => aurora ?? []);
+  }
+
+  async nameOf(label: string): Promise<string | null> {
+    return (await this.list()).find((one) => one.label === label)?.name ?? null;
   }
 
   /** The URL is null if the key may not connect to the branch, or has no role there. */

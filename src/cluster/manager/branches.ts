@@ -139,6 +139,11 @@ export class Branches {
     return (await import('../branches/entries.js')).branchEntries(this.scope.root);
   }
 
+  /** Returns the present name of the branch with this label; null if it has been deleted. */
+  async nameOf(label: string): Promise<string | null> {
+    return (await this.entries()).find((one) => one.label === label)?.name ?? null;
+  }
+
   /** The address and state of a branch's primary; null if it has none. */
   async server(name: string): Promise<BranchServer | null> {
     return (await import('../branches/entries.js')).branchServer(this.scope.root, name);
