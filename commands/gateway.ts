@@ -73,7 +73,7 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
     }),
     advertise: addressFlag({
       description:
-        'with --branches: its address in the URLs of branches (default: --domain or --listen, and --port)',
+        'with --branches: its address in the URLs of branches (default: --listen and --port; --domain, unless it listens on loopback)',
       dependsOn: ['branches'],
     }),
     'no-announce': Flags.boolean({

@@ -303,6 +303,13 @@ describe("the limits of a gateway's SQL port", function () {
     );
   });
 
+  it('refuse a read-only session to a request that asks for a writable one', async () => {
+    const url = `${urlOf()}?target_session_attrs=read-write`;
+    assert.deepEqual(await neon(url)`select 1 as one`, [{ one: 1 }]);
+    const readOnly = neon(`${url}&options=-c%20default_transaction_read_only%3Don`);
+    await assert.rejects(readOnly`select 1`, { code: '08001', message: 'session is read-only' });
+  });
+
   thorough('close connections that are too slow', async () => {
     const reader = connect(request(`select repeat('x', ${SIZE - 1000})`)).pause();
     const slow = [connect(), connect('POST /sql HTTP/1.1\r\n'), connect(head(100), '{')];

@@ -15,7 +15,7 @@ const OWN = ['user', 'password', 'host', 'fallback_application_name', 'connect_t
 /** Those that concern only a client's own TCP connections and pool. The same URL serves tools that have these. */
 const OF_CLIENT =
   /^(port|ssl|ssl(mode|rootcert|negotiation|sni|accept)|uselibpqcompat|channel_binding|gssencmode|keepalives(_idle|_interval|_count)?|tcp_user_timeout|pgbouncer|connection_limit|pool_timeout|statement_cache_size)$/;
-/** Those that are accepted with the values that every request has anyway. */
+/** Those that are accepted only with these values. */
 const FIXED = new Map([
   ['client_encoding', /^utf-?8$/i],
   ['target_session_attrs', /^(any|primary|read-write)$/],
@@ -30,6 +30,8 @@ export interface Credentials {
   readonly password: string;
   /** The connection string's connect_timeout. */
   readonly timeoutMs?: number;
+  /** Its target_session_attrs is read-write. */
+  readonly mustWrite?: boolean;
 }
 
 /** `host`: the one in the client's connection string. Names below "localhost" need no domain and no DNS. */
@@ -85,6 +87,7 @@ export function credentialsInHeaders(headers: IncomingHttpHeaders, domain: strin
   return {
     ...credentialsOf(startupMessage(startup), password, given.get('host') || url.hostname, domain),
     ...(Number(seconds) > 0 && { timeoutMs: Number(seconds) * 1000 }),
+    ...(given.get('target_session_attrs') === 'read-write' && { mustWrite: true }),
   };
 }
 

@@ -23,6 +23,11 @@ const CANCELS_MAX = 5;
 
 export const CONNECTION_LOST = '08006';
 
+interface ParameterStatus {
+  readonly parameterName: string;
+  readonly parameterValue: string;
+}
+
 export interface Connected {
   readonly route: Route;
   readonly server: Target;
@@ -44,16 +49,18 @@ export class ServerSession implements Session {
   /** Sees each chunk from the server first, and returns whether pg gets it. */
   intercept: (chunk: Buffer) => boolean = () => true;
   private readonly stream: Duplex;
+  private readonly mustWrite: boolean;
   private wasAskedForPassword = false;
   private failure: pg.DatabaseError | null = null;
   private leaving: Promise<void> | null = null;
 
   constructor(
     { route, server, socket }: Connected,
-    { packet, role, password }: Credentials,
+    { packet, role, password, mustWrite = false }: Credentials,
     private readonly say: (line: string) => void,
   ) {
     [this.route, this.server, this.socket] = [route, server, socket];
+    this.mustWrite = mustWrite;
     this.stream = new Duplex({
       read: () => undefined,
       writev: (chunks, done) => {
@@ -108,6 +115,11 @@ export class ServerSession implements Session {
       void this.leave(refused({ sqlstate: '54000', message: 'the server sent too much during the login' }));
       return false;
     };
+    let isReadOnly = false;
+    this.client.connection.on('parameterStatus', (status: ParameterStatus) => {
+      if (status.parameterName === 'default_transaction_read_only')
+        isReadOnly = status.parameterValue === 'on';
+    });
     try {
       await this.client.connect();
       if (!this.wasAskedForPassword)
@@ -115,6 +127,12 @@ export class ServerSession implements Session {
           sqlstate: '08004',
           message: 'the server did not ask for a password',
           hint: "Use scram-sha-256 instead of trust for the gateway's address in pg_hba.conf.",
+        });
+      if (this.mustWrite && isReadOnly)
+        throw refused({
+          sqlstate: '08001',
+          message: 'session is read-only',
+          hint: 'The connection string has target_session_attrs=read-write.',
         });
     } catch (err) {
       const reason = this.explain(err);
