@@ -115,6 +115,7 @@ export const LONG_TIER = {
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
   tools: { program: 'test/gateway/tools.ts' },
+  fabric: { command: ['test/fabric/run.sh'] },
   arm64: { command: ['test/arm64/run.sh'] },
   ...Object.fromEntries(
     ['systemd', 'containers', 'kubernetes', 'alerts'].map((part) => [
