@@ -401,7 +401,7 @@ export class ComputeDaemon {
         await others.reachable(signal);
         return answered(await others.overtaken(step.epoch));
       case 'await-successor':
-        return answered(await others.succeeded(step.successor, step.epoch, signal));
+        return answered(await others.succeeded(step.successor, step.epoch, this.lifecycle.isLeaving, signal));
       case 'await-reports':
         await others.answered(signal);
         return DONE;

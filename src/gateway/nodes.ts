@@ -187,7 +187,9 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     const heard = mergeReports(this.reports()).filter((compute) => isHeard(compute, DEFAULT_FAILOVER_TIMES));
     const primary = primaryOf(heard);
     const ours = heard.filter(({ name }) => own.includes(name));
-    const mayWait = primary === null || primary.state === 'asleep' || primary.resigned === 'stopped';
+    const hasNone = primary === null || primary.state === 'asleep' || primary.resigned === 'stopped';
+    // Otherwise a rolling update would stop the successor's host in the middle of its promotion.
+    const mayWait = hasNone && !heard.some(({ state }) => state === 'promoting');
     if (own.length === 0 || mayWait || ours.some(({ state }) => state === 'running')) return [];
     return own.map(
       (name) => `compute "${name}" is ${ours.find((one) => one.name === name)?.state ?? 'not running'}`,

@@ -56,6 +56,7 @@ describe("a gateway's own storage node", () => {
     for (const [heard, problems] of [
       [[starting], []],
       [[starting, { ...primary, ageMs: 9000 }], []],
+      [[starting, knownCompute('theirs', { state: 'promoting' })], ['compute "ours" is starting']],
       [[starting, primary], ['compute "ours" is starting']],
       [[primary], ['compute "ours" is not running']],
       [[knownCompute('ours'), primary], []],

@@ -20,6 +20,8 @@ const ANSWER_MS = 2000;
 const SUCCESSOR_HEARTBEAT_MS = 1500;
 /** How long a primary that hands over waits for a live successor, before it becomes the primary again. */
 const SUCCESSION_MS = 20_000;
+/** Longer than its host takes to stop, or it would fence a slow successor only to be stopped itself. */
+const LEAVING_SUCCESSION_MS = 120_000;
 const POLL_MS = 50;
 
 /** A compute's view of the others in its cluster, from the storage nodes' answers to its heartbeats. */
@@ -89,9 +91,9 @@ export class OtherComputes {
    * Waits until there is a primary with a newer epoch than ours. Returns false if `successor` has exited or
    * did not take over in time, or if we are stopping.
    */
-  async succeeded(successor: string, epoch: number, stop: AbortSignal): Promise<boolean> {
+  async succeeded(successor: string, epoch: number, isLeaving: boolean, stop: AbortSignal): Promise<boolean> {
     const { config, log } = this.context;
-    const deadline = performance.now() + SUCCESSION_MS;
+    const deadline = performance.now() + (isLeaving ? LEAVING_SUCCESSION_MS : SUCCESSION_MS);
     const ended = (): boolean => {
       const { readQuorum } = knownQuorum(this.context);
       return hasEnded(this.beacon.reports(), successor, readQuorum, config.failover);
