@@ -181,3 +181,8 @@ async function removeEntries(directory: string, goes: (name: string) => boolean)
  * agent's socket is named after its compute, whose name has up to 32 characters.
  */
 export const MAX_SOCKET_DIR = 107 - '/.s.agent-'.length - 32;
+
+/** The file that names the server which main follows. `directory`: ClusterLayout.follow. */
+export function sourceFileIn(directory: string): string {
+  return path.join(directory, 'source.json');
+}

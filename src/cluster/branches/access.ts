@@ -1,4 +1,6 @@
 /** How clients reach a branch: the address of its primary, and the role, password and database of its URL. */
+import { existsSync } from 'node:fs';
+import { sourceFileIn } from '../../compute/dirs.js';
 import { announcedGateways, type Announcement } from '../../gateway/announcement.js';
 import { isLoopback } from '../../net/tls.js';
 import { Cluster } from '../directory/cluster.js';
@@ -95,7 +97,9 @@ export function accessAt(root: string, address: Address, wanted: AccessOptions =
     database: wanted.database ?? entry?.database ?? DEFAULT_DATABASE,
   };
   const access = { ...urlsOf(connection), connection };
-  const gateway = gatewayOf(home);
+  // A follower's main has no primary, to which the gateway's port would lead.
+  const isFollower = !isBranch && existsSync(sourceFileIn(clusterLayout(home).follow));
+  const gateway = isFollower ? null : gatewayOf(home);
   const branch = isBranch ? entry : { name: MAIN, volumeId };
   return gateway && branch ? throughGateway(access, gateway, labelOf(branch)) : access;
 }

@@ -16,6 +16,7 @@ import { syncPath } from '../../engine/sync-path.js';
 import { addressText } from '../../net/routes.js';
 import { connect } from '../../psql/connection/connect.js';
 import { resolveConnection, type ResolvedConnection } from '../../psql/connection/options.js';
+import { sourceFileIn } from '../dirs.js';
 import { sessionOptions } from '../postgres/session-settings.js';
 import { sqlstateOf } from '../postgres/some-database.js';
 import { ReplicationClient } from './client.js';
@@ -44,16 +45,15 @@ export interface Source {
 
 type Address = Pick<Source, 'connection'>;
 
-const fileIn = (directory: string): string => path.join(directory, 'source.json');
-
 /** Null if this host has none. Throws USAGE_CONFIG. */
 export async function readSource(directory: string | null): Promise<Source | null> {
-  const text = directory === null ? null : await unlessAbsent(fs.readFile(fileIn(directory), 'utf8'), null);
+  const text =
+    directory === null ? null : await unlessAbsent(fs.readFile(sourceFileIn(directory), 'utf8'), null);
   try {
     return text === null ? null : (JSON.parse(text) as Source);
   } catch {
     // The parser's message would quote the password.
-    throw new DbError('USAGE_CONFIG', `"${fileIn(directory!)}" is damaged`, {
+    throw new DbError('USAGE_CONFIG', `"${sourceFileIn(directory!)}" is damaged`, {
       hint: 'Remove it, and give the source again: aurora follow start URL',
     });
   }
@@ -68,8 +68,8 @@ export async function makePrivate(directory: string): Promise<void> {
 /** Durably stores the source, or forgets it. */
 export async function writeSource(directory: string, source: Source | null): Promise<void> {
   await makePrivate(directory);
-  if (source) return replaceFile(fileIn(directory), JSON.stringify(source), { isShared: true });
-  await fs.rm(fileIn(directory), { force: true });
+  if (source) return replaceFile(sourceFileIn(directory), JSON.stringify(source), { isShared: true });
+  await fs.rm(sourceFileIn(directory), { force: true });
   await syncPath(directory);
 }
 
