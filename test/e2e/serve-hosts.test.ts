@@ -74,6 +74,7 @@ describe('aurora serve on three hosts', function () {
     volume = await served.assertOneCluster();
     await write(3);
     await served.hosts.aurora(2, 'branch', 'create', 'kept', '--no-compute');
+    await served.hosts.aurora(2, 'branch', 'create', 'dozing', '--suspend-after', '1s');
     for (const host of MEMBERS) assert.doesNotMatch(served.output(host), new RegExp(`${SECRET}|${PASSWORD}`));
   });
 
@@ -100,7 +101,9 @@ describe('aurora serve on three hosts', function () {
       await write(host);
     }
     assert.equal(await served.assertOneCluster(), volume);
-    assert.equal(await served.hosts.aurora(1, 'psql', '--branch', 'kept', '-Atc', 'table written'), '1\n');
+    // One has never had a server, and the other's was asleep on a host that has lost its volume.
+    for (const branch of ['kept', 'dozing'])
+      assert.equal(await served.hosts.aurora(1, 'psql', '--branch', branch, '-Atc', 'table written'), '1\n');
   });
 
   it('does not let an older volume outvote the only host that has the last commit', async () => {
