@@ -27,7 +27,7 @@ import {
 const TOKEN_FILE = 'pool-token';
 /** The nodes' tokens, in the header's block. */
 const TOKENS = { at: 1024, count: 96, bytes: 32 } as const;
-/** How long a node may go on using a file that has been removed. Its pages are right, but nobody finds them. */
+/** How long a node may still use a file that has been removed. Its pages are right, but nobody finds them. */
 const CHECK_MS = 1000;
 const COMPLAIN_MS = 600_000;
 const DEFAULT_BYTES_MAX = 4 * 1024 ** 3;
