@@ -111,6 +111,7 @@ export const LONG_TIER = {
   'chaos-spread': { program: 'test/chaos/run.ts', args: ['--spread'] },
   hosts: { program: 'test/hosts/run.ts' },
   rolling: { program: 'test/hosts/rolling.ts' },
+  forming: tests({ KILLS: '50' }, 'e2e/serve-kills.test'),
   regions: { program: 'test/hosts/regions.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
