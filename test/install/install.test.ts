@@ -163,10 +163,10 @@ describe('installed by npm', function () {
       ]);
     const user = await ordinaryUser(path.join(dir, 'serverless'), [NODE_BIN, '/usr/bin', '/bin']);
     const options = { ...user, env: { ...user.env, TMPDIR: user.cwd } };
-    const before = await fs.readdir(user.cwd);
     const { stdout } = await run(process.execPath, [path.join(project, 'bank.test.mjs')], options);
     assert.match(stdout, /^. pass 2$/m);
-    assert.deepEqual([await fs.readdir(user.cwd), await processesWith(user.cwd)], [before, []]);
+    // That directory is also the user's home, where the page-in library is kept for all clusters.
+    assert.deepEqual([await fs.readdir(user.cwd), await processesWith(user.cwd)], [['.cache'], []]);
   });
 
   it('a copy of an example that cannot import the library is told how to get it, and that helps', async () => {
