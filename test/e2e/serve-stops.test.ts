@@ -141,7 +141,12 @@ describe('a host that stops', function () {
     await stop(2);
     assert.equal(await primary(3, '--branch dev'), 3);
     await write(1);
-    await hosts.aurora(3, 'branch', 'delete', 'dev');
+    // A compute counts as running until its last heartbeat is a few seconds old.
+    await served.until(3, 'deletes the branch', async () => {
+      const { status, output } = await hosts.shell(3, 'aurora branch delete dev');
+      if (status !== 0) assert.match(output, /is on another host/);
+      return status === 0;
+    });
     await start(2);
   });
 
