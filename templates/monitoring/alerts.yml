@@ -167,4 +167,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The gateway {{ $labels.instance }} is full, or has no server for its clients"
-          description: "aurora status shows whether there is a primary; otherwise raise --max-connections"
+          description: "aurora status shows whether there is a primary; otherwise raise the gateway's limit on connections"

@@ -199,7 +199,7 @@ describe('demand paging in the daemon', () => {
 
     it('hangs up on an invalid request', async () => {
       const huge = request(3, 'postgresql.auto.conf', 0, 0x7fffffff);
-      for (const bytes of [Buffer.from('GET / HTTP/1.1\r\n\r\n'), request(9, FILE, 0, 1), huge])
+      for (const bytes of [Buffer.from('GET / HTTP/1.1\r\n\r\n'), request(99, FILE, 0, 1), huge])
         assert.deepEqual(await exchange(bytes, 1), []);
       assert.equal((await exchange(request(1, FILE, 3, 1), 1)).length, 1, 'others are served on');
     });
