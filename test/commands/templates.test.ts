@@ -23,7 +23,10 @@ interface Service {
   volumes: string[];
 }
 
-type Flags = Record<string, { char?: string; aliases?: string[]; default?: unknown; env?: string }>;
+type Flags = Record<
+  string,
+  { char?: string; aliases?: string[]; allowNo?: boolean; default?: unknown; env?: string }
+>;
 
 /** Returns the words behind each `aurora` of a text, in comments and in commands. */
 function commandLines(text: string): string[][] {
@@ -60,8 +63,8 @@ describe('templates', () => {
         const { flags } = known[id]!;
         for (const word of words.filter((one) => /^--?[a-z]/i.test(one))) {
           const flag = Object.entries(flags).find(
-            ([long, { char, aliases = [] }]) =>
-              [long, ...aliases].includes(word.slice(2)) ||
+            ([long, { char, aliases = [], allowNo }]) =>
+              [long, ...aliases, ...(allowNo ? [`no-${long}`] : [])].includes(word.slice(2)) ||
               (char !== undefined && word.startsWith(`-${char}`)),
           );
           assert.ok(flag, `${line}: ${word}`);
