@@ -13,8 +13,8 @@ import {
 } from '../src/cluster/create/import-survey.js';
 import { findPostgres, type PgInstall } from '../src/compute/postgres/install.js';
 import { printable } from '../src/engine/printable.js';
-import { isConnectionString } from '../src/psql/connection/connection-string.js';
-import { resolveConnection } from '../src/psql/connection/options.js';
+import { isConnectionString } from '../src/pgwire/client/connection-string.js';
+import { resolveConnection } from '../src/pgwire/client/options.js';
 import { promptPassword } from '../src/terminal/progress.js';
 import { importNotice } from '../src/cluster/create/import-notice.js';
 import { shellWord } from '../src/cluster/shell-word.js';
@@ -103,7 +103,7 @@ while pages are read, and are off in the new cluster: storage nodes have their o
  * once.
  */
 async function connector(dsn: string): Promise<(database?: string) => Promise<pg.Client>> {
-  const { connect } = await import('../src/psql/connection/connect.js');
+  const { connect } = await import('../src/pgwire/client/connect.js');
   let password: Promise<string> | undefined;
   const options = {
     dbname: dsn,

@@ -2,7 +2,7 @@ import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag, managerOf } from '../src/cli/command.js';
 import { clientFlags } from '../src/cli/client-flags.js';
 import { defaultServer } from '../src/cluster/default-server.js';
-import { resolveConnection, type ServerAddress } from '../src/psql/connection/options.js';
+import { resolveConnection, type ServerAddress } from '../src/pgwire/client/options.js';
 import { ASLEEP, PING, PING_WORDS, ping, type PingResult } from '../src/pgwire/ping.js';
 import { timerMs } from '../src/engine/timers.js';
 

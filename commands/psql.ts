@@ -101,7 +101,7 @@ export default class Psql extends AuroraCommand {
   protected override async init(): Promise<void> {}
 
   async run(): Promise<void> {
-    const { rawArguments } = await import('../src/psql/text/raw-arguments.js');
+    const { rawArguments } = await import('../src/psql/raw-arguments.js');
     const { branchIn, runPsqlOn } = await import('../src/cli/run-psql.js');
     const argv = rawArguments(this.argv);
     const branch = await branchIn(argv);

@@ -2,7 +2,7 @@
 import { Args } from '@oclif/core';
 import type { SourceOptions } from '../cluster/follow/source-url.js';
 import { DbError } from '../engine/errors.js';
-import { parseConnectionString } from '../psql/connection/connection-string.js';
+import { parseConnectionString } from '../pgwire/client/connection-string.js';
 import { promptPassword } from '../terminal/progress.js';
 
 export const sourceArg = (description: string) => ({

@@ -1,6 +1,6 @@
 /** Finds the server in a cluster's directory, which clients use unless they name another. */
 import { DbError } from '../engine/errors.js';
-import type { DefaultServer } from '../psql/connection/options.js';
+import type { DefaultServer } from '../pgwire/client/options.js';
 import { Cluster } from './directory/cluster.js';
 
 /**

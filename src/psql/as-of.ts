@@ -3,8 +3,8 @@
  * psql does.
  */
 import { DbError } from '../engine/errors.js';
-import { parseConnectionString } from './connection/connection-string.js';
-import type { ConnectionOptions, DefaultServer } from './connection/options.js';
+import { parseConnectionString } from '../pgwire/client/connection-string.js';
+import type { ConnectionOptions, DefaultServer } from '../pgwire/client/options.js';
 import type { Session } from './session.js';
 
 export interface PointInTimeServer extends DefaultServer {

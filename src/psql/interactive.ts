@@ -9,7 +9,7 @@ import { renderPrompt } from './terminal/prompt.js';
 import { PSQL_VERSION, type Session } from './session.js';
 import { printNotifications } from './queries/send.js';
 import { editorOf } from './terminal/terminal.js';
-import { decodeText } from './text/text.js';
+import { decodeText } from '../pgwire/text/text.js';
 
 export async function runInteractive(session: Session, useReadline: boolean): Promise<number> {
   greet(session);

@@ -4,7 +4,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Readable, Writable } from 'node:stream';
-import { bytesOf, encodeText } from './text/text.js';
+import { bytesOf, encodeText } from '../pgwire/text/text.js';
 
 export interface PsqlIo {
   stdin: Readable;
@@ -205,21 +205,4 @@ export function canonicalPath(name: string): string {
   if (name === '') return name;
   const normal = path.normalize(name);
   return normal.length > 1 ? normal.replace(/\/+$/, '') : normal;
-}
-
-const REASONS: Record<string, string> = {
-  ENOENT: 'No such file or directory',
-  EACCES: 'Permission denied',
-  EISDIR: 'Is a directory',
-  ENOTDIR: 'Not a directory',
-  ENOSPC: 'No space left on device',
-  EROFS: 'Read-only file system',
-  EEXIST: 'File exists',
-  EMFILE: 'Too many open files',
-};
-
-/** strerror() of what a file operation threw. */
-export function systemReason(err: unknown): string {
-  const { code, message } = err as NodeJS.ErrnoException;
-  return (code !== undefined && REASONS[code]) || message;
 }

@@ -4,7 +4,7 @@
  */
 import fs from 'node:fs';
 import type { Readable } from 'node:stream';
-import { encodeText } from './text/text.js';
+import { encodeText } from '../pgwire/text/text.js';
 
 const CHUNK = 65536;
 

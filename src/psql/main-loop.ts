@@ -1,7 +1,8 @@
 /** Reads a script or a terminal line by line, collects statements, sends them, runs backslash commands. */
+import { systemReason } from '../pgwire/text/system-reason.js';
 import { ConditionalStack } from './conditional.js';
 import { INTERRUPT, type Answer } from './editor/interrupt.js';
-import { canonicalPath, systemReason } from './io.js';
+import { canonicalPath } from './io.js';
 import { FileLines, type LineSource } from './line-source.js';
 import { ScanInput } from './scan/input.js';
 import { scanHost } from './scan-host.js';

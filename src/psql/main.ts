@@ -4,6 +4,7 @@
  */
 import fs from 'node:fs';
 import os from 'node:os';
+import { systemReason } from '../pgwire/text/system-reason.js';
 import {
   assertNoServer,
   connectToPointInTime,
@@ -13,9 +14,9 @@ import {
   type StartPointInTime,
 } from './as-of.js';
 import { ConditionalStack } from './conditional.js';
-import { resolveConnection, type DefaultServer } from './connection/options.js';
+import { resolveConnection, type DefaultServer } from '../pgwire/client/options.js';
 import { errorMessage, isDbError } from '../engine/errors.js';
-import { expandTilde, FileSink, systemReason, type PsqlIo, type Sink } from './io.js';
+import { expandTilde, FileSink, type PsqlIo, type Sink } from './io.js';
 import { runFile } from './main-loop.js';
 import { parseCommandLine } from './options.js';
 import { setPrintOption } from './pset.js';

@@ -1,11 +1,11 @@
 /** Connections of a psql session: opening one, and finding a server again when it is gone. */
-import { localeEncoding } from './text/encoding.js';
-import type { ResolvedConnection } from './connection/options.js';
+import { localeEncoding } from '../pgwire/text/encoding.js';
+import type { ResolvedConnection } from '../pgwire/client/options.js';
 import { isDbError } from '../engine/errors.js';
 import { EXIT_LOST, PsqlExit, type Session } from './session.js';
-import { BEFORE_SESSION, formatServerMessage } from './connection/server-message.js';
-import { takeOver, Wire } from './connection/wire.js';
-import { connect } from './connection/connect.js';
+import { BEFORE_SESSION, formatServerMessage } from '../pgwire/client/server-message.js';
+import { takeOver, Wire } from '../pgwire/client/wire.js';
+import { connect } from '../pgwire/client/connect.js';
 
 /**
  * Connects, asking for a password where the session allows it; the server

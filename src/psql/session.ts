@@ -1,18 +1,19 @@
 /** The state of one psql: connection, variables, print options, where output goes. */
 import type pg from 'pg';
-import { StreamSink, expandTilde, openSink, runShell, systemReason, type PsqlIo, type Sink } from './io.js';
+import { systemReason } from '../pgwire/text/system-reason.js';
+import { StreamSink, expandTilde, openSink, runShell, type PsqlIo, type Sink } from './io.js';
 import { StreamLines, type LineSource } from './line-source.js';
 import { screenColumns, showText } from './print/pager.js';
-import { Pipeline, type PipelineStep } from './connection/pipeline.js';
+import { Pipeline, type PipelineStep } from './pipeline.js';
 import { printTable } from './print/table.js';
 import { defaultPrintOptions, type PrintOptions, type TableContent } from './print/types.js';
-import { formatServerMessage, type ServerMessage } from './connection/server-message.js';
+import { formatServerMessage, type ServerMessage } from '../pgwire/client/server-message.js';
 import { defaultSettings, type Settings } from './settings.js';
-import { decodeText, encodeText } from './text/text.js';
+import { decodeText, encodeText } from '../pgwire/text/text.js';
 import { Variables } from './variables.js';
 import { PSQL_VERSION, PSQL_VERSION_NUM } from './version.js';
-import type { Wire } from './connection/wire.js';
-import type { DefaultServer, ResolvedConnection } from './connection/options.js';
+import type { Wire } from '../pgwire/client/wire.js';
+import type { DefaultServer, ResolvedConnection } from '../pgwire/client/options.js';
 import type { ClusterState } from './cluster-state.js';
 
 export { PSQL_VERSION };

@@ -1,6 +1,7 @@
 /** The settings that psql's special variables control, and parsers for their values. */
+import type { MessageFormat } from '../pgwire/client/server-message.js';
 
-export interface Settings {
+export interface Settings extends MessageFormat {
   autocommit: boolean;
   onErrorStop: boolean;
   quiet: boolean;
@@ -15,8 +16,6 @@ export interface Settings {
   onErrorRollback: 'off' | 'on' | 'interactive';
   keywordCase: 'preserve-upper' | 'preserve-lower' | 'upper' | 'lower';
   histControl: 'none' | 'ignorespace' | 'ignoredups' | 'ignoreboth';
-  verbosity: 'default' | 'verbose' | 'terse' | 'sqlstate';
-  showContext: 'never' | 'errors' | 'always';
   showAllResults: boolean;
   hideCompression: boolean;
   hideTableAm: boolean;

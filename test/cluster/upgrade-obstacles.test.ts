@@ -7,7 +7,7 @@ import {
   nameObstacles,
 } from '../../src/cluster/upgrade/obstacles.js';
 import type { Survey } from '../../src/cluster/upgrade/survey.js';
-import { decodeText } from '../../src/psql/text/text.js';
+import { decodeText } from '../../src/pgwire/text/text.js';
 
 const SURVEY: Survey = {
   installUser: 'postgres',

@@ -11,9 +11,10 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
 const FLOORS = [
   ['src/engine'],
   ['src/pgwire'],
-  ['src/net', 'src/psql', 'src/terminal'],
+  ['src/net', 'src/terminal'],
   ['src/archive'],
-  ['src/storage', 'src/compute', 'src/gateway'],
+  // psql is beside the daemons, so that none of them can import it.
+  ['src/storage', 'src/compute', 'src/gateway', 'src/psql'],
   ['src/cluster'],
   ['src/inspect', 'src/experiment.ts', 'src/api'],
   ['src/library', 'src/serve'],

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { stripVTControlCharacters } from 'node:util';
 import fc from 'fast-check';
 import { highlight } from '../../src/psql/terminal/highlight.js';
-import { decodeText, encodeText } from '../../src/psql/text/text.js';
+import { decodeText, encodeText } from '../../src/pgwire/text/text.js';
 
 const ESC = String.fromCharCode(27);
 

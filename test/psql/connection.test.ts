@@ -7,12 +7,12 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { DbError } from '../../src/engine/errors.js';
-import { resolveConnection } from '../../src/psql/connection/options.js';
+import { resolveConnection } from '../../src/pgwire/client/options.js';
 import { parseCopy } from '../../src/psql/queries/copy-command.js';
 import { parsePattern } from '../../src/psql/describe/pattern.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
-import { connect } from '../../src/psql/connection/connect.js';
+import { connect } from '../../src/pgwire/client/connect.js';
 
 const CLUSTER = { host: '/clusters/a/run', port: 6000, user: 'owner' };
 

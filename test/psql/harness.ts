@@ -11,7 +11,7 @@ import { findPostgres } from '../../src/compute/postgres/install.js';
 import { onPath } from '../../src/compute/postgres/machine.js';
 import { DEFAULT_MAJOR } from '../../src/engine/majors.js';
 import { runPsql } from '../../src/psql/main.js';
-import { decodeText } from '../../src/psql/text/text.js';
+import { decodeText } from '../../src/pgwire/text/text.js';
 
 /** The original: the psql that comes with the server, or else the one on PATH. */
 async function findPsql(): Promise<string> {

@@ -4,7 +4,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
-import type { DefaultServer } from '../../src/psql/connection/options.js';
+import type { DefaultServer } from '../../src/pgwire/client/options.js';
 import { runPsql } from '../../src/psql/main.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { baseEnv } from './harness.js';

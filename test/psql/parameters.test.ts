@@ -7,9 +7,9 @@ import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { parametersFromEnv, parseConnectionString } from '../../src/psql/connection/connection-string.js';
+import { parametersFromEnv, parseConnectionString } from '../../src/pgwire/client/connection-string.js';
 import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
-import { passwordFromFile } from '../../src/psql/connection/passfile.js';
+import { passwordFromFile } from '../../src/pgwire/client/passfile.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { runOurs, type Transcript } from './harness.js';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { scramVerifier } from '../../src/psql/connection/password.js';
+import { scramVerifier } from '../../src/pgwire/client/password.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { baseEnv, runOurs, runReal } from './harness.js';

@@ -1,6 +1,6 @@
 /** Runs the primary of a stopped branch for a command alone, to change the branch before clients see it. */
 import { unlessAborted } from '../../net/time/waiting.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';

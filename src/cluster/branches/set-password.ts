@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
-import { scramVerifier } from '../../psql/connection/password.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import { scramVerifier } from '../../pgwire/client/password.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { sql } from '../computes/wire-sql.js';
 import { openPassword } from './own-password.js';
 import type { OwnPassword } from './registry.js';

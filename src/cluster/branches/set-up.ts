@@ -10,7 +10,7 @@ import { promises as fs } from 'node:fs';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
 import { inSession } from '../computes/own-session.js';
 import { Interrupt, startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';

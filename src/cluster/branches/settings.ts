@@ -6,8 +6,8 @@
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
-import { connect } from '../../psql/connection/connect.js';
-import { resolveConnection } from '../../psql/connection/options.js';
+import { connect } from '../../pgwire/client/connect.js';
+import { resolveConnection } from '../../pgwire/client/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
 import { clusterLayout } from '../directory/layout.js';
 import { homeOf } from './branch-directory.js';

@@ -1,8 +1,8 @@
 /** Listing, creating and dropping the databases of a running server. */
 import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { assertIdentifier } from '../branches/own-password.js';
 import { inSession } from '../computes/own-session.js';
 import { sql, stopConverting } from '../computes/wire-sql.js';

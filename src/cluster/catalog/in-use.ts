@@ -2,7 +2,7 @@
  * The roles and databases that an application may use. Every cluster also has a superuser and the database
  * "postgres" from initdb, and with those in a list, no client could take its only entry as the default.
  */
-import type { Wire } from '../../psql/connection/wire.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { DEFAULT_DATABASE } from '../branches/url.js';
 import { sql } from '../computes/wire-sql.js';
 import { databasesOf, type Database } from './databases.js';

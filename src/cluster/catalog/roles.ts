@@ -5,7 +5,7 @@
  */
 import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { homeOf } from '../branches/branch-directory.js';
 import { changeBranches } from '../branches/hosts.js';
 import { assertIdentifier, openPassword, sealPassword } from '../branches/own-password.js';

@@ -1,5 +1,5 @@
 /** The session in which roles and databases are read and changed. */
-import type { Wire } from '../../psql/connection/wire.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { inSession } from '../computes/own-session.js';
 import { sql } from '../computes/wire-sql.js';
 import { defaultServer } from '../default-server.js';

@@ -5,9 +5,9 @@ import {
   WITH_USERS_NAMES,
 } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
-import { connect } from '../../psql/connection/connect.js';
-import { resolveConnection, type DefaultServer } from '../../psql/connection/options.js';
-import { takeOver, Wire } from '../../psql/connection/wire.js';
+import { connect } from '../../pgwire/client/connect.js';
+import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
+import { takeOver, Wire } from '../../pgwire/client/wire.js';
 import { sql } from './wire-sql.js';
 
 /** Values must have the same text form on both sides of a copy. */

@@ -3,8 +3,8 @@ import type pg from 'pg';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase, sqlstateOf } from '../../compute/postgres/some-database.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
-import { connect } from '../../psql/connection/connect.js';
-import { resolveConnection, type ConnectionOptions } from '../../psql/connection/options.js';
+import { connect } from '../../pgwire/client/connect.js';
+import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';
 import { defaultServer } from '../default-server.js';
 import { isStopped } from './settings.js';
 

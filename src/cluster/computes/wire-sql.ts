@@ -1,9 +1,9 @@
 /** Runs statements, and pipes COPY from one server to another. */
 import { DbError } from '../../engine/errors.js';
 import { majorOf, type Major } from '../../engine/majors.js';
-import type { ServerMessage } from '../../psql/connection/server-message.js';
-import type { Wire } from '../../psql/connection/wire.js';
-import type { TextRow } from '../../psql/connection/wire-types.js';
+import type { ServerMessage } from '../../pgwire/client/server-message.js';
+import type { Wire } from '../../pgwire/client/wire.js';
+import type { TextRow } from '../../pgwire/client/wire-types.js';
 
 /** Size of the pieces in which rows are passed on. */
 const PIECE_BYTES = 64 * 1024;

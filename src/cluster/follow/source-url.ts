@@ -8,10 +8,10 @@ import type { ReplicationClient } from '../../compute/replication/client.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { loadSecret } from '../../net/secret.js';
-import { isConnectionString, type ConnectionParameters } from '../../psql/connection/connection-string.js';
-import { resolveConnection } from '../../psql/connection/options.js';
-import { passwordFromFile } from '../../psql/connection/passfile.js';
-import { revocationFile } from '../../psql/connection/tls-options.js';
+import { isConnectionString, type ConnectionParameters } from '../../pgwire/client/connection-string.js';
+import { resolveConnection } from '../../pgwire/client/options.js';
+import { passwordFromFile } from '../../pgwire/client/passfile.js';
+import { revocationFile } from '../../pgwire/client/tls-options.js';
 import type { ClusterLayout } from '../directory/layout.js';
 
 const UNDEFINED_OBJECT = '42704';

@@ -4,7 +4,7 @@
  */
 import type { SettingsSession } from '../computes/settings-session.js';
 import type { Setting, SettingChange } from '../computes/settings.js';
-import type { ConnectionOptions } from '../../psql/connection/options.js';
+import type { ConnectionOptions } from '../../pgwire/client/options.js';
 import { assertNotCancelled, type OperationOptions } from './operation.js';
 
 export interface SettingsOptions extends Pick<OperationOptions, 'warn' | 'signal'> {

@@ -4,8 +4,8 @@
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from './start.js';
 import { ownSession } from '../computes/own-session.js';

@@ -3,8 +3,8 @@
  * second.
  */
 import { createTwoFilesPatch } from 'diff';
-import type { DefaultServer } from '../../psql/connection/options.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { splitBranchAt } from '../branches/branch-at.js';
 import { followBranches } from '../branches/hosts.js';
 import { homeOf, rootOfBranch } from '../branches/branch-directory.js';

@@ -5,8 +5,8 @@ import { promisify } from 'node:util';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
-import { bytesOf } from '../../psql/text/text.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
+import { bytesOf } from '../../pgwire/text/text.js';
 
 const OPTIONS = [
   '--schema-only',

@@ -3,7 +3,7 @@
  * The tests compare all catalogs before and after an upgrade, to find any other kind.
  */
 import { printable } from '../../engine/printable.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { sql } from '../computes/wire-sql.js';
 
 /** Objects that an upgrade does not keep as they are, or that need work after it. */

@@ -9,8 +9,8 @@ import pg from 'pg';
 import { serverCommand, type PgInstall } from '../../compute/postgres/install.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { Major } from '../../engine/majors.js';
-import type { Wire } from '../../psql/connection/wire.js';
-import { bytesOf } from '../../psql/text/text.js';
+import type { Wire } from '../../pgwire/client/wire.js';
+import { bytesOf } from '../../pgwire/text/text.js';
 import { sql } from '../computes/wire-sql.js';
 
 export interface LeftOut {

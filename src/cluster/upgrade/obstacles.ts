@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { Inventory } from '../../compute/postgres/inventory.js';
 import { DbError } from '../../engine/errors.js';
-import { bytesOf } from '../../psql/text/text.js';
+import { bytesOf } from '../../pgwire/text/text.js';
 import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';
 

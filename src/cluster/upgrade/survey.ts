@@ -1,8 +1,8 @@
 /** What an upgrade must know of the old database. It asks a private server on a copy, so main need not be awake. */
 import { libraryName } from '../../compute/postgres/inventory.js';
 import type { Major } from '../../engine/majors.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
-import type { Wire } from '../../psql/connection/wire.js';
+import type { DefaultServer } from '../../pgwire/client/options.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 import { inSession } from '../computes/own-session.js';
 import { sql, stopConverting } from '../computes/wire-sql.js';
 import { clusterCautions, databaseCautions, ICU_INDEXES, type UpgradeCaution } from './cautions.js';

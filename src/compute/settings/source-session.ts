@@ -1,7 +1,7 @@
 /** Ordinary sessions of the replication role with the server that a volume follows. */
 import type pg from 'pg';
-import { connect } from '../../psql/connection/connect.js';
-import { resolveConnection } from '../../psql/connection/options.js';
+import { connect } from '../../pgwire/client/connect.js';
+import { resolveConnection } from '../../pgwire/client/options.js';
 import { sessionOptions } from '../postgres/session-settings.js';
 import type { Source } from '../replication/source.js';
 

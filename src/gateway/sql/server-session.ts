@@ -7,7 +7,7 @@ import { Duplex } from 'node:stream';
 import pg from 'pg';
 import { errorMessage } from '../../engine/errors.js';
 import { CANCEL_REQUEST, frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
-import { proveAsLibpq } from '../../psql/connection/password.js';
+import { proveAsLibpq } from '../../pgwire/client/password.js';
 import type { Route } from '../route.js';
 import type { Target } from '../routing.js';
 import { sendCancel, type Session } from '../session.js';

@@ -1,11 +1,11 @@
 /** Resolves a relation to its files. Numbers need no server; a name is looked up in PostgreSQL. */
-import { resolveConnection, type DefaultServer } from '../../psql/connection/options.js';
+import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { Attribute } from './decode.js';
 import { parseRelation } from '../wal/input.js';
 import { sessionOptions, WITH_USERS_NAMES } from '../../compute/postgres/session-settings.js';
-import { connect } from '../../psql/connection/connect.js';
+import { connect } from '../../pgwire/client/connect.js';
 
 export interface InspectedRelation {
   readonly rel: RelFileLocator;

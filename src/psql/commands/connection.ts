@@ -1,12 +1,12 @@
 /** \connect, \conninfo, \password, \encoding. */
-import { resolveConnection, type ResolvedConnection } from '../connection/options.js';
+import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
 import {
   isConnectionString,
   parseConnectionString,
   type ConnectionParameters,
-} from '../connection/connection-string.js';
+} from '../../pgwire/client/connection-string.js';
 import pg from 'pg';
-import { localeEncoding } from '../text/encoding.js';
+import { localeEncoding } from '../../pgwire/text/encoding.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import { tableOf } from '../print/types.js';
 import { afterFailover, openWire } from '../reconnect.js';
@@ -14,7 +14,7 @@ import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
 import { parseBoolean } from '../settings.js';
 import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
-import type { Wire } from '../connection/wire.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 
 /** An argument of \connect; "-" and nothing mean "as before". */
 function connectArg(context: SlashContext): string | undefined {
@@ -214,7 +214,7 @@ async function runPassword(context: SlashContext): Promise<SlashResult> {
   if (!client) return 'error';
   const method = await execute(session, 'SHOW password_encryption', { hidden: true });
   if (!method) return 'error';
-  const { md5Verifier, scramVerifier } = await import('../connection/password.js'); // the server, and its log, never see the password
+  const { md5Verifier, scramVerifier } = await import('../../pgwire/client/password.js'); // the server, and its log, never see the password
   // Servers before PostgreSQL 16 report no number, and always use this one.
   const iterations = Number(session.wire?.parameters.get('scram_iterations') ?? 4096);
   const secret =

@@ -1,5 +1,6 @@
 /** Files, the shell and quitting: \i, \o, \copy, \cd, \!, \s, \q, \restrict. */
-import { expandTilde, systemReason } from '../io.js';
+import { systemReason } from '../../pgwire/text/system-reason.js';
+import { expandTilde } from '../io.js';
 import { EXIT_SUCCESS } from '../session.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 import fs from 'node:fs';

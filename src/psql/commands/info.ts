@@ -1,5 +1,5 @@
 /** Commands that show something: the catalog (\d, \l, \z, \sf, \sv), help, the last error. */
-import { formatServerMessage } from '../connection/server-message.js';
+import { formatServerMessage } from '../../pgwire/client/server-message.js';
 import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
 
 async function runDescribe(context: SlashContext): Promise<SlashResult> {

@@ -1,11 +1,12 @@
 /** \lo_import, \lo_export, \lo_unlink, \lo_list: large objects from and to files on this side. */
 import fs from 'node:fs';
 import pg from 'pg';
-import { expandTilde, systemReason } from '../io.js';
+import { systemReason } from '../../pgwire/text/system-reason.js';
+import { expandTilde } from '../io.js';
 import { htmlEscape } from '../print/markup.js';
 import { execute, lookUp } from '../queries/run.js';
 import type { Session } from '../session.js';
-import { encodeText } from '../text/text.js';
+import { encodeText } from '../../pgwire/text/text.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 
 /** Bytes moved by one query. */

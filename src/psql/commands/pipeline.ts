@@ -1,5 +1,5 @@
 /** The extended protocol by hand: parameters, prepared statements, pipelines. */
-import type { PipelineStep } from '../connection/pipeline.js';
+import type { PipelineStep } from '../pipeline.js';
 import type { SendMode } from '../session.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 

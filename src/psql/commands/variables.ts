@@ -1,8 +1,8 @@
 /** Variables, the environment, and text: \set, \echo, \prompt and the like. */
-import { rawVariable } from '../text/raw-arguments.js';
+import { rawVariable } from '../raw-arguments.js';
 import { parseBoolean } from '../settings.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
-import { encodeText } from '../text/text.js';
+import { encodeText } from '../../pgwire/text/text.js';
 
 function runSet(context: SlashContext): SlashResult {
   const { variables } = context.session;

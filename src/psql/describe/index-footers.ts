@@ -1,5 +1,5 @@
 /** Footers of \d for indexes. */
-import type { TextRow } from '../connection/wire-types.js';
+import type { TextRow } from '../../pgwire/client/wire-types.js';
 import type { Relation } from './relation.js';
 
 /** Makes the lines below \d of an index: its kind, table, predicate and state. */

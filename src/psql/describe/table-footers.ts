@@ -1,7 +1,7 @@
 /** The lines below \d's table: indexes, constraints, triggers, partitions and what else a relation has. */
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
-import type { TextRow } from '../connection/wire-types.js';
+import type { TextRow } from '../../pgwire/client/wire-types.js';
 import { indexFooters } from './index-footers.js';
 import type { Relation } from './relation.js';
 

@@ -1,6 +1,6 @@
 /** Candidates of Tab completion: their common prefix, or a list of them. */
 import { visibleText } from './display.js';
-import { displayWidth } from '../text/width.js';
+import { displayWidth } from '../../pgwire/text/width.js';
 
 /** Longer lists are shown only after a confirmation. */
 export const LIST_AT_ONCE = 100;

@@ -4,8 +4,8 @@
  */
 import { stripVTControlCharacters } from 'node:util';
 import type { Writable } from 'node:stream';
-import { charWidth } from '../text/width.js';
-import { encodeText } from '../text/text.js';
+import { charWidth } from '../../pgwire/text/width.js';
+import { encodeText } from '../../pgwire/text/text.js';
 
 export interface Screen extends Writable {
   columns?: number;

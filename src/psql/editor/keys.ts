@@ -1,6 +1,6 @@
 /** Decodes a terminal's bytes into keys, typed text and pasted text. */
 import type { StreamLines } from '../line-source.js';
-import { decodeText } from '../text/text.js';
+import { decodeText } from '../../pgwire/text/text.js';
 
 export type Key =
   | { kind: 'text'; text: string }

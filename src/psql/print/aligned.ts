@@ -4,7 +4,7 @@
 import { lineFormat, type LineFormat, type Rule } from './line-style.js';
 import { footersOf, type Align, type Out, type PrintOptions, type TableContent } from './types.js';
 import { printVertical } from './vertical.js';
-import { cellLines, displayWidth, fitPrefix, maxWidth, type CellLine } from '../text/width.js';
+import { cellLines, displayWidth, fitPrefix, maxWidth, type CellLine } from '../../pgwire/text/width.js';
 
 const pad = (n: number): string => (n > 0 ? ' '.repeat(n) : '');
 

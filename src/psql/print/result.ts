@@ -1,5 +1,5 @@
 /** The step from a query's result to a table that can be printed. */
-import type { Field, TextRow } from '../connection/wire-types.js';
+import type { Field, TextRow } from '../../pgwire/client/wire-types.js';
 import { alignmentOf, withThousands } from './table.js';
 import { tableOf, type PrintOptions, type TableContent } from './types.js';
 

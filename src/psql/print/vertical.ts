@@ -3,7 +3,7 @@
  */
 import { lineFormat, type LineFormat, type Rule } from './line-style.js';
 import { footersOf, type Out, type PrintOptions, type TableContent } from './types.js';
-import { cellLines, fitPrefix, maxWidth, type CellLine } from '../text/width.js';
+import { cellLines, fitPrefix, maxWidth, type CellLine } from '../../pgwire/text/width.js';
 
 /** Space of a printf "%*s" with " " as its argument: never less than one. */
 const spacer = (n: number): string => ' '.repeat(Math.max(n, 1));

@@ -1,19 +1,12 @@
 /** \copy: COPY with the file, program or stream on this side. */
 import fs from 'node:fs';
-import {
-  canonicalPath,
-  captureShell,
-  describeStatus,
-  expandTilde,
-  FileSink,
-  PipeSink,
-  systemReason,
-} from '../io.js';
+import { systemReason } from '../../pgwire/text/system-reason.js';
+import { canonicalPath, captureShell, describeStatus, expandTilde, FileSink, PipeSink } from '../io.js';
 import { BufferLines, FileLines } from '../line-source.js';
 import type { SendOptions } from './execution.js';
 import { sendQuery } from './send.js';
 import type { Session } from '../session.js';
-import { encodeText } from '../text/text.js';
+import { encodeText } from '../../pgwire/text/text.js';
 
 /** \copy's arguments. `file` null: standard input or output. */
 export interface CopyArguments {

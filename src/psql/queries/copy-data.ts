@@ -4,8 +4,8 @@ import { NO_VARIABLES, ScanInput } from '../scan/input.js';
 import { SqlScanner } from '../scan/sql-scanner.js';
 import { renderPrompt } from '../terminal/prompt.js';
 import type { Session } from '../session.js';
-import { bytesOf } from '../text/text.js';
-import type { Wire } from '../connection/wire.js';
+import { bytesOf } from '../../pgwire/text/text.js';
+import type { Wire } from '../../pgwire/client/wire.js';
 
 const NEWLINE = Buffer.from('\n');
 /** Bytes sent to the server at once. */

@@ -3,7 +3,7 @@ import { alignmentOf } from '../print/table.js';
 import { tableOf, type TableContent } from '../print/types.js';
 import { foldName } from '../scan/slash-scanner.js';
 import type { Session, CrosstabArguments } from '../session.js';
-import type { Field, TextRow } from '../connection/wire-types.js';
+import type { Field, TextRow } from '../../pgwire/client/wire-types.js';
 
 /** As many as PostgreSQL's tables may have. */
 const MAX_COLUMNS = 1600;

@@ -7,8 +7,8 @@ import { resultTable } from '../print/result.js';
 import type { PrintOptions } from '../print/types.js';
 import { serverGone } from '../reconnect.js';
 import { EXIT_LOST, PsqlExit, type SendRequest, type Session, type CrosstabArguments } from '../session.js';
-import type { Field, QueryEvent, TextRow } from '../connection/wire-types.js';
-import type { Command, Wire } from '../connection/wire.js';
+import type { Field, QueryEvent, TextRow } from '../../pgwire/client/wire-types.js';
+import type { Command, Wire } from '../../pgwire/client/wire.js';
 
 export interface SendOptions {
   /** \copy: where the data comes from or goes to, instead of the script or \o. */

@@ -1,7 +1,7 @@
 /** Queries that psql sends itself, mostly for backslash commands. */
 import { NOT_CONNECTED } from './send.js';
 import type { Session } from '../session.js';
-import type { Field, TextRow } from '../connection/wire-types.js';
+import type { Field, TextRow } from '../../pgwire/client/wire-types.js';
 
 /** The oldest major version that our own queries are written for. */
 const OLDEST_SERVER = 15;

@@ -3,7 +3,7 @@
  */
 import type { ScanHost, ScanInput } from './input.js';
 import { expandQuoted } from './sql-scanner.js';
-import { byteText, bytesOf } from '../text/text.js';
+import { byteText, bytesOf } from '../../pgwire/text/text.js';
 
 /**
  * How an argument is read: normal; an SQL name (quotes dropped, the rest in lower case); a name

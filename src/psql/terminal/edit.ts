@@ -2,9 +2,10 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { canonicalPath, expandTilde, runShell, systemReason } from '../io.js';
+import { systemReason } from '../../pgwire/text/system-reason.js';
+import { canonicalPath, expandTilde, runShell } from '../io.js';
 import type { Session } from '../session.js';
-import { bytesOf } from '../text/text.js';
+import { bytesOf } from '../../pgwire/text/text.js';
 
 /**
  * Opens $PSQL_EDITOR, $EDITOR, $VISUAL or vi on a file, or on the text in a temporary one.

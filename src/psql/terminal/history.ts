@@ -4,7 +4,7 @@ import os from 'node:os';
 import { errorMessage } from '../../engine/errors.js';
 import { expandTilde } from '../io.js';
 import type { Session } from '../session.js';
-import { bytesOf, decodeText } from '../text/text.js';
+import { bytesOf, decodeText } from '../../pgwire/text/text.js';
 
 /** GNU readline's history files, as psql writes them, have this for a newline within an entry. */
 const NEWLINE_MARK = '\x01';

@@ -1,7 +1,7 @@
 /** Prompts: PROMPT1, PROMPT2, PROMPT3 with their %-sequences. */
 import type { ConditionalStack } from '../conditional.js';
 import { captureShell } from '../io.js';
-import { displayWidth } from '../text/width.js';
+import { displayWidth } from '../../pgwire/text/width.js';
 import type { PromptKind } from '../scan/sql-scanner.js';
 import type { Session } from '../session.js';
 

@@ -4,7 +4,7 @@
  * quote no row. Pure.
  */
 import { DbError } from '../../../engine/errors.js';
-import type { ServerMessage } from '../../../psql/connection/server-message.js';
+import type { ServerMessage } from '../../../pgwire/client/server-message.js';
 
 /**
  * SQLSTATEs for which the server names only objects, and has any values in the detail: cardinality, length,

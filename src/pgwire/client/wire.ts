@@ -6,7 +6,7 @@
 import net from 'node:net';
 import type { Writable } from 'node:stream';
 import type pg from 'pg';
-import { CANCEL_REQUEST, int32, message } from '../../pgwire/frames.js';
+import { CANCEL_REQUEST, int32, message } from '../frames.js';
 import * as write from './message-writer.js';
 import type { ServerConnection } from './server-connection.js';
 import type { ServerMessage } from './server-message.js';

@@ -3,8 +3,8 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
+import { systemReason } from '../text/system-reason.js';
 import { setParameter, type ConnectionParameters } from './connection-string.js';
-import { systemReason } from '../io.js';
 
 /**
  * Where the packages of PostgreSQL keep the one for all users:

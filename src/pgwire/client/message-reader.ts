@@ -3,7 +3,7 @@
  * U+FFFD for invalid bytes; here every byte is kept (see text.ts).
  */
 import pg from 'pg';
-import { HEAD_BYTES } from '../../pgwire/frames.js';
+import { HEAD_BYTES } from '../frames.js';
 import { decodeText } from '../text/text.js';
 import type { Field, Message, TextRow } from './wire-types.js';
 

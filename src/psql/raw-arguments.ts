@@ -3,8 +3,8 @@
  * bytes.
  */
 import fs from 'node:fs';
-import { DbError } from '../../engine/errors.js';
-import { decodeText } from './text.js';
+import { DbError } from '../engine/errors.js';
+import { decodeText } from '../pgwire/text/text.js';
 
 /** Texts that each end in a zero byte. Throws USAGE_ENCODING where there is no such file. */
 function zeroEnded(file: string): Buffer[] {

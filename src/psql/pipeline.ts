@@ -2,9 +2,9 @@
  * Pipelines: commands are sent without waiting, and their answers read later, some (\getresults) or
  * all (\endpipeline). The counts follow psql's, as scripts read them in the PIPELINE_ variables.
  */
-import type { Variables } from '../variables.js';
-import type { QueryEvent } from './wire-types.js';
-import type { Wire } from './wire.js';
+import type { Variables } from './variables.js';
+import type { QueryEvent } from '../pgwire/client/wire-types.js';
+import type { Wire } from '../pgwire/client/wire.js';
 
 /** A backslash command's request to a pipeline. */
 export type PipelineStep =

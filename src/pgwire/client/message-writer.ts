@@ -9,7 +9,7 @@ import {
   message,
   startupMessage as startupOf,
   ZERO,
-} from '../../pgwire/frames.js';
+} from '../frames.js';
 import { bytesOf } from '../text/text.js';
 
 const cstring = (text: string): Buffer => terminated(bytesOf(text));

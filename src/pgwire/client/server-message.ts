@@ -1,6 +1,5 @@
 /** Errors and notices of the server in libpq's words, with the position in the query marked. */
 import { charWidth } from '../text/width.js';
-import type { Settings } from '../settings.js';
 import { charactersOf } from '../text/text.js';
 
 /** Fields of an ErrorResponse or NoticeResponse. */
@@ -25,6 +24,11 @@ export interface ServerMessage {
   routine?: string | undefined;
 }
 
+export interface MessageFormat {
+  verbosity: 'default' | 'verbose' | 'terse' | 'sqlstate';
+  showContext: 'never' | 'errors' | 'always';
+}
+
 /** The format of messages when no session specifies one. */
 export const BEFORE_SESSION = { verbosity: 'default', showContext: 'errors' } as const;
 
@@ -33,7 +37,7 @@ export function formatServerMessage(
   fields: ServerMessage,
   query: string | null,
   isError: boolean,
-  { verbosity, showContext }: Pick<Settings, 'verbosity' | 'showContext'>,
+  { verbosity, showContext }: MessageFormat,
 ): string {
   let text = fields.severity ? `${fields.severity}:  ` : '';
   if (verbosity === 'sqlstate' && fields.code) return text + fields.code;
