@@ -19,7 +19,7 @@ import { runGateway } from '../src/gateway/run.js';
 import { GatewayRecord } from '../src/gateway/record.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
 import { isRestartOn } from '../src/net/daemon/restart-policy.js';
-import { FollowedBranch } from '../src/cluster/branches/follow.js';
+import { FollowedBranch } from '../src/cluster/branches/registry/tracked-branch.js';
 import { clusterLayout } from '../src/cluster/directory/layout.js';
 
 /** Beside computes and storage nodes on the same host, whose ports begin at 5432. */

@@ -3,7 +3,7 @@ import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
 import { passphrase } from '../src/cli/backup-flags.js';
 import { timeoutFlag } from '../src/cli/flags.js';
-import { MAIN } from '../src/cluster/branches/registry.js';
+import { MAIN } from '../src/cluster/branches/registry/registry.js';
 import type { KeptState, RestoredInPlace, ShownPeriod } from '../src/cluster/restore/in-place.js';
 import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
 import { backedUpHistoryText, historyText } from '../src/cli/history-text.js';

@@ -10,8 +10,8 @@ import {
   timeoutFlag,
 } from '../../src/cli/flags.js';
 import type { Access } from '../../src/cluster/branches/access.js';
-import { MAIN } from '../../src/cluster/branches/registry.js';
-import type { ShownBranch } from '../../src/cluster/branches/shown.js';
+import { MAIN } from '../../src/cluster/branches/registry/registry.js';
+import type { ShownBranch } from '../../src/cluster/branches/registry/shown.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { ownSession } from '../../src/cluster/computes/own-session.js';

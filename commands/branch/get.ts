@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { BRANCH_COLUMNS, branchArg } from '../../src/cli/branch-flags.js';
-import type { BranchDetails } from '../../src/cluster/branches/list.js';
+import type { BranchDetails } from '../../src/cluster/branches/list/list.js';
 
 export default class BranchGet extends BranchCommand {
   static override summary = 'Show one branch, with its URL.';

@@ -1,6 +1,6 @@
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { BRANCH_COLUMNS } from '../../src/cli/branch-flags.js';
-import type { ListedBranch } from '../../src/cluster/branches/list.js';
+import type { ListedBranch } from '../../src/cluster/branches/list/list.js';
 import { tableText } from '../../src/terminal/table.js';
 
 export default class BranchList extends BranchCommand {

@@ -8,7 +8,7 @@
  *   npm run bench -- idle        (SECONDS_IDLE=60 BRANCHES=50)
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createBranch } from '../../src/cluster/branches/create.js';
+import { createBranch } from '../../src/cluster/branches/create/create.js';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';

@@ -4,8 +4,8 @@
  */
 import type { Static, TObject, TProperties, TUnsafe } from 'typebox';
 import type { Access } from '../cluster/branches/access.js';
-import type { ListedBranch } from '../cluster/branches/list.js';
-import type { ShownBranch } from '../cluster/branches/shown.js';
+import type { ListedBranch } from '../cluster/branches/list/list.js';
+import type { ShownBranch } from '../cluster/branches/registry/shown.js';
 import type { DiffedDatabase } from '../cluster/schema/schema-diff.js';
 import { Type } from '../net/framework.js';
 

@@ -2,7 +2,7 @@
 import { Args, Flags } from '@oclif/core';
 import { isDbError } from '../engine/errors.js';
 import { parseMoment } from '../engine/moment.js';
-import type { ListedBranch } from '../cluster/branches/list.js';
+import type { ListedBranch } from '../cluster/branches/list/list.js';
 import { asleepText } from './compute-table.js';
 import { silentFlag, timeoutFlag } from './flags.js';
 import { localTime } from '../cluster/point-in-time/start.js';

@@ -4,8 +4,8 @@
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { FollowedBranch } from '../cluster/branches/follow.js';
-import { KnownBranches } from '../cluster/branches/known-branches.js';
+import { FollowedBranch } from '../cluster/branches/registry/tracked-branch.js';
+import { KnownBranches } from '../cluster/branches/registry/known-branches.js';
 import { Cluster } from '../cluster/directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../cluster/directory/layout.js';
 import { isLoneNode, readLoneNode } from '../cluster/hosts/members/standalone-node.js';

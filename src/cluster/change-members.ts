@@ -2,9 +2,9 @@
  * Changes a cluster's storage nodes, in all of its branches. A spread cluster has procedures of its own, because its
  * nodes hold different pages.
  */
-import { homeOf } from './branches/branch-directory.js';
-import { followBranches } from './branches/hosts.js';
-import { withBranches } from './branches/members.js';
+import { homeOf } from './branches/registry/branch-directory.js';
+import { followBranches } from './branches/registry/hosts.js';
+import { withBranches } from './branches/members/members.js';
 import { Cluster } from './directory/cluster.js';
 import {
   addStorageNode,

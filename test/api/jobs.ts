@@ -11,7 +11,7 @@ import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { load } from 'js-yaml';
 import { listSetting, numberSetting } from '../../lab/benchmarks/benchmark.js';
-import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
 import { processesWith } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually } from '../helpers/cluster.js';

@@ -1,7 +1,7 @@
 /** The times and hosts in the API's objects. `npm run test:long -- neon` checks whole answers against Neon's types. */
 import assert from 'node:assert/strict';
 import { branchObject, endpointObject } from '../../src/api/project/objects.js';
-import type { BranchEntry } from '../../src/cluster/branches/entries.js';
+import type { BranchEntry } from '../../src/cluster/branches/list/entries.js';
 
 const day = (n: number): string => `2026-01-0${n}T00:00:00.000Z`;
 const DEV: BranchEntry = {

@@ -12,7 +12,7 @@ import type { BranchObject, EndpointObject, ProjectObject } from '../../src/api/
 import type { Shape } from '../../src/api/server/nulls.js';
 import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/directory/manifest.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';

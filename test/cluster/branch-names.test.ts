@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import pg from 'pg';
 import { MAIN_ID } from '../../src/api/project/objects.js';
-import { assertBranchName, splitAtMoment, withSuffix } from '../../src/cluster/branches/names.js';
-import { labelOf } from '../../src/cluster/branches/registry.js';
+import { assertBranchName, splitAtMoment, withSuffix } from '../../src/cluster/branches/registry/names.js';
+import { labelOf } from '../../src/cluster/branches/registry/registry.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 
 describe('the name of a branch', () => {

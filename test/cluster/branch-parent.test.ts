@@ -1,7 +1,7 @@
 // A branch's parent is the one that the user named at its creation, however names have been swapped since.
 import assert from 'node:assert/strict';
-import { formerStates } from '../../src/cluster/branches/former.js';
-import { parentOf, type Branch } from '../../src/cluster/branches/registry.js';
+import { formerStates } from '../../src/cluster/branches/create/former.js';
+import { parentOf, type Branch } from '../../src/cluster/branches/registry/registry.js';
 import { parseMoment } from '../../src/engine/moment.js';
 
 const branch = (name: string, parentId: string, day: number, more: Partial<Branch> = {}): Branch => ({

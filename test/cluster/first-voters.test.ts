@@ -1,6 +1,6 @@
 /** The nodes that vote first in a branch at a moment that some of them have no history of. */
 import assert from 'node:assert/strict';
-import { firstVoters } from '../../src/cluster/branches/first-voters.js';
+import { firstVoters } from '../../src/cluster/branches/create/first-voters.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { votersOf } from '../../src/engine/quorum/index.js';
 

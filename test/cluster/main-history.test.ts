@@ -1,6 +1,10 @@
 /** Main's history from the entries of the registry, also where an earlier release has recorded none. */
 import assert from 'node:assert/strict';
-import { beforeUpgrade, mainHistory, type HistoryEntry } from '../../src/cluster/branches/main-history.js';
+import {
+  beforeUpgrade,
+  mainHistory,
+  type HistoryEntry,
+} from '../../src/cluster/branches/registry/main-history.js';
 import type { MainPeriod } from '../../src/engine/main-periods.js';
 
 const day = (n: number): string => `2026-01-0${n}T00:00:00.000Z`;

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import os from 'node:os';
 import path from 'node:path';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/directory/manifest.js';
 import { ERROR_CODES, errorKind, type ErrorKind } from '../../src/engine/error-codes.js';

@@ -1,6 +1,6 @@
 /** A manifest puts the records of the cluster and of the served volume together. No daemon runs here. */
 import assert from 'node:assert/strict';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { branchDirectory } from '../../src/cluster/directory/layout.js';
 import { tempDirectory } from '../commands/cli.js';

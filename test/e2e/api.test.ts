@@ -16,7 +16,7 @@ import type {
 } from '../../src/api/schemas.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
 import { INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
-import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { connectCluster } from '../../src/index.js';

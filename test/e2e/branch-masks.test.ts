@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import pg from 'pg';
 import { runInitSql } from '../../src/cluster/branches/init-sql/run.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { Branches } from '../../src/cluster/manager/branches.js';

@@ -14,8 +14,8 @@ import {
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { discardBranch } from '../../src/cluster/branches/delete.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { discardBranch } from '../../src/cluster/branches/delete/delete.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { BranchDetails, Branches } from '../../src/cluster/manager/branches.js';

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
-import { listBranches } from '../../src/cluster/branches/list.js';
+import { listBranches } from '../../src/cluster/branches/list/list.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';

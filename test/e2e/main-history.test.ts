@@ -5,7 +5,7 @@ import path from 'node:path';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { stretchName, stretchOf, TAIL } from '../../src/archive/format/names.js';
 import { applyRetention } from '../../src/archive/retention.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
 import { aurora } from '../commands/cli.js';

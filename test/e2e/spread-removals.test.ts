@@ -1,7 +1,7 @@
 /** Removals from a spread cluster that run at once, meet a full disk or an unfinished branch, or end history. */
 import assert from 'node:assert/strict';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
-import { createBranch } from '../../src/cluster/branches/create.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { createBranch } from '../../src/cluster/branches/create/create.js';
 import { addMember, removeMember, replaceMember } from '../../src/cluster/change-members.js';
 import { configurePlacement } from '../../src/cluster/spread/configure.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';

@@ -1,7 +1,7 @@
 /** Runs the commands that change members on a test cluster, under a load that knows what was acknowledged. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { aurora, type CliOptions, type CliResult } from '../commands/cli.js';

@@ -11,7 +11,7 @@ import pg from 'pg';
 import { PACKS } from '../../src/archive/format/names.js';
 import { accessByDirectory } from '../../src/cli/gateway-access.js';
 import { configureBackup, endBackups } from '../../src/cluster/backup/configure.js';
-import { listBranches } from '../../src/cluster/branches/list.js';
+import { listBranches } from '../../src/cluster/branches/list/list.js';
 import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';

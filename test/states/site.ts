@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { childrenOf } from '../../lab/servers/processor-time.js';
-import { rootOfBranch } from '../../src/cluster/branches/branch-directory.js';
+import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { runningPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';

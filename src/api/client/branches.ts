@@ -3,10 +3,10 @@
  * errors, so commands and the library use either. Directories and process IDs are those of the server's host.
  */
 import type { Access } from '../../cluster/branches/access.js';
-import type { ListedBranch } from '../../cluster/branches/list.js';
-import { splitAtMoment } from '../../cluster/branches/names.js';
-import type { RestoredBranch } from '../../cluster/branches/restore.js';
-import type { ShownBranch } from '../../cluster/branches/shown.js';
+import type { ListedBranch } from '../../cluster/branches/list/list.js';
+import { splitAtMoment } from '../../cluster/branches/registry/names.js';
+import type { RestoredBranch } from '../../cluster/branches/restore/restore.js';
+import type { ShownBranch } from '../../cluster/branches/registry/shown.js';
 import type {
   BranchDetails,
   Branches,

@@ -1,7 +1,7 @@
 /** The requests that restore, update and delete a branch. */
-import type { BranchEntry } from '../../cluster/branches/entries.js';
-import { assertBranchName } from '../../cluster/branches/names.js';
-import { MAIN } from '../../cluster/branches/registry.js';
+import type { BranchEntry } from '../../cluster/branches/list/entries.js';
+import { assertBranchName } from '../../cluster/branches/registry/names.js';
+import { MAIN } from '../../cluster/branches/registry/registry.js';
 import { DbError } from '../../engine/errors.js';
 import type { ChangeResponse, RestoreRequest, UpdateRequest } from '../schemas.js';
 import { branchAt, branchObject, expiryOf, momentText } from './objects.js';

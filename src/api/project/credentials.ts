@@ -1,6 +1,6 @@
 /** The URL and password that a key gets for a branch. */
 import { gatewayOf, type Access, type AccessOptions } from '../../cluster/branches/access.js';
-import type { BranchEntry } from '../../cluster/branches/entries.js';
+import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import { DEFAULT_DATABASE, throughGateway, urlsOf } from '../../cluster/branches/url.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import type { RoleOptions } from '../../cluster/manager/roles.js';

@@ -1,8 +1,8 @@
 /** Turns the facade's results into the objects of the API. */
 import { availableParallelism } from 'node:os';
-import type { BranchEntry, BranchServer } from '../../cluster/branches/entries.js';
-import { identityOf, MAIN } from '../../cluster/branches/registry.js';
-import type { ShownBranch } from '../../cluster/branches/shown.js';
+import type { BranchEntry, BranchServer } from '../../cluster/branches/list/entries.js';
+import { identityOf, MAIN } from '../../cluster/branches/registry/registry.js';
+import type { ShownBranch } from '../../cluster/branches/registry/shown.js';
 import type { Database } from '../../cluster/catalog/databases.js';
 import type { Role } from '../../cluster/catalog/roles.js';
 import { DbError } from '../../engine/errors.js';

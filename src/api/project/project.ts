@@ -4,8 +4,8 @@
  */
 import { availableParallelism } from 'node:os';
 import type { Logger } from 'pino';
-import type { BranchEntry } from '../../cluster/branches/entries.js';
-import type { RestoreTrace } from '../../cluster/branches/restore-remains.js';
+import type { BranchEntry } from '../../cluster/branches/list/entries.js';
+import type { RestoreTrace } from '../../cluster/branches/restore/restore-remains.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { OperationObject } from '../schemas.js';

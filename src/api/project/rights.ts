@@ -1,7 +1,7 @@
 /** What a restricted key may do. docs/API.md#keys gives the reasons. */
-import type { BranchEntry } from '../../cluster/branches/entries.js';
-import { MAIN } from '../../cluster/branches/registry.js';
-import type { ShownBranch } from '../../cluster/branches/shown.js';
+import type { BranchEntry } from '../../cluster/branches/list/entries.js';
+import { MAIN } from '../../cluster/branches/registry/registry.js';
+import type { ShownBranch } from '../../cluster/branches/registry/shown.js';
 import type { ApiKey } from '../store/keys.js';
 import { forbidden } from './refusals.js';
 

@@ -1,8 +1,8 @@
 /** The routes for branches and their schemas. */
-import type { BranchEntry } from '../../cluster/branches/entries.js';
+import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import { INIT_SQL_BYTES_MAX } from '../../cluster/branches/init-sql/stored-script.js';
-import type { ListedBranch } from '../../cluster/branches/list.js';
-import { MAIN } from '../../cluster/branches/registry.js';
+import type { ListedBranch } from '../../cluster/branches/list/list.js';
+import { MAIN } from '../../cluster/branches/registry/registry.js';
 import { DbError } from '../../engine/errors.js';
 import { Type } from '../../net/framework.js';
 import { deleteBranch, restoreBranch, updateBranch } from '../project/change-branch.js';

@@ -1,5 +1,5 @@
 /** The routes for endpoints and connection URIs. Each branch has exactly one endpoint: its primary. */
-import type { BranchEntry } from '../../cluster/branches/entries.js';
+import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { isDbError } from '../../engine/errors.js';
 import { Type } from '../../net/framework.js';

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import type { Server } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import type { Logger } from 'pino';
-import { homeOf } from '../../cluster/branches/branch-directory.js';
+import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { whileServingApi } from '../../cluster/directory/lock.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';

@@ -2,7 +2,7 @@
 import { closeSync, openSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
-import { homeOf } from '../../cluster/branches/branch-directory.js';
+import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
 import { DbError } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 

@@ -7,9 +7,9 @@ import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
-import { homeOf } from './branch-directory.js';
-import { assertIdentifier, openPassword } from './own-password.js';
-import { BranchRegistry, labelOf, MAIN } from './registry.js';
+import { homeOf } from './registry/branch-directory.js';
+import { assertIdentifier, openPassword } from './passwords/own-password.js';
+import { BranchRegistry, labelOf, MAIN } from './registry/registry.js';
 import {
   DEFAULT_DATABASE,
   throughGateway,

@@ -10,10 +10,10 @@ import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection } from '../../pgwire/client/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
 import { clusterLayout } from '../directory/layout.js';
-import { homeOf } from './branch-directory.js';
-import { changeBranches } from './hosts.js';
+import { homeOf } from './registry/branch-directory.js';
+import { changeBranches } from './registry/hosts.js';
 import { withPrivateServer } from './private-server.js';
-import type { Branch } from './registry.js';
+import type { Branch } from './registry/registry.js';
 
 /**
  * Notes changes that were made in the branch of the directory `root`. Does nothing for main. Throws

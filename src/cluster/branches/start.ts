@@ -5,8 +5,8 @@ import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
 import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
-import { followBranches } from './hosts.js';
-import { homeOf, rootOfBranch } from './branch-directory.js';
+import { followBranches } from './registry/hosts.js';
+import { homeOf, rootOfBranch } from './registry/branch-directory.js';
 
 const START_MS = 60_000;
 

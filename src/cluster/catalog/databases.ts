@@ -3,7 +3,7 @@ import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
-import { assertIdentifier } from '../branches/own-password.js';
+import { assertIdentifier } from '../branches/passwords/own-password.js';
 import { inSession } from '../computes/own-session.js';
 import { sql, stopConverting } from '../computes/wire-sql.js';
 import { defaultServer } from '../default-server.js';

@@ -6,11 +6,16 @@
 import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
 import type { Wire } from '../../pgwire/client/wire.js';
-import { homeOf } from '../branches/branch-directory.js';
-import { changeBranches } from '../branches/hosts.js';
-import { assertIdentifier, openPassword, sealPassword } from '../branches/own-password.js';
-import { BranchRegistry, type Branch, type OwnPassword, type RolePassword } from '../branches/registry.js';
-import { hasPassword, IS_PRIVILEGED, passwordClause } from '../branches/set-password.js';
+import { homeOf } from '../branches/registry/branch-directory.js';
+import { changeBranches } from '../branches/registry/hosts.js';
+import { assertIdentifier, openPassword, sealPassword } from '../branches/passwords/own-password.js';
+import {
+  BranchRegistry,
+  type Branch,
+  type OwnPassword,
+  type RolePassword,
+} from '../branches/registry/registry.js';
+import { hasPassword, IS_PRIVILEGED, passwordClause } from '../branches/passwords/set-password.js';
 import { sql } from '../computes/wire-sql.js';
 import { Cluster } from '../directory/cluster.js';
 import { inCatalog } from './session.js';

@@ -146,6 +146,6 @@ export interface KeptVolume {
     | 'isSpread'
   >;
   readonly nodes: readonly Omit<StorageNodeInfo, 'dir'>[];
-  /** The branches that its storage nodes hold, as rows of the table in branches/registry.ts. */
+  /** The branches that its storage nodes hold, as rows of the table in branches/registry/registry.ts. */
   readonly branches?: readonly { readonly volume_id: string; readonly name: string; readonly info: string }[];
 }

@@ -1,7 +1,7 @@
 /**
  * The record of a cluster, which all of its branches share: storage nodes, network, certificates, and which
  * volume is main. It also opens the record of each volume. The same file holds the names of branches
- * (branches/registry.ts).
+ * (branches/registry/registry.ts).
  */
 import { existsSync } from 'node:fs';
 import { majorOf, UNRECORDED_MAJOR, type OfMajorVersion } from '../../engine/majors.js';

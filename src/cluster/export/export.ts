@@ -1,7 +1,7 @@
 /** Exports a volume as of one LSN into the data directory of a plain PostgreSQL. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { inHistory } from '../branches/former.js';
+import { inHistory } from '../branches/create/former.js';
 import { postgresOf, reachableBy, type PgInstall } from '../../compute/postgres/install.js';
 import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data-dir.js';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';

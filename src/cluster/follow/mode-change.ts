@@ -5,7 +5,7 @@ import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { copyNotice } from '../branches/copy-notice.js';
-import { newestCommit } from '../branches/create.js';
+import { newestCommit } from '../branches/create/create.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../directory/cluster.js';
 import { FORMAT_FOLLOW } from '../directory/format.js';

@@ -6,9 +6,9 @@ import { forkBetween, timelineOf, type Timeline } from '../../engine/copies/time
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, lsn, parseLsn } from '../../engine/lsn.js';
 import { readCopy } from '../branches/copy-notice.js';
-import { makeBranch } from '../branches/create.js';
-import { removeBranch } from '../branches/delete.js';
-import { MAIN } from '../branches/registry.js';
+import { makeBranch } from '../branches/create/create.js';
+import { removeBranch } from '../branches/delete/delete.js';
+import { MAIN } from '../branches/registry/registry.js';
 import { openEmptyWriter } from '../computes/own-writer.js';
 import { Cluster } from '../directory/cluster.js';
 import { changeMain } from '../restore/change-main.js';

@@ -23,7 +23,7 @@ export class Backups {
   /** Enables backups of a running cluster, or changes their settings. */
   async configure(choice: BackupChoice): Promise<StoreCheck & { settings: BackupSettings }> {
     const { root } = this.scope;
-    const history = (await import('../branches/former.js')).historyIfMain(root);
+    const history = (await import('../branches/create/former.js')).historyIfMain(root);
     const configured = await (await import('../backup/configure.js')).configureBackup(root, choice, history);
     await this.closeGivenUp();
     return configured;
@@ -36,8 +36,8 @@ export class Backups {
   }
 
   private async closeGivenUp(): Promise<void> {
-    const home = (await import('../branches/branch-directory.js')).homeOf(this.scope.root);
-    await (await import('../branches/close-backups.js')).closeGivenUp(home);
+    const home = (await import('../branches/registry/branch-directory.js')).homeOf(this.scope.root);
+    await (await import('../branches/delete/close-backups.js')).closeGivenUp(home);
   }
 
   /** Tests the destination, and checks that it has every object that a restore needs. Throws BACKUP_OFF. */

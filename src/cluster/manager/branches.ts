@@ -1,14 +1,14 @@
 /** The operations of a ClusterManager on branches. Those that name a branch can throw BRANCH_UNKNOWN. */
 import { isDbError } from '../../engine/errors.js';
 import type { Access, AccessOptions } from '../branches/access.js';
-import type { BranchEntry, BranchServer } from '../branches/entries.js';
-import type { BranchDetails, ListedBranch } from '../branches/list.js';
-import type { NewBranch } from '../branches/new-branch.js';
-import type { RestoreBranchOptions, RestoredBranch } from '../branches/restore.js';
-import type { RestoreTrace } from '../branches/restore-remains.js';
-import type { VolumeUpgrade } from '../branches/set-up.js';
+import type { BranchEntry, BranchServer } from '../branches/list/entries.js';
+import type { BranchDetails, ListedBranch } from '../branches/list/list.js';
+import type { NewBranch } from '../branches/create/new-branch.js';
+import type { RestoreBranchOptions, RestoredBranch } from '../branches/restore/restore.js';
+import type { RestoreTrace } from '../branches/restore/restore-remains.js';
+import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
-import type { ShownBranch } from '../branches/shown.js';
+import type { ShownBranch } from '../branches/registry/shown.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 
 export type { BranchDetails, NewBranch };
@@ -73,14 +73,14 @@ export class Branches {
    */
   async create(name: string, options: NewBranchOptions = {}): Promise<NewBranch> {
     const { root, timeoutMs, progress, warn, cancellation } = begin(this.scope, options);
-    const { parseBranchAt } = await import('../branches/branch-at.js');
-    const { newBranch } = await import('../branches/new-branch.js');
-    const { MAIN } = await import('../branches/registry.js');
+    const { parseBranchAt } = await import('../branches/registry/branch-at.js');
+    const { newBranch } = await import('../branches/create/new-branch.js');
+    const { MAIN } = await import('../branches/registry/registry.js');
     const { parent = MAIN, expiresAt = null, port, suspendAfterMs, start = true, onDirectory } = options;
     const { ifNotExists = false, database, password = false, role, initSql = null } = options;
     const { postgresMajor, pgBindir } = options;
     const upgradeTo = async (major: number): Promise<VolumeUpgrade> => {
-      const home = (await import('../branches/branch-directory.js')).homeOf(root);
+      const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
       const { volumeUpgrade } = await import('../upgrade/upgrade-volume.js');
       return volumeUpgrade({
         home,
@@ -117,26 +117,26 @@ export class Branches {
   /** Lists all branches except main, after deleting those that have expired. */
   async list(options: OperationOptions = {}): Promise<ListedBranch[]> {
     const { root, warn } = begin(this.scope, options);
-    return (await import('../branches/list.js')).listBranches(root, warn);
+    return (await import('../branches/list/list.js')).listBranches(root, warn);
   }
 
   /** Deletes the branches that have expired, and returns their names. Each failure is a warning. */
   async deleteExpired(options: OperationOptions = {}): Promise<string[]> {
     const { root, warn } = begin(this.scope, options);
-    const home = (await import('../branches/branch-directory.js')).homeOf(root);
-    await (await import('../branches/hosts.js')).followBranches(home);
-    return (await import('../branches/delete.js')).deleteExpired(home, warn);
+    const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
+    await (await import('../branches/registry/hosts.js')).followBranches(home);
+    return (await import('../branches/delete/delete.js')).deleteExpired(home, warn);
   }
 
   /** Returns a branch, or main, with its URL. */
   async get(name: string, options: OperationOptions & AccessOptions = {}): Promise<BranchDetails> {
     const { root, warn } = begin(this.scope, options);
-    return (await import('../branches/list.js')).showBranch(root, name, warn, options);
+    return (await import('../branches/list/list.js')).showBranch(root, name, warn, options);
   }
 
   /** Lists main and all branches as the registry has them, which is much quicker than list(). */
   async entries(): Promise<BranchEntry[]> {
-    return (await import('../branches/entries.js')).branchEntries(this.scope.root);
+    return (await import('../branches/list/entries.js')).branchEntries(this.scope.root);
   }
 
   /** Returns the present name of the branch with this label; null if it has been deleted. */
@@ -146,17 +146,17 @@ export class Branches {
 
   /** The address and state of a branch's primary; null if it has none. */
   async server(name: string): Promise<BranchServer | null> {
-    return (await import('../branches/entries.js')).branchServer(this.scope.root, name);
+    return (await import('../branches/list/entries.js')).branchServer(this.scope.root, name);
   }
 
   /** The URLs that get() has, without the rest. */
   async access(name: string, options: AccessOptions = {}): Promise<Access | null> {
-    return (await import('../branches/entries.js')).branchAccess(this.scope.root, name, options);
+    return (await import('../branches/list/entries.js')).branchAccess(this.scope.root, name, options);
   }
 
   /** Whether the superuser has no password, although TCP needs one. Null: the branch's server does not run here. */
   async lacksPassword(name: string): Promise<boolean | null> {
-    return (await import('../branches/missing-password.js')).lacksPassword(this.scope.root, name);
+    return (await import('../branches/passwords/missing-password.js')).lacksPassword(this.scope.root, name);
   }
 
   /** As restore(), to the current state of the branch's parent. Throws BRANCH_NO_PARENT. */
@@ -170,7 +170,7 @@ export class Branches {
    * and later undoes only that start. Throws BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, BRANCH_NO_INIT_SQL.
    */
   async restore(name: string, source: string, options: ResetOptions = {}): Promise<RestoredBranch> {
-    const { parseBranchAt } = await import('../branches/branch-at.js');
+    const { parseBranchAt } = await import('../branches/registry/branch-at.js');
     const { preserveAs = null, initSql } = options;
     const from = await parseBranchAt(this.scope.root, source);
     return this.replaceData({ name, source: from, preserveAs, initSql }, options);
@@ -181,8 +181,8 @@ export class Branches {
    */
   async restoreInPlace(name: string, to: string, options: BranchOptions = {}): Promise<RestoredInPlace> {
     const { parseMoment } = await import('../../engine/moment.js');
-    const { homeOf } = await import('../branches/branch-directory.js');
-    const { MAIN } = await import('../branches/registry.js');
+    const { homeOf } = await import('../branches/registry/branch-directory.js');
+    const { MAIN } = await import('../branches/registry/registry.js');
     const { isName } = await import('../restore/in-place.js');
     const source =
       to === MAIN || isName(homeOf(this.scope.root), to)
@@ -197,23 +197,23 @@ export class Branches {
 
   /** Throws BRANCH_EXISTS, USAGE_BRANCH_NAME. */
   async rename(name: string, newName: string): Promise<void> {
-    await (await import('../branches/delete.js')).renameBranch(this.scope.root, name, newName);
+    await (await import('../branches/delete/delete.js')).renameBranch(this.scope.root, name, newName);
   }
 
   /** A protected branch cannot be deleted, reset or restored. */
   async protect(name: string, isProtected = true): Promise<void> {
-    await (await import('../branches/delete.js')).protectBranch(this.scope.root, name, isProtected);
+    await (await import('../branches/delete/delete.js')).protectBranch(this.scope.root, name, isProtected);
   }
 
   /** Null: the branch does not expire. */
   async setExpiration(name: string, expiresAt: Date | null): Promise<void> {
-    await (await import('../branches/delete.js')).setExpiration(this.scope.root, name, expiresAt);
+    await (await import('../branches/delete/delete.js')).setExpiration(this.scope.root, name, expiresAt);
   }
 
   /** Stops a branch's computes and deletes its data. Throws BRANCH_PROTECTED, BRANCH_HAS_CHILDREN. */
   async delete(name: string, options: DeleteOptions = {}): Promise<ShownBranch | null> {
     const { root, warn } = begin(this.scope, options);
-    const { deleteBranch } = await import('../branches/delete.js');
+    const { deleteBranch } = await import('../branches/delete/delete.js');
     try {
       return await deleteBranch({ root, name, progress: warn });
     } catch (err) {
@@ -227,13 +227,19 @@ export class Branches {
    * previous state is to stay.
    */
   async traceRestore(name: string, keeps: boolean): Promise<RestoreTrace> {
-    return (await import('../branches/restore-remains.js')).traceRestore(this.scope.root, name, keeps);
+    return (await import('../branches/restore/restore-remains.js')).traceRestore(
+      this.scope.root,
+      name,
+      keeps,
+    );
   }
 
   /** Deletes the temporary branches of a restore that was killed, and starts the server if it ran before. */
   async cleanUpRestore(trace: RestoreTrace, options: OperationOptions = {}): Promise<void> {
     const { root, warn, cancellation } = begin(this.scope, options);
-    await (await import('../branches/restore-remains.js')).cleanUpRestore(root, trace, warn, cancellation);
+    await (
+      await import('../branches/restore/restore-remains.js')
+    ).cleanUpRestore(root, trace, warn, cancellation);
   }
 
   private async replaceData(
@@ -242,7 +248,7 @@ export class Branches {
   ): Promise<RestoredBranch> {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { onDirectory, initSqlSignal } = options;
-    const { restoreBranch } = await import('../branches/restore.js');
+    const { restoreBranch } = await import('../branches/restore/restore.js');
     return restoreBranch({ ...wanted, root, timeoutMs, progress, cancellation, onDirectory, initSqlSignal });
   }
 }

@@ -96,7 +96,7 @@ export class Follow {
     const operation = begin(this.scope, options);
     const { clusterLayout } = await import('../directory/layout.js');
     const { root, manifest } = clusterLayout(operation.root);
-    const { homeOf } = await import('../branches/branch-directory.js');
+    const { homeOf } = await import('../branches/registry/branch-directory.js');
     return { ...operation, root: existsSync(manifest) ? homeOf(root) : root };
   }
 }

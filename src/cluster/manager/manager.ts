@@ -111,8 +111,8 @@ export class ClusterManager {
    * which gives it another directory. Throws CLUSTER_MISSING, BRANCH_UNKNOWN, BRANCH_UNFINISHED.
    */
   async forBranch(name: string): Promise<ClusterManager> {
-    const { homeOf, rootOfBranch } = await import('../branches/branch-directory.js');
-    const { followBranches } = await import('../branches/hosts.js');
+    const { homeOf, rootOfBranch } = await import('../branches/registry/branch-directory.js');
+    const { followBranches } = await import('../branches/registry/hosts.js');
     await followBranches(homeOf(this.root));
     return new ClusterManager(rootOfBranch(this.root, name), this.scope);
   }
@@ -138,7 +138,7 @@ export class ClusterManager {
 
   /** Returns the branch's name and directory, and the cluster's directory; null for main. */
   async branchLocation(): Promise<{ name: string; root: string; home: string } | null> {
-    const { homeOf, nameOfRoot } = await import('../branches/branch-directory.js');
+    const { homeOf, nameOfRoot } = await import('../branches/registry/branch-directory.js');
     const [root, home] = [path.resolve(this.root), homeOf(this.root)];
     return root === home ? null : { name: nameOfRoot(root), root, home };
   }
@@ -148,7 +148,8 @@ export class ClusterManager {
    * series of operations on main. It does nothing for any other directory.
    */
   async followMain(): Promise<void> {
-    if ((await this.volume())?.network) await (await import('../branches/hosts.js')).followMain(this.root);
+    if ((await this.volume())?.network)
+      await (await import('../branches/registry/hosts.js')).followMain(this.root);
   }
 
   /**
@@ -161,7 +162,7 @@ export class ClusterManager {
     const { isUnfinished } = await import('../restore/journal.js');
     if (!isUnfinished(this.root)) return false;
     // Another host may have finished it since.
-    await (await import('../branches/hosts.js')).followBranches(this.root);
+    await (await import('../branches/registry/hosts.js')).followBranches(this.root);
     return isUnfinished(this.root);
   }
 
@@ -221,7 +222,7 @@ export class ClusterManager {
     const { root, timeoutMs, progress } = begin(this.scope, options);
     const { mode = 'fast', wait = true } = options;
     const { stopCluster } = await import('../daemons/stop.js');
-    const { nameOfRoot: nameOfBranch } = await import('../branches/branch-directory.js');
+    const { nameOfRoot: nameOfBranch } = await import('../branches/registry/branch-directory.js');
     await stopCluster({ root, mode, timeoutMs, wait, progress, warn: options.warn, nameOfBranch });
   }
 
@@ -313,7 +314,7 @@ export class ClusterManager {
     work: (common: UndoOptions) => Promise<Upgraded>,
   ): Promise<Upgraded> {
     const { root, timeoutMs, progress, warn, cancellation } = begin(this.scope, options);
-    const home = (await import('../branches/branch-directory.js')).homeOf(root);
+    const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
     const interrupt = new (await import('../daemons/interrupt.js')).Interrupt(undefined, cancellation);
     try {
       return await work({ home, timeoutMs, progress, warn, stop: interrupt.signal });

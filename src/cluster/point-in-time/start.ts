@@ -12,7 +12,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { formatMicros, parseMoment, type Moment } from '../../engine/moment.js';
 import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
 import { parseCommandLine } from '../../psql/options.js';
-import { assertNoFormer, inHistory, withFormerHint } from '../branches/former.js';
+import { assertNoFormer, inHistory, withFormerHint } from '../branches/create/former.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
 import { computeConfig } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';

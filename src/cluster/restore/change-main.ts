@@ -10,11 +10,11 @@ import { BRIEFLY } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
 import { amendVolumeFacts } from '../../archive/volumes.js';
 import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
-import { closeBackups } from '../branches/close-backups.js';
-import { ensureDirectory, stopComputes } from '../branches/branch-directory.js';
-import { assertUnused, removeBranch } from '../branches/delete.js';
-import { changeBranches, followBranches } from '../branches/hosts.js';
-import { BranchRegistry, type Branch } from '../branches/registry.js';
+import { closeBackups } from '../branches/delete/close-backups.js';
+import { ensureDirectory, stopComputes } from '../branches/registry/branch-directory.js';
+import { assertUnused, removeBranch } from '../branches/delete/delete.js';
+import { changeBranches, followBranches } from '../branches/registry/hosts.js';
+import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
 import { stopCompute, warnOfLoss } from '../daemons/stop.js';
@@ -25,7 +25,7 @@ import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../hosts/membe
 import { assertNotFollowing } from '../status/mode.js';
 import { readJournal, writeJournal } from './journal.js';
 import { OtherHosts } from './other-hosts.js';
-import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
+import { putAside, takeOver, type TakenOver } from '../branches/restore/take-over.js';
 import type { ComputeInfo } from '../directory/manifest.js';
 
 const STOP_MS = 30_000;

@@ -3,12 +3,12 @@
  * The previous state is kept as a branch, which can become main in the same way, so a wrong restore can be
  * undone by another one.
  */
-import { makeBranch, type CreatedBranch } from '../branches/create.js';
-import { deleteBranch, removeBranch } from '../branches/delete.js';
-import { followBranches } from '../branches/hosts.js';
+import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
+import { deleteBranch, removeBranch } from '../branches/delete/delete.js';
+import { followBranches } from '../branches/registry/hosts.js';
 import { changeMain, finishChange, withStorage } from './change-main.js';
 import { isUnfinished, readJournal, writeJournal } from './journal.js';
-import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
+import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { Cluster } from '../directory/cluster.js';
 import type { KeptVolume } from '../directory/cluster-info.js';
 import { KeptVolumes } from '../directory/kept-volumes.js';

@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { readIfThere } from '../../engine/absent-files.js';
 import { replaceFile } from '../../engine/replace-file.js';
-import { BranchRegistry } from '../branches/registry.js';
+import { BranchRegistry } from '../branches/registry/registry.js';
 
 export interface ChangeJournal {
   /** The name of the branch that was made to become main; absent: it existed before. */

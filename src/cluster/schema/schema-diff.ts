@@ -5,9 +5,9 @@
 import { createTwoFilesPatch } from 'diff';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
-import { splitBranchAt } from '../branches/branch-at.js';
-import { followBranches } from '../branches/hosts.js';
-import { homeOf, rootOfBranch } from '../branches/branch-directory.js';
+import { splitBranchAt } from '../branches/registry/branch-at.js';
+import { followBranches } from '../branches/registry/hosts.js';
+import { homeOf, rootOfBranch } from '../branches/registry/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
 import { assertDatabase } from '../catalog/databases.js';
 import { findProgram } from '../client-program.js';

@@ -11,7 +11,7 @@ import {
 import type { Striping } from '../../engine/placement/striping.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { lacking, PLACEMENT_FEATURE } from '../../net/features.js';
-import { followBranches } from '../branches/hosts.js';
+import { followBranches } from '../branches/registry/hosts.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging } from '../directory/lock.js';
 import type { VolumeRecord } from '../directory/volume-record.js';

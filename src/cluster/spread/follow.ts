@@ -1,9 +1,9 @@
 /** Gives every branch of a spread cluster the members of the cluster, with the same votes. */
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
-import { removeRemains } from '../branches/delete.js';
-import { followBranches } from '../branches/hosts.js';
-import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
+import { removeRemains } from '../branches/delete/delete.js';
+import { followBranches } from '../branches/registry/hosts.js';
+import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { Cluster } from '../directory/cluster.js';
 import { enter, retire, takeOut } from '../hosts/members/entry-and-exit.js';
 import { statusesOf, type Steps } from '../hosts/members/steps.js';

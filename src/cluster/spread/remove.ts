@@ -5,8 +5,8 @@
 import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
-import { HistoryLoss } from '../branches/history-loss.js';
-import { assertAllKnown } from '../branches/members.js';
+import { HistoryLoss } from '../branches/members/history-loss.js';
+import { assertAllKnown } from '../branches/members/members.js';
 import type { RemoveOptions, ReplaceOptions } from '../hosts/members/change.js';
 import {
   assertReplaces,

@@ -13,7 +13,7 @@ import {
   type MembersDocument,
   type PassingVote,
 } from '../../engine/register/index.js';
-import { homeOf } from '../branches/branch-directory.js';
+import { homeOf } from '../branches/registry/branch-directory.js';
 import { Cluster } from '../directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';

@@ -1,5 +1,5 @@
 /**
- * Upgrades the init volume of a new branch (branches/set-up.ts), which no client can reach. Its users' relations stay
+ * Upgrades the init volume of a new branch (branches/create/set-up.ts), which no client can reach. Its users' relations stay
  * shared with the parent, so time and space depend on the catalogs alone.
  */
 import { promises as fs } from 'node:fs';
@@ -23,7 +23,7 @@ import { loadFileSecret } from '../../net/secret.js';
 import { readCopy } from '../branches/copy-notice.js';
 import { rollBackPrepared } from '../branches/init-sql/run.js';
 import { withPrivateServer } from '../branches/private-server.js';
-import type { VolumeUpgrade } from '../branches/set-up.js';
+import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { templateFor } from '../create/templates.js';
 import { Cluster } from '../directory/cluster.js';

@@ -79,7 +79,7 @@ export async function controlData(root: string): Promise<{ data: ControlData; im
       id: volume.volumeId,
       directory: layout.root,
       branch: volume.isBranch
-        ? (await import('../../cluster/branches/branch-directory.js')).nameOfRoot(root)
+        ? (await import('../../cluster/branches/registry/branch-directory.js')).nameOfRoot(root)
         : 'main',
       epoch,
       copies: volume.copies,

@@ -3,8 +3,8 @@
  * and a branch that is stopped or asleep has none. Without this, hosts that lose their disks one after the other would
  * leave such a branch with no voter.
  */
-import { followBranches } from '../../cluster/branches/hosts.js';
-import { BranchRegistry } from '../../cluster/branches/registry.js';
+import { followBranches } from '../../cluster/branches/registry/hosts.js';
+import { BranchRegistry } from '../../cluster/branches/registry/registry.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { AnyWriter } from '../../cluster/spread/any-writer.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';

@@ -5,7 +5,7 @@
  */
 import { mkdirSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { followBranches } from '../../cluster/branches/hosts.js';
+import { followBranches } from '../../cluster/branches/registry/hosts.js';
 import { addMember } from '../../cluster/change-members.js';
 import { addReplica } from '../../cluster/computes/computes.js';
 import { Cluster } from '../../cluster/directory/cluster.js';

@@ -23,7 +23,7 @@ import {
   NewClusterDirectory,
   removeEmpty,
 } from '../../directory/new-directory.js';
-import { followBranches } from '../../branches/hosts.js';
+import { followBranches } from '../../branches/registry/hosts.js';
 import { addMember } from '../../change-members.js';
 import { withBindir } from '../../directory/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';

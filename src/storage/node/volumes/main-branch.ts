@@ -1,7 +1,7 @@
 /**
  * Finds the volume that is main: the computes in the cluster's own directories serve it, and it has most of a
  * storage node's memory. A restore makes another branch main. Hosts agree on it in the members' document
- * (src/cluster/branches/hosts.ts); with a single host, its nodes get it as a setting when they start.
+ * (src/cluster/branches/registry/hosts.ts); with a single host, its nodes get it as a setting when they start.
  */
 import type { OfMajorVersion } from '../../../engine/majors.js';
 import { parseDocument } from '../../../engine/register/index.js';

@@ -1,0 +1,131 @@
+/**
+ * The history of a branch from before it was set back: that stays with the branch that the restore has put
+ * aside. For main, its history says which one that is.
+ */
+import { DbError, isDbError, reworded } from '../../../engine/errors.js';
+import { parseLsn } from '../../../engine/lsn.js';
+import { periodAt, type MainPeriod } from '../../../engine/main-periods.js';
+import { microsOf, type Moment } from '../../../engine/moment.js';
+import { shellWord } from '../../shell-word.js';
+import { homeOf, nameOfRoot, rootOfBranch } from '../registry/branch-directory.js';
+import { BranchRegistry, isOfLine, MAIN, type Branch } from '../registry/registry.js';
+
+/**
+ * Runs `work` with the directory of the volume that was main at that time, if `root` is main. Otherwise it runs it
+ * with `root` and, while the moment is too old there, with its former states. Throws MOMENT_TOO_OLD.
+ */
+export async function inHistory<T>(
+  root: string,
+  moment: Moment,
+  work: (root: string) => Promise<T>,
+  printNotice?: (line: string) => void,
+): Promise<T> {
+  const then = mainAt(root, moment);
+  if (then === MAIN) return work(root);
+  if (then) {
+    const result = await work(rootOfBranch(root, then));
+    printNotice?.(`main has changed since that moment, so it is taken from branch "${then}"`);
+    return result;
+  }
+  if (then === null) printNotice?.(UNRECORDED);
+  try {
+    return await work(root);
+  } catch (err) {
+    if (!isDbError(err, 'MOMENT_TOO_OLD')) throw err;
+    let oldest: DbError | undefined;
+    for (const name of formerNames(root, moment))
+      try {
+        const result = await work(rootOfBranch(root, name));
+        printNotice?.(`that moment precedes a restore, so it is taken from branch "${name}"`);
+        return result;
+      } catch (other) {
+        if (!isDbError(other, 'MOMENT_TOO_OLD')) throw other;
+        oldest ??= other;
+      }
+    throw oldest ?? err;
+  }
+}
+
+const UNRECORDED =
+  'warning: an earlier release has not recorded which volume was main at that moment, so this may be another; "aurora restore" lists the kept states';
+
+/** Main's history; undefined if `root` is the directory of another branch. */
+export function historyIfMain(root: string): MainPeriod[] | undefined {
+  return nameOfRoot(root) === MAIN ? BranchRegistry.use(homeOf(root), ({ history }) => history) : undefined;
+}
+
+/**
+ * The present name of the volume that was main at a moment. Null: that is not known. Undefined: `root` is not main, or
+ * the moment is an LSN. Throws MOMENT_TOO_OLD if the volume is gone.
+ */
+function mainAt(root: string, moment: Moment): string | null | undefined {
+  if (moment.kind !== 'time' || nameOfRoot(root) !== MAIN) return undefined;
+  return BranchRegistry.use(homeOf(root), ({ history, main, all }) => {
+    const period = periodAt(history, moment.micros);
+    if (period.volumeId === null) return null;
+    const holder = [main, ...all].find(({ volumeId }) => volumeId === period.volumeId);
+    if (holder?.state === 'ready') return holder.name;
+    const until = history[history.indexOf(period) + 1]!.since;
+    throw new DbError('MOMENT_TOO_OLD', `the state that was main until ${until} has been given up`, {
+      reaction: 'usage',
+      hint: 'Choose a later moment, or use backups: aurora restore URL -D DIRECTORY --target-time TIME',
+    });
+  });
+}
+
+/** For work that cannot move to another branch. Throws MOMENT_TOO_OLD if another volume was main at that moment. */
+export function assertNoFormer(root: string, moment: Moment, warn?: (line: string) => void): void {
+  const then = mainAt(root, moment);
+  if (then === null) warn?.(UNRECORDED);
+  if (then && then !== MAIN)
+    throw new DbError('MOMENT_TOO_OLD', `main has changed since that moment, which is in branch "${then}"`, {
+      reaction: 'usage',
+      hint: `Try with: --branch ${shellWord(then)}`,
+    });
+}
+
+/**
+ * Adds a hint to MOMENT_TOO_OLD that names a branch which may have the moment. Other errors stay as they are.
+ */
+export function withFormerHint(err: unknown, root: string, moment: Moment): unknown {
+  if (!isDbError(err, 'MOMENT_TOO_OLD')) return err;
+  const [name] = formerNames(root, moment);
+  if (name === undefined) return err;
+  const hint = `That moment precedes a restore. Try with: --branch ${shellWord(name)}`;
+  return reworded(err, err.message, { reaction: 'usage', hint });
+}
+
+function formerNames(root: string, moment: Moment): string[] {
+  const name = nameOfRoot(root);
+  return BranchRegistry.use(homeOf(root), ({ volumes }) => formerStates(volumes, name, moment));
+}
+
+/** Names the branches that may have been `name` at a moment, the likeliest first. */
+export function formerStates(volumes: readonly Branch[], name: string, moment: Moment): string[] {
+  const branch = volumes.find((one) => one.name === name);
+  if (!branch) return [];
+  const states = replaced(volumes, branch).filter(({ state }) => state.state === 'ready' && !state.isGivenUp);
+  if (moment.kind === 'time')
+    // A state that was put aside before that time would answer, too: with its last data.
+    return states
+      .filter(({ until }) => moment.micros < microsOf(new Date(until)))
+      .sort((a, b) => a.until.localeCompare(b.until))
+      .map(({ state }) => state.name);
+  // After a fork the same LSN names different WAL in each branch.
+  let holder: Branch | undefined = branch;
+  while (holder && moment.lsn < parseLsn(holder.lsn)) {
+    const { parentId }: Branch = holder;
+    holder = volumes.find(({ volumeId }) => volumeId === parentId);
+  }
+  return states.flatMap(({ state }) => (state === holder ? state.name : []));
+}
+
+/** Lists the former states of a branch, each with the time at which it was put aside. */
+function replaced(volumes: readonly Branch[], branch: Branch): { state: Branch; until: string }[] {
+  if (branch.name === MAIN)
+    return volumes.flatMap((state) => (state.keptAt === undefined ? [] : { state, until: state.keptAt }));
+  const line = volumes
+    .filter((one) => isOfLine(branch, one) && one.createdAt <= branch.createdAt)
+    .sort((a, b) => a.createdAt.localeCompare(b.createdAt));
+  return line.slice(0, -1).map((state, i) => ({ state, until: line[i + 1]!.createdAt }));
+}

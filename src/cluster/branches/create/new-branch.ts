@@ -1,0 +1,252 @@
+/** The whole of `branch create`: makes the branch or finds the existing one, and starts its server. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { parseLsn } from '../../../engine/lsn.js';
+import { majorOf } from '../../../engine/majors.js';
+import { computeStatus } from '../../daemons/control-client.js';
+import { spawnSpare } from '../../daemons/daemon-process.js';
+import { startOrUndo, type Cancellation } from '../../daemons/interrupt.js';
+import { Cluster } from '../../directory/cluster.js';
+import { clusterLayout, daemonLogFile } from '../../directory/layout.js';
+import { isBeingSetUp } from '../../directory/lock.js';
+import { computeDaemonName } from '../../directory/running.js';
+import { dataAgeNotice } from '../../status/data-age.js';
+import { shellWord } from '../../shell-word.js';
+import { accessAt, addressElsewhere, addressHere, runsHere, type Access } from '../access.js';
+import { homeOf, type BranchAt } from '../registry/branch-directory.js';
+import { copyNotice } from '../copy-notice.js';
+import { createBranch, type CreateBranchOptions, type CreatedBranch } from './create.js';
+import { deleteBranch } from '../delete/delete.js';
+import { followBranches } from '../registry/hosts.js';
+import { assertInitSql, digestOf } from '../init-sql/stored-script.js';
+import { assertIdentifier, openPassword, sealPassword } from '../passwords/own-password.js';
+import { BranchRegistry, MAIN, needsSetUp, type Branch, type Lasting } from '../registry/registry.js';
+import type { VolumeUpgrade } from './set-up.js';
+import { shownBranch, type ShownBranch } from '../registry/shown.js';
+import { ensureRunning } from '../start.js';
+
+const POLL_MS = 100;
+/** How often a name may turn out to be taken, and then free again. */
+const ATTEMPTS = 3;
+
+export interface WantedBranch {
+  readonly root: string;
+  readonly name: string;
+  readonly from: BranchAt;
+  readonly expiresAt: Date | null;
+  readonly port: number | undefined;
+  readonly suspendAfterMs: number | undefined;
+  readonly start: boolean;
+  readonly ifNotExists: boolean;
+  readonly database: string | undefined;
+  /** True: a random one. False: none. */
+  readonly password: boolean | string;
+  readonly role: string | undefined;
+  readonly initSql: string | null;
+  readonly initSqlSignal: AbortSignal | undefined;
+  readonly upgrade: VolumeUpgrade | undefined;
+  readonly timeoutMs: number;
+  readonly warn: (line: string) => void;
+  readonly cancellation: Cancellation;
+  readonly onDirectory: ((root: string) => Promise<void>) | undefined;
+}
+
+export interface NewBranch extends Omit<CreatedBranch, 'branch'>, Access {
+  readonly branch: ShownBranch;
+  /** False: it existed already, and `ifNotExists` was given. */
+  readonly isNew: boolean;
+  /** Lines about the age of its data, and the subscriptions and jobs that are disabled in it. */
+  readonly notice: readonly string[];
+}
+
+/** Throws as createAndSetUp and startCluster. */
+export async function newBranch(wanted: WantedBranch): Promise<NewBranch> {
+  const home = homeOf(wanted.root);
+  if (wanted.initSql !== null) await assertInitSql(wanted.initSql);
+  const lasting = lastingOf(home, wanted);
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await createAndStart(home, wanted, lasting);
+    } catch (err) {
+      // A job for Git's branch "main" must not be given the cluster's real data.
+      const mayExist = wanted.ifNotExists && wanted.name !== MAIN && attempt < ATTEMPTS;
+      if (!mayExist || !isDbError(err, 'BRANCH_EXISTS')) throw err;
+    }
+    const branch = await finishedBranch(home, wanted);
+    if (branch) return useExisting(home, branch, wanted, lasting);
+  }
+}
+
+function lastingOf(home: string, { database, password, role, initSql }: WantedBranch): Lasting {
+  if (database !== undefined) assertIdentifier('database', database);
+  if (password === false && role !== undefined)
+    throw new DbError('USAGE_PASSWORD', 'a role can be named only together with a password for it');
+  return {
+    ...(database !== undefined && { database }),
+    ...(password !== false && { password: sealPassword(home, password, role) }),
+    ...(initSql !== null && { initSqlDigest: digestOf(initSql) }),
+  };
+}
+
+async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasting): Promise<NewBranch> {
+  const drops: (() => void)[] = [];
+  const onPlaced = (root: string, compute: string): void => {
+    const [layout, name] = [clusterLayout(root), computeDaemonName(compute)];
+    drops.push(spawnSpare({ name, runDir: layout.run, logFile: daemonLogFile(layout, name) }));
+  };
+  try {
+    return await createWith(home, wanted, lasting, wanted.start ? onPlaced : undefined);
+  } finally {
+    for (const drop of drops) drop();
+  }
+}
+
+async function createWith(
+  home: string,
+  wanted: WantedBranch,
+  lasting: Lasting,
+  onPlaced: CreateBranchOptions['onPlaced'],
+): Promise<NewBranch> {
+  const { start, warn, onDirectory } = wanted;
+  const isSetUp = needsSetUp(lasting) || wanted.upgrade !== undefined;
+  const options = { ...wanted, lasting, isAwaited: start, onPlaced, progress: warn };
+  const { branch, root, port, clockWarning } = isSetUp
+    ? await (await import('./set-up.js')).createAndSetUp(options)
+    : await createBranch(options);
+  await onDirectory?.(root);
+  const describe = async (): Promise<NewBranch> => {
+    const isOfNow = wanted.from.name === MAIN && wanted.from.moment === null;
+    const notices = [isOfNow ? dataAgeNotice(home) : [], copyNotice(root, parseLsn(branch.lsn))];
+    const notice = (await Promise.all(notices)).flat();
+    const access = accessAt(root, addressHere(root)!);
+    return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
+  };
+  const isRunning = isSetUp && runsHere(root);
+  // The result is read while the server starts.
+  const [started, described] = await Promise.allSettled([
+    start && !isRunning && startOrDelete(root, wanted),
+    describe(),
+  ]);
+  if (started.status === 'rejected') throw started.reason;
+  if (described.status === 'rejected') throw described.reason;
+  return described.value;
+}
+
+function shown(home: string, branch: Branch): ShownBranch {
+  return BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
+}
+
+async function startOrDelete(
+  root: string,
+  { name, timeoutMs, warn, cancellation }: WantedBranch,
+): Promise<void> {
+  try {
+    await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, cancellation);
+  } catch (err) {
+    // A session may have started it first.
+    if (isDbError(err, 'CLUSTER_RUNNING')) return;
+    if (!isDbError(err, 'CLUSTER_TIMEOUT'))
+      await deleteBranch({ root, name, progress: warn }).catch((left: unknown) =>
+        warn(`warning: "aurora branch delete ${shellWord(name)}" removes its remains: ${errorMessage(left)}`),
+      );
+    throw err;
+  }
+}
+
+/** Waits for another command that is creating the branch. Null: there is no branch. Throws CLUSTER_BUSY. */
+async function finishedBranch(home: string, wanted: WantedBranch): Promise<Branch | null> {
+  const { name } = wanted;
+  await followBranches(home);
+  let branch: Branch | undefined;
+  const isSettled = await waitUntil(wanted, () =>
+    BranchRegistry.use(home, (registry) => {
+      branch = registry.find(name);
+      return branch?.state !== 'creating' || !isBeingSetUp(clusterLayout(registry.directory(branch)));
+    }),
+  );
+  if (isSettled) return branch?.state === 'ready' ? branch : null;
+  throw new DbError('CLUSTER_BUSY', `another command is still creating branch "${name}"`, {
+    hint: 'Run the command again, or with a longer --timeout.',
+  });
+}
+
+async function useExisting(
+  home: string,
+  branch: Branch,
+  wanted: WantedBranch,
+  lasting: Lasting,
+): Promise<NewBranch> {
+  assertAsWanted(home, branch, wanted, lasting);
+  let root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+  await wanted.onDirectory?.(root);
+  const elsewhere = await addressElsewhere(root);
+  if (wanted.start && !elsewhere) {
+    root = await ensureRunning(home, branch.name, undefined, wanted.cancellation);
+    await untilStarted(root, wanted);
+  }
+  const here = addressHere(root)!;
+  const access = accessAt(root, elsewhere ?? here, { database: wanted.database });
+  const nothingNew = { isNew: false, clockWarning: null, notice: [] };
+  return { branch: shown(home, branch), root, port: here.port, ...access, ...nothingNew };
+}
+
+/** A caller that asks for a version, masking or a password must not get a branch without them. Throws BRANCH_DIFFERS. */
+function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, lasting: Lasting): void {
+  const name = shellWord(branch.name);
+  const { postgresMajor } = majorOf(branch);
+  if (wanted.upgrade && wanted.upgrade.postgresMajor !== postgresMajor)
+    throw new DbError(
+      'BRANCH_DIFFERS',
+      `branch "${branch.name}" exists, but with PostgreSQL ${postgresMajor}`,
+      {
+        reaction: 'usage',
+        hint: `Delete it first: aurora branch delete ${name}`,
+      },
+    );
+  if (lasting.initSqlDigest !== undefined && lasting.initSqlDigest !== branch.initSqlDigest)
+    throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with this init SQL`, {
+      reaction: 'usage',
+      hint: `Replace its data with: aurora branch reset ${name} --init-sql FILE`,
+    });
+  if (!lasting.password) return;
+  const { password } = branch;
+  const hasRole = password !== undefined && password.role === lasting.password.role;
+  if (hasRole && (wanted.password === true || wanted.password === openPassword(home, password))) return;
+  throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with this role and password`, {
+    reaction: 'usage',
+    hint: `Delete it first: aurora branch delete ${name}`,
+  });
+}
+
+/** Another command, perhaps one that was killed, may have started the server a moment ago. */
+async function untilStarted(root: string, wanted: WantedBranch): Promise<void> {
+  const { volume, computes } = Cluster.use(root, ({ manifest: { volume, computes } }) => ({
+    volume,
+    computes,
+  }));
+  const isUp = async (): Promise<boolean> => {
+    if (!runsHere(root)) await ensureRunning(root, wanted.name, undefined, wanted.cancellation);
+    const status = await computeStatus(volume, computes[0]!.name).catch((err: unknown) => {
+      if (!isDbError(err)) throw err;
+      return null; // its daemon does not answer yet
+    });
+    return status !== null && status.state !== 'starting';
+  };
+  if (await waitUntil(wanted, isUp)) return;
+  throw new DbError('CLUSTER_TIMEOUT', 'server did not start in time', {
+    hint: `It continues to start. Check it with: aurora status -D ${shellWord(root)}`,
+  });
+}
+
+/** False: the time is over. Throws INTERRUPTED. */
+async function waitUntil(
+  { timeoutMs, cancellation }: WantedBranch,
+  isDone: () => boolean | Promise<boolean>,
+): Promise<boolean> {
+  for (const deadline = performance.now() + timeoutMs; !(await isDone()); await sleep(POLL_MS)) {
+    if (cancellation !== 'process' && cancellation.aborted)
+      throw new DbError('INTERRUPTED', 'interrupted by the caller', { reaction: 'usage' });
+    if (performance.now() > deadline) return false;
+  }
+  return true;
+}

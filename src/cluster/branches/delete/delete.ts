@@ -1,0 +1,328 @@
+/**
+ * Removing a branch: deleting it, giving it up when others share its pages, and the name, expiry and
+ * protection that decide about it.
+ */
+import { existsSync, promises as fs } from 'node:fs';
+import { writeOn } from '../../../compute/primary/write-on.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../../engine/errors.js';
+import { databaseDrop } from '../../../engine/pages/effects/clusterwide.js';
+import type { DataDirManifest } from '../../../engine/pages/types.js';
+import { Rmgr } from '../../../engine/wal/types.js';
+import { closeBackups } from './close-backups.js';
+import { Cluster } from '../../directory/cluster.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { isBeingSetUp, whileChanging, whileNaming } from '../../directory/lock.js';
+import { configureHistory } from '../../hosts/members/history-window.js';
+import { shellWord } from '../../shell-word.js';
+import { assertHere, withComputes } from '../../status/all-computes.js';
+import { withNodes, type NodeClients } from '../../status/node-clients.js';
+import { homeOf, removeDirectory, stopComputes } from '../registry/branch-directory.js';
+import { expiring, recordNextExpiry, unfinishedVolumes } from '../registry/expiry.js';
+import { changeBranches, followBranches } from '../registry/hosts.js';
+import { BranchRegistry, MAIN, type Branch } from '../registry/registry.js';
+import { shownBranch, type ShownBranch } from '../registry/shown.js';
+import { stopForGood } from './stop-for-good.js';
+import { whileWritten } from '../../computes/own-writer.js';
+
+const DROP_MS = 30_000;
+/** A list is not worth a long wait for another command. */
+const EXPIRY_WAIT_MS = 10_000;
+
+export interface DeleteBranchOptions {
+  readonly root: string;
+  readonly name: string;
+  readonly progress: (line: string) => void;
+}
+
+/**
+ * Deletes a branch: its computes end, the storage nodes drop its volume, its name goes last. A
+ * state that a restore has kept is deleted even while others share its pages, as main does. Throws
+ * BRANCH_UNKNOWN, BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
+ */
+export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<ShownBranch> {
+  const home = homeOf(root);
+  await followBranches(home);
+  return Cluster.use(home, ({ layout }) =>
+    whileChanging(layout, async () => {
+      await removeUnfinishedChild(home, name);
+      const { branch, isShared } = BranchRegistry.use(home, (registry) => {
+        if (name === MAIN)
+          throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch', { reaction: 'usage' });
+        const found = registry.get(name);
+        const kept = found.keptAt !== undefined && registry.sharing(found.volumeId).length > 0;
+        return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
+      });
+      await assertUnused(BranchRegistry.use(home, (registry) => registry.directory(branch)));
+      if (branch.keptAt !== undefined) await closeFormerMain(home, branch, isShared, progress);
+      const shown = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
+      await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
+      await removeExpired(home, progress);
+      return shown;
+    }),
+  );
+}
+
+/**
+ * Whatever the removal of a former main writes into it must not reach its backups, and must not come before main has
+ * its settings. Throws CLUSTER_BUSY, BACKUP_FAILED, QUORUM_LOST.
+ */
+async function closeFormerMain(
+  home: string,
+  branch: Branch,
+  isShared: boolean,
+  warn: (line: string) => void,
+): Promise<void> {
+  const { root, settingsSource } = BranchRegistry.use(home, (registry) => ({
+    root: registry.directory(branch),
+    settingsSource: registry.settingsSource,
+  }));
+  if (settingsSource === branch.volumeId)
+    throw new DbError('CLUSTER_BUSY', `main has not got its settings from "${branch.name}" yet`, {
+      hint: 'Finish that change of main with: aurora start',
+    });
+  // The nodes may have dropped the volume already.
+  if (branch.state === 'deleting' && !isShared) return;
+  await stopComputes(root);
+  await closeBackups(root, { timeoutMs: GIVE_UP_MS, warn }).catch((err: unknown) => {
+    if (!isDbError(err, 'BACKUP_FAILED')) throw err;
+    const hint = `Run the command again later, or do without the rest: aurora backup configure --off --branch ${shellWord(branch.name)}`;
+    throw reworded(err, err.message, { reaction: 'usage', hint });
+  });
+}
+
+/** Deletes the branches that have expired, and returns their names. A failure is a warning. */
+export async function deleteExpired(home: string, warn: (line: string) => void): Promise<string[]> {
+  const layout = clusterLayout(home);
+  let deleted: string[] = [];
+  try {
+    if (expired(home).length > 0)
+      deleted = await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
+    // Older releases keep no marker.
+    await whileNaming(layout, async () => recordNextExpiry(home));
+  } catch (err) {
+    warn(`warning: expired branches are not deleted: ${errorMessage(err)}`);
+  }
+  return deleted;
+}
+
+/** As deleteExpired, for a caller that holds the lock of changes. */
+export async function removeExpired(home: string, warn: (line: string) => void): Promise<string[]> {
+  const tried = new Set<string>();
+  const deleted: string[] = [];
+  for (;;) {
+    // The deletion of one may free its parent.
+    const branch = expired(home).find(({ volumeId }) => !tried.has(volumeId));
+    if (!branch) return deleted;
+    tried.add(branch.volumeId);
+    await removeBranch(home, branch).then(
+      () => deleted.push(branch.name),
+      (err: unknown) => warn(`warning: expired branch "${branch.name}" is not deleted: ${errorMessage(err)}`),
+    );
+  }
+}
+
+/** Also lists what a command has left that was killed during a set-up, or before deleting an init volume. */
+function expired(home: string): Branch[] {
+  const now = new Date().toISOString();
+  return BranchRegistry.use(home, (registry) =>
+    [
+      ...unfinishedVolumes(registry),
+      ...expiring(registry).filter(({ expiresAt }) => expiresAt <= now),
+    ].filter((branch) => !isBeingSetUp(clusterLayout(registry.directory(branch)))),
+  );
+}
+
+/** Frees a name that a killed creation or deletion still holds. The caller holds the lock of changes. */
+export async function removeRemains(home: string, name: string): Promise<void> {
+  await removeUnfinishedChild(home, name);
+  const remains = BranchRegistry.use(home, (registry) => {
+    const branch = registry.find(name);
+    if (!branch || branch.state === 'ready' || registry.sharing(branch.volumeId).length > 0) return null;
+    return isBeingSetUp(clusterLayout(registry.directory(branch))) ? null : branch;
+  });
+  if (remains && remains.keptAt === undefined) await removeBranch(home, remains);
+}
+
+/**
+ * A set-up ends by making a child of its volume (set-up.ts), under the lock of changes. The caller holds that lock, so
+ * such a child was left by a command that was killed.
+ */
+async function removeUnfinishedChild(home: string, name: string): Promise<void> {
+  const unfinished = BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state === 'creating'));
+  const parent = unfinished.find((branch) => branch.name === name);
+  for (const child of unfinished) if (child.parentId === parent?.volumeId) await removeBranch(home, child);
+}
+
+/** Throws CLUSTER_ELSEWHERE when another host has a compute of it that runs or sleeps. */
+export async function assertUnused(root: string): Promise<void> {
+  if (!existsSync(clusterLayout(root).manifest)) return;
+  await Cluster.use(root, async (cluster) => {
+    if (!cluster.manifest.volume.network) return;
+    await withComputes(cluster, async (computes, all) => {
+      for (const compute of all)
+        if (compute.isRunning || (await computes.sleepsElsewhere(compute))) assertHere(compute, 'Stop');
+    });
+  });
+}
+
+/**
+ * Checks that it is not protected, and that no branch shares its pages but the one named `except`. Throws BRANCH_PROTECTED,
+ * BRANCH_HAS_CHILDREN.
+ */
+export function assertGivenUp(registry: BranchRegistry, branch: Branch, except?: string): Branch {
+  const { name, volumeId } = assertUnprotected(branch);
+  const others = registry.sharing(volumeId).filter((other) => other !== except);
+  if (others.length > 0)
+    throw new DbError(
+      'BRANCH_HAS_CHILDREN',
+      `branch "${name}" shares pages with branches made from it: ${others.join(', ')}`,
+      {
+        reaction: 'usage',
+        hint: 'Delete these first. A reset or restore can instead keep the previous state for them, with --preserve-under-name NAME.',
+      },
+    );
+  return branch;
+}
+
+function assertUnprotected(branch: Branch): Branch {
+  const { name, isProtected } = branch;
+  if (!isProtected) return branch;
+  throw new DbError('BRANCH_PROTECTED', `branch "${name}" is protected`, {
+    reaction: 'usage',
+    hint: `Remove the protection with: aurora branch protect ${shellWord(name)} --off`,
+  });
+}
+
+/**
+ * Removes a branch; the caller holds the lock of changes. The next removal resumes one that was interrupted.
+ */
+export async function removeBranch(home: string, branch: Branch): Promise<void> {
+  // Other hosts do not know an unfinished branch, and would learn of it by this change.
+  if (branch.state !== 'creating')
+    await changeBranches(home, (registry) =>
+      registry.change([{ volumeId: branch.volumeId, state: 'deleting' }]),
+    );
+  await withNodes(home, 'branch delete', async (nodes) => {
+    await discardBranch(home, branch, nodes);
+  });
+  const parent = BranchRegistry.use(home, (registry) => abandoned(registry, branch.parentId));
+  if (parent) await removeBranch(home, parent);
+}
+
+/** Finds a given-up branch whose pages no branch shares any more. The first volume is never removed. */
+function abandoned(registry: BranchRegistry, volumeId: string): Branch | undefined {
+  const branch = registry.volumes.find((one) => one.volumeId === volumeId);
+  return branch?.isGivenUp && branch.parentId !== '' && registry.sharing(volumeId).length === 0
+    ? branch
+    : undefined;
+}
+
+/** `nodes`: of the cluster, or of the branch's parent. */
+export async function discardBranch(home: string, branch: Branch, nodes: NodeClients): Promise<void> {
+  const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+  await stopForGood(root);
+  const { writeQuorum, membership } = nodes.members().volume;
+  const [answers] = await Promise.all([
+    nodes.askAllSettled((client) => client.dropBranch(branch.volumeId, DROP_MS)),
+    removeDirectory(root),
+  ]);
+  const failed = answers.filter(({ problem }) => problem !== null);
+  const votes = (id: string): boolean => !membership?.members.some((m) => m.id === id && !m.voter);
+  // The other nodes learn of it from these.
+  if (answers.filter(({ id, problem }) => problem === null && votes(id)).length < writeQuorum)
+    throw failed[0]!.cause;
+  await changeBranches(home, (registry) => registry.remove(branch));
+}
+
+/**
+ * Renames a branch; its directory, sockets and port stay. Throws BRANCH_UNKNOWN, BRANCH_EXISTS,
+ * USAGE_BRANCH_NAME.
+ */
+export function renameBranch(root: string, name: string, newName: string): Promise<void> {
+  return change(root, name, { name: newName });
+}
+
+/** Null: it stays until it is deleted. */
+export function setExpiration(root: string, name: string, expiresAt: Date | null): Promise<void> {
+  return change(root, name, { expiresAt: expiresAt?.toISOString() ?? null });
+}
+
+export function protectBranch(root: string, name: string, isProtected: boolean): Promise<void> {
+  return change(root, name, { isProtected });
+}
+
+async function change(root: string, name: string, wanted: Partial<Branch>): Promise<void> {
+  if (name === MAIN)
+    throw new DbError(
+      'BRANCH_PROTECTED',
+      'cannot rename the main branch, or change its protection or expiry',
+      {
+        reaction: 'usage',
+      },
+    );
+  const home = homeOf(root);
+  await followBranches(home);
+  await Cluster.use(home, ({ layout }) =>
+    whileChanging(layout, () =>
+      changeBranches(home, (registry) =>
+        registry.change([
+          { volumeId: registry.getReady(name).volumeId, ...wanted, updatedAt: new Date().toISOString() },
+        ]),
+      ),
+    ),
+  );
+}
+
+const GIVE_UP_MS = 60_000;
+/** The smallest retention, so that garbage collection removes everything. */
+const NO_HISTORY = { timeMs: 1, bytes: 1 };
+
+/**
+ * Gives up a branch that others share pages with. The storage nodes keep its volume, and the pages that
+ * those read. All else is dropped as a server drops a database: through its WAL. The caller holds the lock of
+ * changes; the next call resumes one that was interrupted. Throws CLUSTER_*, QUORUM_LOST.
+ */
+async function emptyBranch(home: string, branch: Branch): Promise<void> {
+  const { volumeId } = branch;
+  await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'deleting' }]));
+  const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+  await stopComputes(root);
+  await dropDatabases(root);
+  await configureHistory(root, NO_HISTORY);
+  const computes = Cluster.use(root, ({ manifest }) => manifest.computes);
+  for (const { dir } of computes) await fs.rm(dir, { recursive: true, force: true });
+  await changeBranches(home, (registry) => registry.giveUp(volumeId));
+}
+
+/** Drops all databases. That is committed on return, and reaches every storage node sooner or later. */
+async function dropDatabases(root: string): Promise<void> {
+  await withNodes(root, 'give up', async (nodes) => {
+    await whileWritten(root, GIVE_UP_MS, async (epoch) => {
+      const { lsn } = epoch!.point;
+      const manifest = await nodes.askOne(
+        async (client) => {
+          await client.waitApplied({ lsn, timeoutMs: GIVE_UP_MS });
+          return client.manifest({ lsn });
+        },
+        (err) => !isDbError(err) || err.reaction !== 'usage',
+      );
+      const { point } = writeOn(
+        epoch!,
+        [...placesOf(manifest)].map(([dbOid, spcOids]) => ({
+          rmid: Rmgr.Database,
+          xid: 0,
+          ...databaseDrop(dbOid, [...spcOids]),
+        })),
+      );
+      await epoch!.writer.committed(point.lsn, GIVE_UP_MS);
+    });
+  });
+}
+
+/** Lists tablespaces by database. The shared catalogs stay; they are small. */
+function placesOf({ databases, relations }: DataDirManifest): Map<number, Set<number>> {
+  const places = new Map<number, Set<number>>();
+  for (const { dbOid, spcOid } of [...databases, ...relations])
+    if (dbOid !== 0) places.set(dbOid, (places.get(dbOid) ?? new Set()).add(spcOid));
+  return places;
+}

@@ -1,0 +1,81 @@
+/** Quick answers about branches, for callers that ask often: unlike list.ts, they measure no sizes. */
+import { asleepSince } from '../../computes/sleep.js';
+import { Cluster } from '../../directory/cluster.js';
+import { isDbError } from '../../../engine/errors.js';
+import {
+  accessAt,
+  addressElsewhere,
+  addressHere,
+  runsHere,
+  type Access,
+  type AccessOptions,
+} from '../access.js';
+import { homeOf, rootOfBranch } from '../registry/branch-directory.js';
+import { followBranches } from '../registry/hosts.js';
+import { BranchRegistry, parentOf } from '../registry/registry.js';
+import { shownBranch, type ShownBranch } from '../registry/shown.js';
+
+export interface BranchEntry extends ShownBranch {
+  /** The branch that a reset copies; null for main, and if that is gone. */
+  readonly parent: ShownBranch | null;
+}
+
+/** A branch's primary. */
+export interface BranchServer {
+  readonly host: string;
+  readonly port: number;
+  /** It runs, or is asleep. */
+  readonly isUp: boolean;
+  /** ISO 8601; null unless it is asleep on this host. */
+  readonly asleepSince: string | null;
+  /** Null: it never sleeps by itself. */
+  readonly suspendAfterMs: number | null;
+}
+
+/** Main comes first. Throws CLUSTER_MISSING. */
+export async function branchEntries(root: string): Promise<BranchEntry[]> {
+  const home = homeOf(root);
+  await followBranches(home);
+  return BranchRegistry.use(home, ({ main, all, volumes }) => {
+    const entries = [main, ...all];
+    const shown = new Map(entries.map((entry) => [entry.name, shownBranch(volumes, entry)]));
+    return entries.map((entry) => {
+      const parent = entry === main ? null : parentOf(volumes, entry, main.volumeId);
+      return { ...shown.get(entry.name)!, parent: parent === null ? null : (shown.get(parent) ?? null) };
+    });
+  });
+}
+
+/** Null if the branch is unfinished or gone, or this host knows no server of it. */
+export async function branchServer(root: string, name: string): Promise<BranchServer | null> {
+  try {
+    const directory = rootOfBranch(root, name);
+    const elsewhere = await addressElsewhere(directory);
+    const address = elsewhere ?? addressHere(directory);
+    if (!address) return null;
+    return await Cluster.use(directory, async ({ manifest }) => {
+      const own = manifest.computes[0]?.name;
+      return {
+        ...address,
+        isUp: elsewhere !== null || runsHere(directory),
+        asleepSince: own === undefined || elsewhere ? null : await asleepSince(manifest.volume, own),
+        suspendAfterMs: own === undefined ? null : (manifest.computeOptions(own).suspendAfterMs ?? null),
+      };
+    });
+  } catch (err) {
+    if (['BRANCH_UNKNOWN', 'BRANCH_UNFINISHED', 'CLUSTER_MISSING'].some((code) => isDbError(err, code)))
+      return null;
+    throw err;
+  }
+}
+
+/** Null if this host knows no server of the branch. Throws BRANCH_UNKNOWN, BRANCH_UNFINISHED, USAGE_NAME. */
+export async function branchAccess(
+  root: string,
+  name: string,
+  wanted: AccessOptions,
+): Promise<Access | null> {
+  const directory = rootOfBranch(root, name);
+  const address = (await addressElsewhere(directory)) ?? addressHere(directory);
+  return address && accessAt(directory, address, wanted);
+}

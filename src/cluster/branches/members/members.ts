@@ -1,0 +1,103 @@
+/**
+ * Branches follow the members of their cluster: each is held by the cluster's voting storage nodes. For a spread
+ * cluster, see spread/follow.ts.
+ */
+import { DbError } from '../../../engine/errors.js';
+import type { Configuration } from '../../../engine/quorum/index.js';
+import { whileAwake } from '../../computes/sleep.js';
+import { Cluster } from '../../directory/cluster.js';
+import { branchDirectory } from '../../directory/layout.js';
+import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../hosts/members/change.js';
+import { withComputes } from '../../status/all-computes.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { HistoryLoss } from './history-loss.js';
+import { followBranches } from '../registry/hosts.js';
+import { BranchRegistry, MAIN } from '../registry/registry.js';
+import { whileElected } from '../../computes/own-writer.js';
+
+/** Runs a change of the cluster's members, and lets its branches follow. */
+export function withBranches<O extends ChangeOptions, R>(
+  change: (options: O) => Promise<R>,
+  options: O,
+): Promise<R> {
+  const run = (): Promise<R> =>
+    change({ ...options, others: (without) => followClusterMembers(options, without) });
+  const idle = Cluster.use(options.root, ({ layout, manifest: { stored, served } }) =>
+    served.volumeId === stored.volumeId ? null : branchDirectory(layout, stored.volumeId),
+  );
+  // The change needs a writer in the first volume, which has no server after a restore.
+  return idle === null ? whileAwake(options.root, run) : withWriter(idle, options.timeoutMs, run);
+}
+
+/**
+ * Gives each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch
+ * that only it has must be elsewhere by then. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST.
+ */
+async function followClusterMembers(options: ChangeOptions, without?: string): Promise<void> {
+  const { root: home, progress } = options;
+  await followBranches(home);
+  const { configuration, firstId } = Cluster.use(home, ({ manifest: { stored } }) => ({
+    configuration: stored.configuration,
+    firstId: stored.volumeId,
+  }));
+  const branches = BranchRegistry.use(home, (registry) =>
+    registry.volumes
+      .filter(({ state, volumeId }) => state === 'ready' && volumeId !== firstId)
+      .map((branch) => ({ ...branch, root: registry.directory(branch) })),
+  );
+  if (without !== undefined && !options.force) await assertAllKnown(home, without);
+  if (without !== undefined && progress) await new HistoryLoss(home, progress).warn(without);
+  const wanted = configuration.members.filter(({ id, voter }) => voter && id !== without);
+  for (const { name, root, isGivenUp } of branches) {
+    const { members }: Configuration = Cluster.use(root, ({ manifest }) => manifest.configuration);
+    const joining = wanted.filter(({ id }) => !members.some((member) => member.id === id && member.voter));
+    const leaving = members.filter(({ id }) => !wanted.some((member) => member.id === id));
+    if (joining.length + leaving.length === 0) continue;
+    progress?.(isGivenUp ? 'a branch that was given up follows' : `branch "${name}" follows`);
+    const change = { ...options, root, progress: undefined };
+    // The computes in the cluster's own directory write in the main branch.
+    await withWriter(name === MAIN ? home : root, options.timeoutMs, async () => {
+      for (const { id, host, port, zone } of joining)
+        await addStorageNode({ ...change, id, zone, at: { host, port } });
+      for (const { id } of leaving) await removeStorageNode({ ...change, id, deleteData: false });
+    });
+  }
+}
+
+/** As whileElected, but it does not fence a primary on another host. */
+async function withWriter<T>(root: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+  const runsElsewhere = await Cluster.use(root, (cluster) =>
+    withComputes(cluster, async (_, all) =>
+      all.some(({ role, isHere, isRunning }) => role === 'primary' && !isHere && isRunning),
+    ),
+  );
+  return runsElsewhere ? whileAwake(root, work) : whileElected(root, timeoutMs, work);
+}
+
+/**
+ * Checks that this host knows all branches on the nodes. An unknown branch cannot follow, and would lose its
+ * copy with the node. Throws MEMBER_BRANCHES.
+ */
+export async function assertAllKnown(home: string, node: string): Promise<void> {
+  const ours = new Set(
+    BranchRegistry.use(home, (registry) => registry.volumes.map(({ volumeId }) => volumeId)),
+  );
+  await withNodes(home, 'storage', async (nodes) => {
+    // Nodes of older releases have none.
+    const answers = await nodes.askAllSettled((client) => client.branches(ASK_TIMEOUT_MS));
+    const others = new Set(
+      answers
+        .flatMap(({ value }) => value ?? [])
+        .flatMap(({ volumeId }) => (ours.has(volumeId) ? [] : volumeId)),
+    );
+    if (others.size === 0) return;
+    throw new DbError(
+      'MEMBER_BRANCHES',
+      `storage node ${node} has copies of ${others.size} branches that this host does not know`,
+      {
+        reaction: 'usage',
+        hint: 'Run "aurora branch list" on the host that made them, which announces them to the others. With --force the node is removed anyway, and those branches have one copy fewer.',
+      },
+    );
+  });
+}
