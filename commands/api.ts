@@ -1,6 +1,6 @@
 import { Flags } from '@oclif/core';
 import { serveApi } from '../src/api/server/serve.js';
-import { addressFlag } from '../src/cli/address-flag.js';
+import { addressFlag } from '../src/cli/flags/address-flag.js';
 import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
 import { daemonLogger, logCrashes, LogOutput } from '../src/net/daemon/daemon-log.js';
 

@@ -1,7 +1,7 @@
 import { createInterface } from 'node:readline';
 import { Args, Flags } from '@oclif/core';
 import pg from 'pg';
-import { clientFlags, connectForDatabase } from '../src/cli/client-flags.js';
+import { clientFlags, connectForDatabase } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
 import { runSql } from '../src/cluster/computes/run-sql.js';
 import { DbError } from '../src/engine/errors.js';

@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, branchFlag } from '../src/cli/command.js';
-import { silentFlag } from '../src/cli/flags.js';
+import { silentFlag } from '../src/cli/flags/flags.js';
 import { Interrupt } from '../src/cluster/daemons/interrupt.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { DbError } from '../src/engine/errors.js';

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { Flags } from '@oclif/core';
-import { addressFlag } from '../src/cli/address-flag.js';
+import { addressFlag } from '../src/cli/flags/address-flag.js';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
 import {
   accessByFlags,
@@ -8,10 +8,10 @@ import {
   branchesByDirectory,
   withDirectory,
 } from '../src/cli/gateway-access.js';
-import { secondsFlag } from '../src/cli/inspect-flags.js';
-import { silentFlag } from '../src/cli/flags.js';
-import { givenTls } from '../src/cli/new-cluster-flags.js';
-import { volumeFlags } from '../src/cli/storage-flags.js';
+import { secondsFlag } from '../src/cli/flags/inspect-flags.js';
+import { silentFlag } from '../src/cli/flags/flags.js';
+import { givenTls } from '../src/cli/flags/new-cluster-flags.js';
+import { volumeFlags } from '../src/cli/flags/storage-flags.js';
 import { loadPolicy } from '../src/engine/lab/own-policy.js';
 import { GatewayCertificate } from '../src/gateway/certificate.js';
 import type { BalancingPolicy } from '../src/gateway/routing.js';

@@ -18,7 +18,7 @@ import { resolveConnection } from '../src/pgwire/client/options.js';
 import { promptPassword } from '../src/terminal/progress.js';
 import { importNotice } from '../src/cluster/create/import-notice.js';
 import { shellWord } from '../src/cluster/shell-word.js';
-import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { clusterOptions, newClusterFlags } from '../src/cli/flags/new-cluster-flags.js';
 import { MAJORS_TEXT } from '../src/engine/majors.js';
 
 export default class Import extends ClusterCommand {

@@ -1,10 +1,10 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
-import { pgVersionFlag } from '../src/cli/flags.js';
+import { pgVersionFlag } from '../src/cli/flags/flags.js';
 import type { CreatedCluster, CreateOptions } from '../src/cluster/create/create.js';
-import { passwordIn } from '../src/cli/input-files.js';
-import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { passwordIn } from '../src/cli/flags/input-files.js';
+import { clusterOptions, newClusterFlags } from '../src/cli/flags/new-cluster-flags.js';
 import { promptPasswords } from '../src/terminal/progress.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { DbError } from '../src/engine/errors.js';

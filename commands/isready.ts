@@ -1,6 +1,6 @@
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag, managerOf } from '../src/cli/command.js';
-import { clientFlags } from '../src/cli/client-flags.js';
+import { clientFlags } from '../src/cli/flags/client-flags.js';
 import { defaultServer } from '../src/cluster/default-server.js';
 import { resolveConnection, type ServerAddress } from '../src/pgwire/client/options.js';
 import { ASLEEP, PING, PING_WORDS, ping, type PingResult } from '../src/pgwire/ping.js';

@@ -1,10 +1,10 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
-import { passphrase } from '../src/cli/backup-flags.js';
+import { passphrase } from '../src/cli/flags/backup-flags.js';
 import { directoryFlag } from '../src/cli/command.js';
-import { silentFlag, timeoutFlag } from '../src/cli/flags.js';
-import { fillProgress, newClusterFlags } from '../src/cli/new-cluster-flags.js';
-import { networkFlags, walDirFlag } from '../src/cli/storage-flags.js';
+import { silentFlag, timeoutFlag } from '../src/cli/flags/flags.js';
+import { fillProgress, newClusterFlags } from '../src/cli/flags/new-cluster-flags.js';
+import { networkFlags, walDirFlag } from '../src/cli/flags/storage-flags.js';
 import type { Joined } from '../src/cluster/hosts/join/join.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 

@@ -1,8 +1,8 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
-import { logJson, logText } from '../src/cli/log-print.js';
-import { outputWriter, untilInterrupted } from '../src/cli/inspect-flags.js';
+import { logJson, logText } from '../src/cli/output/log-print.js';
+import { outputWriter, untilInterrupted } from '../src/cli/flags/inspect-flags.js';
 
 export default class Logs extends ClusterCommand {
   static override summary = "Show the logs of a cluster's processes.";

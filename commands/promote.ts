@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
-import { computeNameArg, silentFlag, timeoutFlag } from '../src/cli/flags.js';
+import { computeNameArg, silentFlag, timeoutFlag } from '../src/cli/flags/flags.js';
 
 export default class Promote extends ClusterCommand {
   static override summary = 'Make a read replica the primary.';

@@ -1,6 +1,6 @@
 import { Args, Flags } from '@oclif/core';
 import { AuroraCommand } from '../src/cli/command.js';
-import { asOfFlag } from '../src/cli/flags.js';
+import { asOfFlag } from '../src/cli/flags/flags.js';
 
 const text = (char: 'c', description: string, helpValue: string) =>
   Flags.string({ char, description, helpValue });

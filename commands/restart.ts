@@ -8,8 +8,8 @@ import {
   silentFlag,
   timeoutFlag,
   stopModeFlag,
-} from '../src/cli/flags.js';
-import { parseServerOptions } from '../src/cli/server-options.js';
+} from '../src/cli/flags/flags.js';
+import { parseServerOptions } from '../src/cli/flags/server-options.js';
 import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Restart extends ClusterCommand {

@@ -1,13 +1,13 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
-import { passphrase } from '../src/cli/backup-flags.js';
-import { timeoutFlag } from '../src/cli/flags.js';
+import { passphrase } from '../src/cli/flags/backup-flags.js';
+import { timeoutFlag } from '../src/cli/flags/flags.js';
 import { MAIN } from '../src/cluster/branches/registry/registry.js';
 import type { KeptState, RestoredInPlace, ShownPeriod } from '../src/cluster/restore/in-place.js';
-import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
-import { backedUpHistoryText, historyText } from '../src/cli/history-text.js';
-import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/new-cluster-flags.js';
+import { basesJson, basesText, type BasesJson } from '../src/cli/output/bases-text.js';
+import { backedUpHistoryText, historyText } from '../src/cli/output/history-text.js';
+import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/flags/new-cluster-flags.js';
 import type { RestoreTarget } from '../src/archive/catalog.js';
 import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
 import { shellWord } from '../src/cluster/shell-word.js';

@@ -1,5 +1,10 @@
 import { AuroraCommand } from '../src/cli/command.js';
-import { prepareEnvironment, servedDirectory, serveFlags, serveSettings } from '../src/cli/serve-settings.js';
+import {
+  prepareEnvironment,
+  servedDirectory,
+  serveFlags,
+  serveSettings,
+} from '../src/cli/serve/serve-settings.js';
 import { Output } from '../src/serve/output.js';
 
 /** A restart does not repair a setting. */

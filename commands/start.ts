@@ -8,11 +8,11 @@ import {
   serverOptionsFlag,
   silentFlag,
   timeoutFlag,
-} from '../src/cli/flags.js';
-import { networkFlags } from '../src/cli/storage-flags.js';
+} from '../src/cli/flags/flags.js';
+import { networkFlags } from '../src/cli/flags/storage-flags.js';
 import { networkOf } from '../src/cluster/network.js';
-import { parseServerOptions } from '../src/cli/server-options.js';
-import { lsnFlag } from '../src/cli/inspect-flags.js';
+import { parseServerOptions } from '../src/cli/flags/server-options.js';
+import { lsnFlag } from '../src/cli/flags/inspect-flags.js';
 import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Start extends ClusterCommand {

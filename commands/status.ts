@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
-import { statusText } from '../src/cli/status-text.js';
+import { statusText } from '../src/cli/output/status-text.js';
 import type { ClusterReport } from '../src/cluster/status/status.js';
 import { isDbError } from '../src/engine/errors.js';
 

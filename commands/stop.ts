@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
-import { waitFlags, silentFlag, timeoutFlag, stopModeFlag } from '../src/cli/flags.js';
+import { waitFlags, silentFlag, timeoutFlag, stopModeFlag } from '../src/cli/flags/flags.js';
 
 export default class Stop extends ClusterCommand {
   static override summary = 'Stop a cluster: its compute, then its storage nodes.';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
-import { outputWriter, secondsFlag, untilInterrupted } from '../src/cli/inspect-flags.js';
+import { outputWriter, secondsFlag, untilInterrupted } from '../src/cli/flags/inspect-flags.js';
 import { paintLines } from '../src/terminal/table.js';
 import { TopTool } from '../src/inspect/live/top.js';
 import { TopHistory, topLines } from '../src/inspect/live/top-print.js';

@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
-import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags.js';
+import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags/flags.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { rebuildParagraphs } from '../src/cluster/upgrade/rebuilds.js';
 import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';

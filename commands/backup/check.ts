@@ -1,7 +1,7 @@
 import chalk from 'chalk';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { backupLine } from '../../src/cli/backup-line.js';
+import { backupLine } from '../../src/cli/output/backup-line.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { printable } from '../../src/engine/printable.js';
 

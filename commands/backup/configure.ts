@@ -1,7 +1,12 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { maxLagFlag, passphrase, PASSPHRASE_VARIABLE, retentionFlag } from '../../src/cli/backup-flags.js';
+import {
+  maxLagFlag,
+  passphrase,
+  PASSPHRASE_VARIABLE,
+  retentionFlag,
+} from '../../src/cli/flags/backup-flags.js';
 import { promptPasswords } from '../../src/terminal/progress.js';
 import { DbError } from '../../src/engine/errors.js';
 

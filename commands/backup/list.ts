@@ -1,7 +1,7 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
-import { basesJson, basesText, type BasesJson } from '../../src/cli/bases-text.js';
+import { archiveOf, placeArg } from '../../src/cli/flags/backup-flags.js';
+import { basesJson, basesText, type BasesJson } from '../../src/cli/output/bases-text.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
 
 interface ListJson extends BasesJson {

@@ -1,8 +1,8 @@
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
-import { baseJson, type BaseJson } from '../../src/cli/bases-text.js';
+import { archiveOf, placeArg } from '../../src/cli/flags/backup-flags.js';
+import { baseJson, type BaseJson } from '../../src/cli/output/bases-text.js';
 import { shortBytes } from '../../src/terminal/units.js';
 
 export default class BackupShow extends ClusterCommand {

@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { timeoutFlag } from '../../src/cli/flags.js';
+import { timeoutFlag } from '../../src/cli/flags/flags.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 

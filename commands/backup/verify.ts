@@ -1,9 +1,9 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
+import { archiveOf, placeArg } from '../../src/cli/flags/backup-flags.js';
 import type { TriedRestore, Verified } from '../../src/cluster/backup/verify.js';
-import { newClusterFlags } from '../../src/cli/new-cluster-flags.js';
+import { newClusterFlags } from '../../src/cli/flags/new-cluster-flags.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 import { shortBytes } from '../../src/terminal/units.js';
 

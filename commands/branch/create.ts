@@ -1,14 +1,14 @@
 import { Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg, initSqlFlag, lifetimeFlag } from '../../src/cli/branch-flags.js';
-import { initSqlIn, passwordIn } from '../../src/cli/input-files.js';
+import { branchArg, initSqlFlag, lifetimeFlag } from '../../src/cli/flags/branch-flags.js';
+import { initSqlIn, passwordIn } from '../../src/cli/flags/input-files.js';
 import {
   newPortFlag,
   pgVersionFlag,
   silentFlag,
   suspendAfterFlag,
   timeoutFlag,
-} from '../../src/cli/flags.js';
+} from '../../src/cli/flags/flags.js';
 import type { Access } from '../../src/cluster/branches/access.js';
 import { MAIN } from '../../src/cluster/branches/registry/registry.js';
 import type { ShownBranch } from '../../src/cluster/branches/registry/shown.js';

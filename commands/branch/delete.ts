@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg } from '../../src/cli/branch-flags.js';
-import { silentFlag } from '../../src/cli/flags.js';
+import { branchArg } from '../../src/cli/flags/branch-flags.js';
+import { silentFlag } from '../../src/cli/flags/flags.js';
 
 export default class BranchDelete extends BranchCommand {
   static override summary = 'Delete a branch and everything that was written in it.';

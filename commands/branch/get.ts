@@ -1,6 +1,6 @@
 import { Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { BRANCH_COLUMNS, branchArg } from '../../src/cli/branch-flags.js';
+import { BRANCH_COLUMNS, branchArg } from '../../src/cli/flags/branch-flags.js';
 import type { BranchDetails } from '../../src/cluster/branches/list/list.js';
 
 export default class BranchGet extends BranchCommand {

@@ -1,5 +1,5 @@
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { BRANCH_COLUMNS } from '../../src/cli/branch-flags.js';
+import { BRANCH_COLUMNS } from '../../src/cli/flags/branch-flags.js';
 import type { ListedBranch } from '../../src/cluster/branches/list/list.js';
 import { tableText } from '../../src/terminal/table.js';
 

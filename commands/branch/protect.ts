@@ -1,6 +1,6 @@
 import { Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg } from '../../src/cli/branch-flags.js';
+import { branchArg } from '../../src/cli/flags/branch-flags.js';
 
 export default class BranchProtect extends BranchCommand {
   static override summary = 'Keep a branch from being deleted, reset or restored.';

@@ -1,6 +1,6 @@
 import { Args } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg } from '../../src/cli/branch-flags.js';
+import { branchArg } from '../../src/cli/flags/branch-flags.js';
 
 export default class BranchRename extends BranchCommand {
   static override summary = 'Give a branch another name.';

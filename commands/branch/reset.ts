@@ -1,6 +1,6 @@
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
-import { initSqlIn } from '../../src/cli/input-files.js';
+import { branchArg, setBackFlags } from '../../src/cli/flags/branch-flags.js';
+import { initSqlIn } from '../../src/cli/flags/input-files.js';
 
 export default class BranchReset extends BranchCommand {
   static override summary = 'Reset a branch to the current state of its parent.';

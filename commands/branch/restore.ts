@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
-import { initSqlIn } from '../../src/cli/input-files.js';
+import { branchArg, setBackFlags } from '../../src/cli/flags/branch-flags.js';
+import { initSqlIn } from '../../src/cli/flags/input-files.js';
 
 export default class BranchRestore extends BranchCommand {
   static override summary = 'Restore a branch to a point in time of itself, its parent or another branch.';

@@ -1,6 +1,6 @@
 import { Args } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
-import { branchArg, parseLifetime } from '../../src/cli/branch-flags.js';
+import { branchArg, parseLifetime } from '../../src/cli/flags/branch-flags.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
 
 export default class BranchSetExpiration extends BranchCommand {

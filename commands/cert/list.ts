@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { certificateTable } from '../../src/cli/certificate-table.js';
+import { certificateTable } from '../../src/cli/output/certificate-table.js';
 import type { MemberCertificate } from '../../src/cluster/tls/certificates.js';
 
 export default class CertList extends ClusterCommand {

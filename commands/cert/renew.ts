@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { certificateTable } from '../../src/cli/certificate-table.js';
+import { certificateTable } from '../../src/cli/output/certificate-table.js';
 import type { MemberCertificate } from '../../src/cluster/tls/certificates.js';
 
 export default class CertRenew extends ClusterCommand {

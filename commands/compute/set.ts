@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { computeNameArg, silentFlag, suspendAfterFlag } from '../../src/cli/flags.js';
+import { computeNameArg, silentFlag, suspendAfterFlag } from '../../src/cli/flags/flags.js';
 
 export default class ComputeSet extends ClusterCommand {
   static override summary = 'Set the idle time after which a compute sleeps.';

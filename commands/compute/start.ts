@@ -9,9 +9,9 @@ import {
   serverOptionsFlag,
   silentFlag,
   timeoutFlag,
-} from '../../src/cli/flags.js';
+} from '../../src/cli/flags/flags.js';
 import { aboutMoment, localTime, warningsOf } from '../../src/cluster/point-in-time/start.js';
-import { parseServerOptions } from '../../src/cli/server-options.js';
+import { parseServerOptions } from '../../src/cli/flags/server-options.js';
 import { DbError } from '../../src/engine/errors.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 

@@ -1,7 +1,7 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { computeNameArg } from '../../src/cli/flags.js';
-import { computeTable, pointInTimeTable } from '../../src/cli/compute-table.js';
+import { computeNameArg } from '../../src/cli/flags/flags.js';
+import { computeTable, pointInTimeTable } from '../../src/cli/output/compute-table.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
 import { printable } from '../../src/engine/printable.js';
 

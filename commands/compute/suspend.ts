@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { computeNameArg, silentFlag, timeoutFlag } from '../../src/cli/flags.js';
+import { computeNameArg, silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 
 export default class ComputeSuspend extends ClusterCommand {
   static override summary = 'Put a primary and its replicas to sleep now; the next client wakes them.';

@@ -1,7 +1,7 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { sourceArg, sourceOptions } from '../../src/cli/follow-flags.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
+import { sourceArg, sourceOptions } from '../../src/cli/flags/follow-flags.js';
 
 export default class FollowDemote extends ClusterCommand {
   static override summary = 'Stop writing, and follow the cluster that follows this one.';

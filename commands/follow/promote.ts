@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 import type { Promoted, PromotionCheck } from '../../src/cluster/follow/mode-change.js';
 
 export default class FollowPromote extends ClusterCommand {

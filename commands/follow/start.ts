@@ -1,10 +1,10 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { followLines } from '../../src/cli/compute-table.js';
-import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { sourceArg, sourceOptions } from '../../src/cli/follow-flags.js';
-import { clusterOptions, newClusterFlags } from '../../src/cli/new-cluster-flags.js';
+import { followLines } from '../../src/cli/output/compute-table.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
+import { sourceArg, sourceOptions } from '../../src/cli/flags/follow-flags.js';
+import { clusterOptions, newClusterFlags } from '../../src/cli/flags/new-cluster-flags.js';
 import type { Following } from '../../src/cluster/manager/follow.js';
 import { MAJORS_TEXT } from '../../src/engine/majors.js';
 import { terminalProgress } from '../../src/terminal/progress.js';

@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { followLines } from '../../src/cli/compute-table.js';
+import { followLines } from '../../src/cli/output/compute-table.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
 
 export default class FollowStatusCommand extends ClusterCommand {

@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 
 export default class FollowStop extends ClusterCommand {
   static override summary = 'Stop following, and drop the replication slot on the source.';

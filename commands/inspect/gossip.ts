@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
-import { outputWriter, untilInterrupted } from '../../src/cli/inspect-flags.js';
+import { outputWriter, untilInterrupted } from '../../src/cli/flags/inspect-flags.js';
 import { GossipTool, gossipJson } from '../../src/inspect/live/gossip.js';
 import { gossipLines, gossipText } from '../../src/inspect/live/gossip-print.js';
 

@@ -4,7 +4,7 @@ import { defaultServer } from '../../src/cluster/default-server.js';
 import { promptPassword } from '../../src/terminal/progress.js';
 import { DbError } from '../../src/engine/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
-import { lsnFlag } from '../../src/cli/inspect-flags.js';
+import { lsnFlag } from '../../src/cli/flags/inspect-flags.js';
 import { diffPages, diffText, type PageDiff } from '../../src/inspect/page/diff.js';
 import { formatPage } from '../../src/inspect/page/print.js';
 import { pageReport, type PageReport } from '../../src/inspect/page/report.js';

@@ -1,6 +1,6 @@
 import { Args, Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
-import { timeoutFlag } from '../../src/cli/flags.js';
+import { timeoutFlag } from '../../src/cli/flags/flags.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { InspectedRelation } from '../../src/inspect/page/relation.js';
 import { placementText } from '../../src/inspect/placement/print.js';

@@ -2,7 +2,7 @@ import { Args, Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { promptPassword, terminalProgress } from '../../src/terminal/progress.js';
-import { lsnFlag } from '../../src/cli/inspect-flags.js';
+import { lsnFlag } from '../../src/cli/flags/inspect-flags.js';
 import { relationReport, relationText, type RelationReport } from '../../src/inspect/page/relation-report.js';
 import { resolveRelation } from '../../src/inspect/page/relation.js';
 

@@ -1,6 +1,6 @@
 import { Args, Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
-import { lsnFlag, outputWriter, untilInterrupted } from '../../src/cli/inspect-flags.js';
+import { lsnFlag, outputWriter, untilInterrupted } from '../../src/cli/flags/inspect-flags.js';
 import { dumpWal, type DumpOptions } from '../../src/inspect/wal/dump.js';
 import { openWalInput, rmgrList, walFilter, type WalInput } from '../../src/inspect/wal/input.js';
 import type { WalSummary } from '../../src/inspect/wal/summary.js';

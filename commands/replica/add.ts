@@ -7,8 +7,8 @@ import {
   silentFlag,
   timeoutFlag,
   serverOptionsFlag,
-} from '../../src/cli/flags.js';
-import { parseServerOptions } from '../../src/cli/server-options.js';
+} from '../../src/cli/flags/flags.js';
+import { parseServerOptions } from '../../src/cli/flags/server-options.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 
 export default class ReplicaAdd extends ClusterCommand {

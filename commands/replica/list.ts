@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { computeTable } from '../../src/cli/compute-table.js';
+import { computeTable } from '../../src/cli/output/compute-table.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
 
 export default class ReplicaList extends ClusterCommand {

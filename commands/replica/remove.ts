@@ -1,6 +1,6 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { computeNameArg, silentFlag, timeoutFlag, stopModeFlag } from '../../src/cli/flags.js';
+import { computeNameArg, silentFlag, timeoutFlag, stopModeFlag } from '../../src/cli/flags/flags.js';
 
 export default class ReplicaRemove extends ClusterCommand {
   static override summary = 'Stop a read replica and remove it from the cluster.';

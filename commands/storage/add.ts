@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
-import { addressOf, changeFlags, newNodeFlags } from '../../src/cli/storage-flags.js';
+import { addressOf, changeFlags, newNodeFlags } from '../../src/cli/flags/storage-flags.js';
 
 export default class StorageAdd extends ClusterCommand {
   static override summary = 'Add a storage node to a running cluster.';

@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
-import { changeFlags, deleteDataFlag } from '../../src/cli/storage-flags.js';
+import { changeFlags, deleteDataFlag } from '../../src/cli/flags/storage-flags.js';
 
 export default class StorageRemove extends ClusterCommand {
   static override summary = 'Remove a storage node from a running cluster.';

@@ -3,10 +3,10 @@ import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
-import { givenTls } from '../../src/cli/new-cluster-flags.js';
-import { addressOf, volumeFlags, walDirFlag } from '../../src/cli/storage-flags.js';
+import { givenTls } from '../../src/cli/flags/new-cluster-flags.js';
+import { addressOf, volumeFlags, walDirFlag } from '../../src/cli/flags/storage-flags.js';
 import { DbError } from '../../src/engine/errors.js';
-import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 
 export default class StorageStart extends ClusterCommand {
   static override summary = 'Start storage nodes of a cluster, or a standalone node on another host.';

@@ -3,7 +3,7 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { DbError } from '../../src/engine/errors.js';
-import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 
 export default class StorageStop extends ClusterCommand {
   static override summary = 'Stop storage nodes of a cluster, or a standalone node on this host.';

@@ -1,6 +1,6 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import { changeFlags } from '../../src/cli/storage-flags.js';
+import { changeFlags } from '../../src/cli/flags/storage-flags.js';
 import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
 
 export default class StorageVote extends ClusterCommand {

@@ -6,8 +6,8 @@ import { clusterDenied } from '../cluster/directory/layout.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
 import { DbError, errnoWords, errorMessage, failureMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
-import { withBranch, withHintFields, type HintedBranch } from './branch-hints.js';
-import { directoryHint } from './directory-hint.js';
+import { withBranch, withHintFields, type HintedBranch } from './hints/branch-hints.js';
+import { directoryHint } from './hints/directory-hint.js';
 
 /** -D of every cluster command; AURORA_HOME stands in for it, as PGDATA does for pg_ctl. */
 export const directoryFlag = {

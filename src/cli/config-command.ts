@@ -1,6 +1,6 @@
 /** The base class and the flags of the `aurora config` commands. */
 import { Settings, type SettingsChanged, type SettingsOptions } from '../cluster/manager/settings.js';
-import { clientFlags, connectionOptions, type ClientFlagValues } from './client-flags.js';
+import { clientFlags, connectionOptions, type ClientFlagValues } from './flags/client-flags.js';
 import { AuroraCommand, clusterFlag } from './command.js';
 
 /** -D and the connection flags. */

@@ -17,7 +17,7 @@ import type { BranchSource } from '../gateway/branch-routes.js';
 import type { VolumeAccess } from '../gateway/nodes.js';
 import { loadSecret } from '../net/secret.js';
 import { isLoopback, TlsCredentials, type TlsFiles } from '../net/tls.js';
-import { addressOf } from './storage-flags.js';
+import { addressOf } from './flags/storage-flags.js';
 
 /** A volume that is named by flags alone. */
 export interface GivenVolume {

@@ -6,7 +6,7 @@ import type { Hook, Interfaces } from '@oclif/core';
 import { errnoWords, failureMessage } from '../engine/errors.js';
 import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
-import { proposal } from './proposal.js';
+import { proposal } from './hints/proposal.js';
 
 /** Commands that run the PostgreSQL program of the same name (postgres-program.ts). */
 const PROGRAMS =

@@ -3,7 +3,7 @@
  * once.
  */
 
-import { withHintFields } from './branch-hints.js';
+import { withHintFields } from './hints/branch-hints.js';
 import { managerOf } from './command.js';
 
 /**

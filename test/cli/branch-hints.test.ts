@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { parseLifetime } from '../../src/cli/branch-flags.js';
-import { withBranch, withHintFields, type KnownCommand } from '../../src/cli/branch-hints.js';
+import { parseLifetime } from '../../src/cli/flags/branch-flags.js';
+import { withBranch, withHintFields, type KnownCommand } from '../../src/cli/hints/branch-hints.js';
 import { withDirectory } from '../../src/cli/gateway-access.js';
 import { endpoints } from '../../src/cluster/status/status.js';
 import { packageRoot } from '../../src/engine/package-root.js';

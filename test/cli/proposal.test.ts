@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { proposal } from '../../src/cli/proposal.js';
+import { proposal } from '../../src/cli/hints/proposal.js';
 
 const NAMES = readdirSync(path.resolve(import.meta.dirname, '../../commands'), {
   recursive: true,

@@ -3,7 +3,7 @@
  * written.
  */
 import assert from 'node:assert/strict';
-import { parseServerOptions } from '../../src/cli/server-options.js';
+import { parseServerOptions } from '../../src/cli/flags/server-options.js';
 import { FIXED_SETTINGS } from '../../src/compute/postgres/refused-settings.js';
 import { postgresSettings } from '../../src/compute/postgres/settings.js';
 import { computeDirs } from '../../src/compute/dirs.js';

@@ -1,7 +1,7 @@
 /** `aurora status` fits 100 columns, and keeps the columns that matter most. */
 import assert from 'node:assert/strict';
 import { stripVTControlCharacters } from 'node:util';
-import { statusText } from '../../src/cli/status-text.js';
+import { statusText } from '../../src/cli/output/status-text.js';
 import type { ClusterReport, ComputeReport, StorageNodeReport } from '../../src/cluster/status/status.js';
 
 const LSN = '1A/2B3C4D5E';

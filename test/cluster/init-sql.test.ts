@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { initSqlIn } from '../../src/cli/input-files.js';
+import { initSqlIn } from '../../src/cli/flags/input-files.js';
 import { stepsOf } from '../../src/cluster/branches/init-sql/statements.js';
 import { assertInitSql, INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
 

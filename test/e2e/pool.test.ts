@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { statusText } from '../../src/cli/status-text.js';
+import { statusText } from '../../src/cli/output/status-text.js';
 import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 

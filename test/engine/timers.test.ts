@@ -1,7 +1,7 @@
 /** Times beyond 2^31 - 1 ms stay long, wherever a user gives them. */
 import assert from 'node:assert/strict';
 import { Parser } from '@oclif/core';
-import { timeoutFlag } from '../../src/cli/flags.js';
+import { timeoutFlag } from '../../src/cli/flags/flags.js';
 import { pause, TIMER_MS_MAX } from '../../src/engine/timers.js';
 import { storageConfig } from '../../src/storage/config.js';
 

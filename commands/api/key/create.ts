@@ -1,6 +1,6 @@
 import { Args, Flags } from '@oclif/core';
 import { ApiKeys, type NewApiKey } from '../../../src/api/store/keys.js';
-import { lifetimeFlag } from '../../../src/cli/branch-flags.js';
+import { lifetimeFlag } from '../../../src/cli/flags/branch-flags.js';
 import { AuroraCommand, directoryFlag } from '../../../src/cli/command.js';
 
 export default class ApiKeyCreate extends AuroraCommand {

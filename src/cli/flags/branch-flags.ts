@@ -1,13 +1,13 @@
 /** Flags, arguments and table columns that the branch commands share. */
 import { Args, Flags } from '@oclif/core';
-import { isDbError } from '../engine/errors.js';
-import { parseMoment } from '../engine/moment.js';
-import type { ListedBranch } from '../cluster/branches/list/list.js';
-import { asleepText } from './compute-table.js';
+import { isDbError } from '../../engine/errors.js';
+import { parseMoment } from '../../engine/moment.js';
+import type { ListedBranch } from '../../cluster/branches/list/list.js';
+import { asleepText } from '../output/compute-table.js';
 import { silentFlag, timeoutFlag } from './flags.js';
-import { localTime } from '../cluster/point-in-time/start.js';
-import { shortBytes } from '../terminal/units.js';
-import type { Column } from '../terminal/table.js';
+import { localTime } from '../../cluster/point-in-time/start.js';
+import { shortBytes } from '../../terminal/units.js';
+import type { Column } from '../../terminal/table.js';
 
 const UNIT_MS: Readonly<Record<string, number>> = {
   m: 60_000,

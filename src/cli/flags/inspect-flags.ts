@@ -1,7 +1,7 @@
 /** Flags, output and interruption for the inspect commands. */
 import type { Writable } from 'node:stream';
 import { Flags } from '@oclif/core';
-import { parseLsn, type Lsn } from '../engine/lsn.js';
+import { parseLsn, type Lsn } from '../../engine/lsn.js';
 
 export const lsnFlag = Flags.custom<Lsn>({ helpValue: 'LSN', parse: async (text) => parseLsn(text) });
 

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { createReadStream, readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
-import { DbError, errnoWords } from '../engine/errors.js';
+import { DbError, errnoWords } from '../../engine/errors.js';
 
 /** The first line. Throws USAGE_PASSWORD. */
 export function passwordIn(file: string): string {
@@ -22,7 +22,7 @@ export function passwordIn(file: string): string {
 /** Undefined if no file is named. Throws USAGE_INIT_SQL. */
 export async function initSqlIn(file: string | undefined): Promise<string | undefined> {
   if (file === undefined) return undefined;
-  const { INIT_SQL_BYTES_MAX } = await import('../cluster/branches/init-sql/stored-script.js');
+  const { INIT_SQL_BYTES_MAX } = await import('../../cluster/branches/init-sql/stored-script.js');
   // One byte beyond the limit is read, which shows that the file is too long.
   const bytes = await buffer(createReadStream(file, { end: INIT_SQL_BYTES_MAX })).catch((cause: unknown) => {
     throw new DbError('USAGE_INIT_SQL', `could not open file "${file}" for reading: ${errnoWords(cause)}`, {

@@ -1,12 +1,12 @@
 /** The table of computes, for status and the commands that list them. */
 import chalk from 'chalk';
-import type { ComputeReport } from '../cluster/status/status.js';
-import type { FollowStatus, SlotStatus } from '../compute/control/status.js';
-import { lagText } from '../engine/computes/types.js';
-import { formatMicros, microsOf } from '../engine/moment.js';
-import { printable } from '../engine/printable.js';
-import { shortBytes } from '../terminal/units.js';
-import { piece, tableText, type Column, type TonePiece } from '../terminal/table.js';
+import type { ComputeReport } from '../../cluster/status/status.js';
+import type { FollowStatus, SlotStatus } from '../../compute/control/status.js';
+import { lagText } from '../../engine/computes/types.js';
+import { formatMicros, microsOf } from '../../engine/moment.js';
+import { printable } from '../../engine/printable.js';
+import { shortBytes } from '../../terminal/units.js';
+import { piece, tableText, type Column, type TonePiece } from '../../terminal/table.js';
 
 /** Colours a daemon's state: good, doubtful or bad. */
 export function statePiece(state: string): TonePiece {

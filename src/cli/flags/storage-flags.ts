@@ -3,10 +3,10 @@
  */
 import path from 'node:path';
 import { Flags } from '@oclif/core';
-import { DbError } from '../engine/errors.js';
-import { COPIES_MAX, COPIES_MIN } from '../engine/placement/placement.js';
-import { endpointOf } from '../storage/config.js';
-import { directoryFlag } from './command.js';
+import { DbError } from '../../engine/errors.js';
+import { COPIES_MAX, COPIES_MIN } from '../../engine/placement/placement.js';
+import { endpointOf } from '../../storage/config.js';
+import { directoryFlag } from '../command.js';
 import { silentFlag, SIZE_UNITS, timeoutFlag } from './flags.js';
 
 /** Flags of the commands that change the members of a volume. */

@@ -1,13 +1,13 @@
 /** The text of `aurora status`. Its tables leave out their least important columns to fit; --json has all. */
 import chalk from 'chalk';
-import type { ClusterReport } from '../cluster/status/status.js';
-import { groupsText, placementLine } from '../inspect/placement/summary-text.js';
-import { formatMicros, microsOf } from '../engine/moment.js';
-import { printable } from '../engine/printable.js';
-import { stateText } from '../net/node-problems.js';
-import { restartsText } from '../net/daemon/restart-policy.js';
-import { paintLines, tableLines, type Column, type TonePiece } from '../terminal/table.js';
-import { shortBytes } from '../terminal/units.js';
+import type { ClusterReport } from '../../cluster/status/status.js';
+import { groupsText, placementLine } from '../../inspect/placement/summary-text.js';
+import { formatMicros, microsOf } from '../../engine/moment.js';
+import { printable } from '../../engine/printable.js';
+import { stateText } from '../../net/node-problems.js';
+import { restartsText } from '../../net/daemon/restart-policy.js';
+import { paintLines, tableLines, type Column, type TonePiece } from '../../terminal/table.js';
+import { shortBytes } from '../../terminal/units.js';
 import { backupLine } from './backup-line.js';
 import { cacheLines, poolLines } from './cache-lines.js';
 import {

@@ -1,8 +1,8 @@
 /** Formats main's history as a table. */
-import type { ShownPeriod } from '../cluster/restore/in-place.js';
-import type { MainPeriod } from '../engine/main-periods.js';
-import { formatMicros, microsOf } from '../engine/moment.js';
-import { tableText, type Column } from '../terminal/table.js';
+import type { ShownPeriod } from '../../cluster/restore/in-place.js';
+import type { MainPeriod } from '../../engine/main-periods.js';
+import { formatMicros, microsOf } from '../../engine/moment.js';
+import { tableText, type Column } from '../../terminal/table.js';
 
 const COLUMNS: readonly Column<MainPeriod>[] = [
   { title: 'main since', cell: ({ since }) => formatMicros(microsOf(new Date(since))) },

@@ -1,8 +1,8 @@
 /** Flags and arguments of the backup commands, and the backups that they name. */
 import { Args, Flags } from '@oclif/core';
-import { MAX_LAG_MIN, RETENTION_MS_MIN } from '../archive/settings.js';
-import { BackupArchive } from '../cluster/manager/backups.js';
-import type { ClusterManager } from '../cluster/manager/manager.js';
+import { MAX_LAG_MIN, RETENTION_MS_MIN } from '../../archive/settings.js';
+import { BackupArchive } from '../../cluster/manager/backups.js';
+import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { bytesOf } from './flags.js';
 
 const UNITS_MS: Readonly<Record<string, number>> = { h: 3_600_000, d: 86_400_000, w: 604_800_000 };

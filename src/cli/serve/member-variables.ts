@@ -1,10 +1,10 @@
 /** Translates the variables of containers that were made for templates/container/member.sh into settings of `aurora serve`. */
 import { linkSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../engine/absent-files.js';
-import { replaceFileNow } from '../engine/replace-file.js';
-import { newSecret } from '../net/secret.js';
-import { parsePeers, type PeerSettings, type TokenSettings } from '../serve/settings.js';
+import { readIfThere } from '../../engine/absent-files.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
+import { newSecret } from '../../net/secret.js';
+import { parsePeers, type PeerSettings, type TokenSettings } from '../../serve/settings.js';
 
 export interface MemberVariables {
   readonly flags: {

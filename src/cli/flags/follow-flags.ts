@@ -1,9 +1,9 @@
 /** The source's URL and password, for the commands that take one. */
 import { Args } from '@oclif/core';
-import type { SourceOptions } from '../cluster/follow/source-url.js';
-import { DbError } from '../engine/errors.js';
-import { parseConnectionString } from '../pgwire/client/connection-string.js';
-import { promptPassword } from '../terminal/progress.js';
+import type { SourceOptions } from '../../cluster/follow/source-url.js';
+import { DbError } from '../../engine/errors.js';
+import { parseConnectionString } from '../../pgwire/client/connection-string.js';
+import { promptPassword } from '../../terminal/progress.js';
 
 export const sourceArg = (description: string) => ({
   url: Args.string({ description, required: true, ignoreStdin: true }),

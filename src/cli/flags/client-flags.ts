@@ -1,12 +1,12 @@
 /** Connection flags for the commands that are clients of PostgreSQL, and functions that connect with them. */
 import { Flags } from '@oclif/core';
 import type pg from 'pg';
-import { resolveConnection, type ConnectionOptions } from '../pgwire/client/options.js';
-import { isDbError } from '../engine/errors.js';
-import { defaultServer } from '../cluster/default-server.js';
-import { branchFlag } from './command.js';
-import { promptPassword } from '../terminal/progress.js';
-import { connect } from '../pgwire/client/connect.js';
+import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';
+import { isDbError } from '../../engine/errors.js';
+import { defaultServer } from '../../cluster/default-server.js';
+import { branchFlag } from '../command.js';
+import { promptPassword } from '../../terminal/progress.js';
+import { connect } from '../../pgwire/client/connect.js';
 
 /** Connection flags that all client commands share, as in PostgreSQL's programs. */
 export const clientFlags = {

@@ -1,5 +1,5 @@
 /** Formats a list of base backups as a table and as JSON. */
-import { timeOf } from '../archive/catalog.js';
+import { timeOf } from '../../archive/catalog.js';
 import {
   brokenJson,
   brokenText,
@@ -8,11 +8,11 @@ import {
   type BrokenJson,
   type Restorable,
   type Survey,
-} from '../archive/survey.js';
-import { formatLsn } from '../engine/lsn.js';
-import { formatMicros } from '../engine/moment.js';
-import { tableText, type Column } from '../terminal/table.js';
-import { shortBytes, shortCount } from '../terminal/units.js';
+} from '../../archive/survey.js';
+import { formatLsn } from '../../engine/lsn.js';
+import { formatMicros } from '../../engine/moment.js';
+import { tableText, type Column } from '../../terminal/table.js';
+import { shortBytes, shortCount } from '../../terminal/units.js';
 
 const COLUMNS: readonly Column<Restorable>[] = [
   { title: 'base', cell: ({ base }) => base.id },

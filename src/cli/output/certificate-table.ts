@@ -1,6 +1,6 @@
 /** The table that the cert commands print, with one line for each certificate. */
-import type { MemberCertificate } from '../cluster/tls/certificates.js';
-import { tableText, type Column } from '../terminal/table.js';
+import type { MemberCertificate } from '../../cluster/tls/certificates.js';
+import { tableText, type Column } from '../../terminal/table.js';
 
 const COLUMNS: readonly Column<MemberCertificate>[] = [
   { title: 'member', cell: ({ identity }) => identity || 'authority' },

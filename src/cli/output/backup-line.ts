@@ -2,9 +2,9 @@
  * Formats the state of backups as one line. It is separate from bases-text.ts so that `aurora status` does
  * not load src/archive.
  */
-import type { BackupReport } from '../cluster/status/backup.js';
-import { formatMicros } from '../engine/moment.js';
-import { shortAge } from '../terminal/units.js';
+import type { BackupReport } from '../../cluster/status/backup.js';
+import { formatMicros } from '../../engine/moment.js';
+import { shortAge } from '../../terminal/units.js';
 
 /**
  * `backup to s3://bucket/prefix: WAL up to 0/1A2B3C40, 4.0 s behind; last base backup of 2026-02-01

@@ -1,6 +1,6 @@
 /** PostgreSQL's client programs have no -D, or one with another meaning. Users still try to name the cluster with it. */
 import { existsSync } from 'node:fs';
-import { clusterLayout } from '../cluster/directory/layout.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
 
 /** The clients in which -D is a tablespace, a role attribute, a pattern, a target directory or a variable. */
 const HAS_OWN_OPTION = /^(createdb|createuser|pg_amcheck|pg_basebackup|pgbench)$/;

@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { Flags, type Interfaces } from '@oclif/core';
-import { networkOf } from '../cluster/network.js';
-import { DbError, errnoWords } from '../engine/errors.js';
-import { environmentSettings } from '../net/daemon/environment.js';
-import { isLoopback } from '../net/tls.js';
+import { networkOf } from '../../cluster/network.js';
+import { DbError, errnoWords } from '../../engine/errors.js';
+import { environmentSettings } from '../../net/daemon/environment.js';
+import { isLoopback } from '../../net/tls.js';
 import {
   DEFAULT_PEER_PORT,
   DEFAULT_PORT,
@@ -15,11 +15,11 @@ import {
   type CreationSettings,
   type PeerSettings,
   type ServeSettings,
-} from '../serve/settings.js';
-import { endpointOf } from '../storage/config.js';
-import { directoryFlag } from './command.js';
-import { pgVersionFlag } from './flags.js';
-import { passwordIn } from './input-files.js';
+} from '../../serve/settings.js';
+import { endpointOf } from '../../storage/config.js';
+import { directoryFlag } from '../command.js';
+import { pgVersionFlag } from '../flags/flags.js';
+import { passwordIn } from '../flags/input-files.js';
 import { memberVariables } from './member-variables.js';
 import { backupWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
 

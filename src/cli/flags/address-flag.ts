@@ -1,6 +1,6 @@
 /** A flag whose value is a host and a port. */
 import { Flags } from '@oclif/core';
-import { endpointOf } from '../storage/config.js';
+import { endpointOf } from '../../storage/config.js';
 
 export const addressFlag = Flags.custom<{ host: string; port: number }>({
   helpValue: 'HOST:PORT',

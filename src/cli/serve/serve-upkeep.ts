@@ -2,14 +2,14 @@
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { Flags, type Interfaces } from '@oclif/core';
-import { lastDue } from '../archive/schedule.js';
-import { storePlace } from '../archive/stores/open.js';
-import { DbError } from '../engine/errors.js';
-import { certificateLifetimeMs } from '../net/renewal.js';
-import type { BackupWish, ServeSettings } from '../serve/settings.js';
-import { readGiven } from '../serve/upkeep/given-certificate.js';
-import { passphrase, retentionFlag } from './backup-flags.js';
-import { passwordIn } from './input-files.js';
+import { lastDue } from '../../archive/schedule.js';
+import { storePlace } from '../../archive/stores/open.js';
+import { DbError } from '../../engine/errors.js';
+import { certificateLifetimeMs } from '../../net/renewal.js';
+import type { BackupWish, ServeSettings } from '../../serve/settings.js';
+import { readGiven } from '../../serve/upkeep/given-certificate.js';
+import { passphrase, retentionFlag } from '../flags/backup-flags.js';
+import { passwordIn } from '../flags/input-files.js';
 
 const HOST_NAME = /^(\*\.)?[a-z\d_]([\w.-]{0,251}[a-z\d])?$/i;
 
