@@ -19,7 +19,7 @@ import { runGateway } from '../src/gateway/run.js';
 import { GatewayRecord } from '../src/gateway/record.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
 import { isRestartOn } from '../src/net/daemon/restart-policy.js';
-import { FollowedBranch } from '../src/cluster/branches/registry/tracked-branch.js';
+import { TrackedBranch } from '../src/cluster/branches/registry/tracked-branch.js';
 import { clusterLayout } from '../src/cluster/directory/layout.js';
 
 /** Beside computes and storage nodes on the same host, whose ports begin at 5432. */
@@ -172,7 +172,7 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
     if (workerRestarts() === null && isRestartOn()) {
       const warn = (line: string): void => this.printNotice(timed(`warning: ${line}`));
       const dir = flags.join === undefined ? this.requireCluster(flags.pgdata) : null;
-      const branch = dir !== null && existsSync(clusterLayout(dir).manifest) ? FollowedBranch.at(dir) : null;
+      const branch = dir !== null && existsSync(clusterLayout(dir).manifest) ? TrackedBranch.at(dir) : null;
       const dirNow = (): string => branch?.current?.root ?? dir!;
       const address = { host: flags.listen, port: flags.port };
       const record =

@@ -24,7 +24,7 @@ A new cluster takes POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB and POSTGRES_I
   static override flags = serveFlags;
 
   protected override failureStatus = EXIT_SETTINGS;
-  protected override followsMain = false;
+  protected override syncsMain = false;
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Serve);

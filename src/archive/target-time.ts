@@ -43,7 +43,7 @@ export async function placeTarget(
   const clock = new LogClock(base.committedAt);
   let unread: string | null = null;
   try {
-    await followEnds(catalog, base, (stamp, before) => {
+    await walkEnds(catalog, base, (stamp, before) => {
       clock.observe(stamp, before);
       return stamp - time < BEYOND_MICROS || stamp > now || clock.leaps.some(({ from }) => from <= time);
     });
@@ -57,7 +57,7 @@ export async function placeTarget(
   if (stamp === time && clock.steps.slice(0, passed).every(({ from }) => from <= time))
     return { ...same, clockWarning: warning };
   const from = clock.steps[passed - 1]?.lsn ?? base.lsn;
-  const { lsn, isLast } = await followEnds(catalog, base, (end, before) => before < from || end <= stamp);
+  const { lsn, isLast } = await walkEnds(catalog, base, (end, before) => before < from || end <= stamp);
   return { target: { kind: 'lsn', lsn }, clockWarning: warning, endsBefore: isLast };
 }
 
@@ -65,7 +65,7 @@ export async function placeTarget(
  * Visits the transaction ends after a base backup. Returns the position before the first one that the visitor
  * rejects, or the end of the WAL.
  */
-async function followEnds(
+async function walkEnds(
   { store, volume }: Catalog,
   base: BaseManifest,
   goesOn: (stamp: Micros, before: Lsn) => boolean,

@@ -58,7 +58,7 @@ export abstract class AuroraCommand extends Command {
   protected failureStatus = 1;
 
   /** Whether parse() catches up with changes of main. A command that must first repair the directory turns it off. */
-  protected followsMain = true;
+  protected syncsMain = true;
 
   /** Null unless the command is about a branch other than main. */
   private hinted: HintedBranch | null = null;
@@ -82,7 +82,7 @@ export abstract class AuroraCommand extends Command {
     argv?: string[],
   ): Promise<Interfaces.ParserOutput<F, B, A>> {
     const parsed = await super.parse(options, argv);
-    if (!this.followsMain) return parsed;
+    if (!this.syncsMain) return parsed;
     const flags = parsed.flags as {
       pgdata?: string;
       cluster?: string;
@@ -100,7 +100,7 @@ export abstract class AuroraCommand extends Command {
       if (dir || where === 'pgdata') flags[where] = await this.enterBranch(dir, flags.branch);
     } else if (dir !== undefined && (await (await managerOf(dir)).isBranch())) await this.hintAt(dir);
     else {
-      if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).followMain();
+      if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).syncMain();
       if (dir && flags[where] !== undefined) await this.finishChangeOfMain(dir);
     }
     return parsed;

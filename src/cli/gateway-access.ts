@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { FollowedBranch } from '../cluster/branches/registry/tracked-branch.js';
+import { TrackedBranch } from '../cluster/branches/registry/tracked-branch.js';
 import { KnownBranches } from '../cluster/branches/registry/known-branches.js';
 import { Cluster } from '../cluster/directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../cluster/directory/layout.js';
@@ -43,7 +43,7 @@ export function accessByDirectory(dir: string): VolumeAccess {
   return Cluster.use(dir, ({ manifest }) => {
     const { volumeId, secret, tls } = toolAccess(layout, manifest.volume);
     const ownHost = manifest.storageNodes.find((node) => node.dir !== '')?.host;
-    const branch = FollowedBranch.at(dir);
+    const branch = TrackedBranch.at(dir);
     return {
       volumeId,
       secret,

@@ -3,7 +3,7 @@
  * nodes hold different pages.
  */
 import { homeOf } from './branches/registry/branch-directory.js';
-import { followBranches } from './branches/registry/hosts.js';
+import { syncBranches } from './branches/registry/hosts.js';
 import { withBranches } from './branches/members/members.js';
 import { Cluster } from './directory/cluster.js';
 import {
@@ -44,6 +44,6 @@ export async function passMembersVote(options: VoteOptions): Promise<ChangeResul
 /** Asks the nodes first: another host may have spread the cluster, or made branches with the present members. */
 async function isSpread(root: string): Promise<boolean> {
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   return Cluster.use(home, ({ manifest }) => manifest.cluster.isSpread);
 }

@@ -156,7 +156,7 @@ export class ComputeDaemon {
           promote: () => daemon.promote(),
           handOver: (successor) => daemon.handOver(successor),
           leave: () => daemon.dispatch({ type: 'leave' }),
-          follow: () => daemon.follow(),
+          checkMain: () => daemon.checkMain(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
           unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
           inventory: async (major, icuLocales) => {
@@ -223,7 +223,7 @@ export class ComputeDaemon {
       await links.close();
       await this.control.close();
     }
-    if (!this.lifecycle.followsMain) return null;
+    if (!this.lifecycle.switchesMain) return null;
     // The epochs of the old volume say nothing about the new one.
     removeLastPrimary(config.socketDir);
     return this.nextConfig;
@@ -234,7 +234,7 @@ export class ComputeDaemon {
   }
 
   /** Checks whether another branch has become main, and if so switches to it. */
-  async follow(): Promise<void> {
+  async checkMain(): Promise<void> {
     await this.main?.poll();
   }
 
@@ -262,7 +262,7 @@ export class ComputeDaemon {
   /** Throws USAGE_ROLE, COMPUTE_NOT_READY, USAGE_SUCCESSOR. */
   async handOver(successor: string): Promise<void> {
     this.dispatch({ type: 'switchover' });
-    const isRunning = await this.others.follows(successor);
+    const isRunning = await this.others.isRunningReplica(successor);
     this.dispatch({ type: 'successor-checked', successor, isRunning });
   }
 
@@ -393,7 +393,7 @@ export class ComputeDaemon {
         await this.primary!.parts.source.savePrefetchList();
         return DONE;
       case 'check-main':
-        await this.follow();
+        await this.checkMain();
         return DONE;
       case 'check-fencer':
         return answered(await others.fencedByMember());
@@ -491,7 +491,7 @@ export class ComputeDaemon {
   private stopRun(mode: StopMode, withinMs: number | undefined): void {
     const run = (this.primary ?? this.following ?? this.replica)!;
     const { stopMode, nextMode } = this.lifecycle;
-    if (stopMode === null) (this.primary ?? this.present.replica)?.parts.warmth.expectNextRun();
+    if (stopMode === null) (this.primary ?? this.present.replica)?.parts.warmer.expectNextRun();
     if (this.primary && nextMode === 'following') this.primary.endsAtCheckpoint = true;
     const stop = (how: StopMode): Promise<void> =>
       run

@@ -61,7 +61,7 @@ export class PointInTimeDaemon {
         reload: () => daemon.reload(),
         promote: never,
         handOver: never,
-        follow: never,
+        checkMain: never,
       },
       async () => (await import('./control/metrics.js')).computeMetrics(() => daemon.present, context),
       (where, err) => refusals.refused(where, err),

@@ -50,7 +50,7 @@ export class BranchRoutes {
   }
 
   /** Finds the branch again for a client that waits. It may have another name and volume by now. */
-  async follow({ label, name }: KnownBranch): Promise<KnownBranch | Refusal> {
+  async findAgain({ label, name }: KnownBranch): Promise<KnownBranch | Refusal> {
     const found = (await this.source.list('recent')).find((branch) => branch.label === label);
     return found ?? chooseBranch([], [{ by: 'name', text: name }]);
   }

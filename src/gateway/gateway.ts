@@ -248,7 +248,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         routes,
         connect: async (branch, shown, left) =>
           (await this.findServer(left, 'write', shown, async () => {
-            const now = await routes.follow(branch);
+            const now = await routes.findAgain(branch);
             return 'sqlstate' in now ? now : routes.pick(now, 'write');
           })) ?? noServerOf(branch, 'write'),
       },
@@ -325,7 +325,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
     if ('sqlstate' in named) return this.refuse(client, named);
     const found = await this.findServer(client.left, purpose, certificate, async (isFirst) => {
-      const branch = isFirst ? named : await routes.follow(named);
+      const branch = isFirst ? named : await routes.findAgain(named);
       return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
     });
     if (found === null || 'sqlstate' in found)

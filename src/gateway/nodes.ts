@@ -15,7 +15,7 @@ import { isDbError, type DbError } from '../engine/errors.js';
 import { quorumOf } from '../engine/quorum/membership.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { ConnectionKeeper } from '../net/connection-keeper.js';
-import { MainFollower } from '../net/main-follower.js';
+import { MainTracker } from '../net/main-tracker.js';
 import type { MainBranchStatus } from '../net/node-status.js';
 import type { Endpoint, StorageClient } from '../net/storage-client.js';
 import type { TlsCredentials } from '../net/tls.js';
@@ -92,7 +92,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   private readonly asked = new Set<StorageClient>();
   private configuration: Configuration | null = null;
   /** Tracks the volume that clients connect to. */
-  private main: MainFollower;
+  private main: MainTracker;
   /**
    * Whether a node has ever named that volume as main. The gateway of any other branch stays with its branch.
    */
@@ -106,11 +106,11 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
 
   constructor(private readonly access: VolumeAccess) {
     super();
-    this.main = new MainFollower(access.volumeId, 'any');
+    this.main = new MainTracker(access.volumeId, 'any');
   }
 
   open(): void {
-    this.follow(this.access.nodes);
+    this.connectTo(this.access.nodes);
     this.timer = setInterval(() => {
       for (const client of this.clients) if (!this.asked.has(client)) void this.ask(client);
       this.emit('update');
@@ -121,7 +121,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
    * Connects to the new volume of a branch that was reset or restored. Does nothing if it was called very
    * recently.
    */
-  async followBranch(isUrgent: boolean): Promise<void> {
+  async syncBranch(isUrgent: boolean): Promise<void> {
     const { branchVolume } = this.access;
     if (!branchVolume || this.isMain || performance.now() - this.branchLookupMs < BRANCH_MS) return;
     this.branchLookupMs = Infinity;
@@ -216,7 +216,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   }
 
   /** Connects to the new main after a restore. */
-  private followMain(nodeId: string, reported: MainBranchStatus): void {
+  private syncMain(nodeId: string, reported: MainBranchStatus): void {
     if (this.access.isFixed) {
       this.hasBecomeMain = reported.volumeId === this.main.volumeId;
       return;
@@ -229,15 +229,15 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
 
   private changeVolume(volumeId: string): void {
     const nodes = this.configuration?.members ?? this.access.nodes;
-    this.follow([]);
-    this.main = new MainFollower(volumeId, 'any');
+    this.connectTo([]);
+    this.main = new MainTracker(volumeId, 'any');
     this.configuration = null;
     for (const known of [this.answers, this.clients]) known.clear();
-    this.follow(nodes);
+    this.connectTo(nodes);
   }
 
   /** Keeps connections to these nodes, and closes all others. */
-  private follow(nodes: readonly Endpoint[]): void {
+  private connectTo(nodes: readonly Endpoint[]): void {
     const wanted = new Map(nodes.map((node) => [keyOf(node), node]));
     for (const [key, keeper] of this.keepers) {
       if (wanted.has(key)) continue;
@@ -292,9 +292,9 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         const { configuration } = membership;
         if (configuration && configuration.generation > (this.configuration?.generation ?? 0)) {
           this.configuration = configuration;
-          this.follow(configuration.members);
+          this.connectTo(configuration.members);
         }
-        if (mainBranch) this.followMain(nodeId, mainBranch);
+        if (mainBranch) this.syncMain(nodeId, mainBranch);
         if (!this.clients.has(client)) return;
       }
       const view = await client.computes(ANSWER_MS);

@@ -58,7 +58,7 @@ export class Route extends EventEmitter<RouteEvents> {
     this.nodes = new StorageNodes(access);
     this.nodes.on('update', () => {
       this.reroute();
-      this.nodes.followBranch(this.waiting > 0).catch((err: unknown) => this.reportLookup(errorMessage(err)));
+      this.nodes.syncBranch(this.waiting > 0).catch((err: unknown) => this.reportLookup(errorMessage(err)));
     });
   }
 

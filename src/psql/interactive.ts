@@ -96,7 +96,7 @@ class TerminalLines implements Lines {
     const waiting = this.pending.pop();
     if (waiting !== undefined) return waiting;
     // Between two rows the terminal stays as it is: its own line editing would cut long ones.
-    return this.answer(prompt, { isFollowed: (answer) => typeof answer === 'string' && answer !== '\\.' });
+    return this.answer(prompt, { expectsMore: (answer) => typeof answer === 'string' && answer !== '\\.' });
   }
 
   private async answer(prompt: string, options: ReadOptions): Promise<string | null> {

@@ -61,9 +61,9 @@ export async function run(args: readonly string[]): Promise<number> {
       });
     if (pidFile !== undefined && isRestartOn()) watchdog = new Watchdog(pidFile, logger);
     // Under systemd, a crash is detected by the file that a clean shutdown removes.
-    const followsDeath = pidFile === undefined ? existsSync(path.join(config.dir, NODE_PID_FILE)) : isRestart;
+    const isAfterDeath = pidFile === undefined ? existsSync(path.join(config.dir, NODE_PID_FILE)) : isRestart;
     node = await StorageNode.start(config, logger, commands);
-    countStart(config.dir, followsDeath, logger);
+    countStart(config.dir, isAfterDeath, logger);
     watchdog?.serving();
     await notifyReady(config.readyFile, node.port);
   } catch (err) {

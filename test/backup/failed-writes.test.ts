@@ -268,7 +268,7 @@ describe('after a failed write', function () {
       const before = disk.failed.length;
       try {
         backup ??= await BackupRun.begin(parts, settings, pino({ level: 'silent' }));
-        backup.follows(settings); // ends the pause after a failure
+        backup.adopt(settings); // ends the pause after a failure
         await backup.round();
         await backup['tending'];
         if (backup.problem !== null) throw new Error(backup.problem);

@@ -85,7 +85,7 @@ describe('the membership document', () => {
     const next = { ...from, version: 2 };
     await changeDocument(host, placementChange(configuration, { from, next }));
     await changeDocument(host, placementChange(configuration, { from, next: { ...next, isPaused: true } }));
-    host.record.follow(configuration, { retired: ['0'] }, { put: [], gone: [] });
+    host.record.adoptMembers(configuration, { retired: ['0'] }, { put: [], gone: [] });
     const { document } = await add(host, '4');
     assert.deepEqual(document?.placement, next, 'a placement has one successor');
     assert.deepEqual([document.retired, document.hosts.length], [['0'], 1]);

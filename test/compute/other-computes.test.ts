@@ -87,10 +87,10 @@ describe('a compute among others', () => {
 
   it('waits for a successor that has just started to be reported, but not for an unknown one', async () => {
     await among([knownCompute('b', { state: 'starting' })]);
-    const soon = computes.follows('b');
+    const soon = computes.isRunningReplica('b');
     for (const node of nodes) node.computes_ = [knownCompute('b')];
     assert.equal(await soon, true);
-    assert.equal(await computes.follows('nobody'), false);
+    assert.equal(await computes.isRunningReplica('nobody'), false);
   });
 
   it('is fenced by a member of its cluster, or by a stranger', async () => {

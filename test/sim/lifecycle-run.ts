@@ -89,7 +89,11 @@ class DaemonModel {
     // The control socket is still open while the daemon closes its connections.
     if (world.chance(0.1)) this.order({ type: 'stop', mode: 'fast' });
     while (this.switchovers.length > 0) this.order(this.successorChecked());
-    assert.equal(this.state.followsMain, this.ending === 'main-changed', 'a stop overrides a change of main');
+    assert.equal(
+      this.state.switchesMain,
+      this.ending === 'main-changed',
+      'a stop overrides a change of main',
+    );
   }
 
   private someOrder(): Order {
@@ -339,9 +343,9 @@ class LifecycleSim {
     for (let daemons = 0; daemons < DAEMONS_MAX; daemons++) {
       const daemon = new DaemonModel(this, role);
       daemon.runToExit();
-      const { followsMain, phase } = daemon.state;
-      if (!followsMain && phase !== 'asleep') return;
-      this.reached.add(followsMain ? 'new main' : 'wake');
+      const { switchesMain, phase } = daemon.state;
+      if (!switchesMain && phase !== 'asleep') return;
+      this.reached.add(switchesMain ? 'new main' : 'wake');
       role = daemon.state.role;
     }
   }

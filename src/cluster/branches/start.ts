@@ -5,7 +5,7 @@ import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
 import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
-import { followBranches } from './registry/hosts.js';
+import { syncBranches } from './registry/hosts.js';
 import { homeOf, rootOfBranch } from './registry/branch-directory.js';
 
 const START_MS = 60_000;
@@ -20,7 +20,7 @@ export async function ensureRunning(
   onFound?: (root: string) => Promise<void>,
   cancellation?: Cancellation,
 ): Promise<string> {
-  await followBranches(homeOf(home));
+  await syncBranches(homeOf(home));
   let found = lookUp(home, name);
   // If a reset has stopped the server, a start now would bring back the previous state on the branch's port.
   if (found.isDown) found = await whileResetting(clusterLayout(homeOf(home)), async () => lookUp(home, name));

@@ -56,14 +56,14 @@ export function setSuspendAfter(root: string, name: string, ms: number | null): 
       assertHere(compute, 'Set');
       const timeOf = (one: AnyCompute): number | undefined =>
         cluster.manifest.computeOptions(one.name).suspendAfterMs;
-      const followers = all.filter(
+      const replicas = all.filter(
         (other) =>
           compute.role === 'primary' &&
           other.role === 'replica' &&
           other.isHere &&
           timeOf(other) === timeOf(compute),
       );
-      for (const one of [...followers, compute]) await setIdleTime(cluster, computes, one, ms);
+      for (const one of [...replicas, compute]) await setIdleTime(cluster, computes, one, ms);
       return compute;
     }),
   );

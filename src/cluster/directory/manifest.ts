@@ -56,7 +56,7 @@ export class Manifest {
     try {
       if (file.info.isBranch) clusterFile = RecordFile.open(clusterLayout(homeOfBranch(layout)));
       const manifest = new Manifest(file, clusterFile);
-      manifest.followFailover();
+      manifest.recordFailover();
       return manifest;
     } catch (cause) {
       file.close();
@@ -294,7 +294,7 @@ export class Manifest {
   /**
    * Records which compute is the primary, since a failover or a switchover can happen without any command.
    */
-  private followFailover(): void {
+  private recordFailover(): void {
     const last = readLastPrimary(this.socketDir);
     const named = this.computes.find((compute) => compute.name === last?.name);
     try {

@@ -81,7 +81,7 @@ export function nextDocument(
 }
 
 /** Updates the record from the document, unless members were changed without the document. */
-export function follow(
+export function adoptDocument(
   layout: ClusterLayout,
   record: VolumeRecord,
   document: Omit<MembersDocument, 'hosts'>,
@@ -109,5 +109,5 @@ export function follow(
     (id) => !stays(id),
   );
   if (!isNewer && put.length === 0 && retired.length === membership.retired.length) return;
-  record.follow(configuration, { retired, replacing: document.replacing }, { put, gone });
+  record.adoptMembers(configuration, { retired, replacing: document.replacing }, { put, gone });
 }

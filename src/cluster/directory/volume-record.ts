@@ -98,7 +98,7 @@ export class VolumeRecord {
    * Stores a change of members that another host has made. `put` lists the nodes that are new or have a new
    * address. Throws CLUSTER_CHANGED if another command on this host got there first.
    */
-  follow(
+  adoptMembers(
     configuration: Configuration,
     names: Pick<MembershipInfo, 'retired' | 'replacing'>,
     nodes: { readonly put: readonly StorageNodeInfo[]; readonly gone: readonly string[] },

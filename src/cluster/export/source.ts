@@ -7,7 +7,7 @@ import os from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster } from '../directory/cluster.js';
 import type { VolumeInfo } from '../directory/manifest.js';
-import { followMembers } from '../status/follow-members.js';
+import { syncMembers } from '../status/sync-members.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../status/node-clients.js';
 import { toolAccess } from '../tls/access.js';
 import { LeaseKeeper } from '../../compute/nodes/lease.js';
@@ -67,7 +67,7 @@ export class ExportSource {
     const clients = new NodeClients(root, { clientId: CLIENT });
     try {
       const answers = await clients.ask((client) => client.status(ASK_TIMEOUT_MS));
-      await Cluster.use(root, (cluster) => followMembers(cluster, clients));
+      await Cluster.use(root, (cluster) => syncMembers(cluster, clients));
       const { volume, nodes } = clients.members();
       const access = toolAccess(clients.layout, volume);
       const links = new StorageLinks(nodes, { ...access, clientId: CLIENT, log: SILENT });

@@ -21,7 +21,7 @@ import type { ClusterLayout } from '../directory/layout.js';
 import type { VolumeRecord } from '../directory/volume-record.js';
 import { wayOutWithoutQuorum } from '../status/lost-nodes.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
-import { follow, homeOf } from '../directory/members-document.js';
+import { adoptDocument, homeOf } from '../directory/members-document.js';
 
 const ATTEMPTS = 10;
 /** The longest pause after the first attempt. The limit grows by this much with each further attempt. */
@@ -111,7 +111,7 @@ class Attempt {
     if (older.length > quorum.voters.length - quorum.electQuorum) return NOT_KEPT;
     for (const id of older) this.problems.set(id, 'is of an older release');
     if (newest && newest.generation > quorum.generation) {
-      follow(layout, record, {
+      adoptDocument(layout, record, {
         configuration: newest,
         retired: [],
         replacing: record.membership.replacing ?? {},
@@ -148,7 +148,7 @@ class Attempt {
     const document = parseDocument(value.text);
     if (document.placement) record.markSpread();
     // The command stores its own change in the record, because only it knows the details.
-    if (then === 'behind' || this.isRead) follow(layout, record, document);
+    if (then === 'behind' || this.isRead) adoptDocument(layout, record, document);
     return then === 'behind' ? null : { isKept: true, document };
   }
 

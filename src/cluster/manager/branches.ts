@@ -124,7 +124,7 @@ export class Branches {
   async deleteExpired(options: OperationOptions = {}): Promise<string[]> {
     const { root, warn } = begin(this.scope, options);
     const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
-    await (await import('../branches/registry/hosts.js')).followBranches(home);
+    await (await import('../branches/registry/hosts.js')).syncBranches(home);
     return (await import('../branches/delete/delete.js')).deleteExpired(home, warn);
   }
 

@@ -112,8 +112,8 @@ export class ClusterManager {
    */
   async forBranch(name: string): Promise<ClusterManager> {
     const { homeOf, rootOfBranch } = await import('../branches/registry/branch-directory.js');
-    const { followBranches } = await import('../branches/registry/hosts.js');
-    await followBranches(homeOf(this.root));
+    const { syncBranches } = await import('../branches/registry/hosts.js');
+    await syncBranches(homeOf(this.root));
     return new ClusterManager(rootOfBranch(this.root, name), this.scope);
   }
 
@@ -147,9 +147,9 @@ export class ClusterManager {
    * On a cluster with several hosts, catches up with a restore that another host has made. Call it before a
    * series of operations on main. It does nothing for any other directory.
    */
-  async followMain(): Promise<void> {
+  async syncMain(): Promise<void> {
     if ((await this.volume())?.network)
-      await (await import('../branches/registry/hosts.js')).followMain(this.root);
+      await (await import('../branches/registry/hosts.js')).syncMain(this.root);
   }
 
   /**
@@ -162,7 +162,7 @@ export class ClusterManager {
     const { isUnfinished } = await import('../restore/journal.js');
     if (!isUnfinished(this.root)) return false;
     // Another host may have finished it since.
-    await (await import('../branches/registry/hosts.js')).followBranches(this.root);
+    await (await import('../branches/registry/hosts.js')).syncBranches(this.root);
     return isUnfinished(this.root);
   }
 

@@ -13,7 +13,7 @@ import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { ensureDirectory, stopComputes } from '../branches/registry/branch-directory.js';
 import { assertUnused, removeBranch } from '../branches/delete/delete.js';
-import { changeBranches, followBranches } from '../branches/registry/hosts.js';
+import { changeBranches, syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
@@ -218,7 +218,7 @@ function takeSettings(home: string, timeoutMs: number): Promise<void> {
     if (source === null) return;
     const settings = await nodeSettingsOf(home, source);
     // Another host may have done this meanwhile, and closed the backups that were just read.
-    await followBranches(home);
+    await syncBranches(home);
     if (sourceNow() !== source) return;
     const { history, main } = BranchRegistry.use(home, ({ history, main }) => ({ history, main }));
     await adoptNodeSettings(home, settings, history);

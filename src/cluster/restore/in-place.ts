@@ -5,7 +5,7 @@
  */
 import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
 import { deleteBranch, removeBranch } from '../branches/delete/delete.js';
-import { followBranches } from '../branches/registry/hosts.js';
+import { syncBranches } from '../branches/registry/hosts.js';
 import { changeMain, finishChange, withStorage } from './change-main.js';
 import { isUnfinished, readJournal, writeJournal } from './journal.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
@@ -61,7 +61,7 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
   return Cluster.use(home, async (cluster) => {
     return whileChanging(cluster.layout, async () => {
       stop.throwIfAborted();
-      await followBranches(home);
+      await syncBranches(home);
       if (isUnfinished(home)) await withStorage(cluster, timeoutMs, () => finishChange(cluster, options));
       const keptAs = freeName(home);
       const old = KeptVolumes.use(home, (kept) => kept.all.find(({ name }) => name === to));

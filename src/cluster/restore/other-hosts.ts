@@ -46,13 +46,13 @@ export class OtherHosts {
       const computes = new Computes(cluster, nodes);
       const running = (await computes.list()).filter(({ isRunning }) => isRunning);
       const answers = await Promise.all(
-        running.map((compute) => (compute.isHere ? 'follows' : askToFollow(computes, compute))),
+        running.map((compute) => (compute.isHere ? 'switches' : askToSwitch(computes, compute))),
       );
       older.push(...running.flatMap(({ name }, i) => (answers[i] === 'older' ? `compute ${name}` : [])));
-      if (older.length > 0) throw notFollowing(older);
-      const following = running.filter((_, i) => answers[i] === 'follows');
-      const primary = following.find(({ role }) => role === 'primary') ?? null;
-      const elsewhere = following.filter(({ isHere }) => !isHere);
+      if (older.length > 0) throw cannotSwitch(older);
+      const switching = running.filter((_, i) => answers[i] === 'switches');
+      const primary = switching.find(({ role }) => role === 'primary') ?? null;
+      const elsewhere = switching.filter(({ isHere }) => !isHere);
       return new OtherHosts(cluster, elsewhere, primary);
     });
   }
@@ -68,7 +68,7 @@ export class OtherHosts {
   async resume(options: ResumeOptions): Promise<void> {
     const { running, start, timeoutMs, progress } = options;
     const { layout, manifest } = this.cluster;
-    const hasPrimary = await this.followElsewhere(options);
+    const hasPrimary = await this.switchElsewhere(options);
     const leader = running.find(({ name }) => name === this.primary?.name) ?? running[0];
     if (!hasPrimary && leader) manifest.setPrimary(leader.name);
     await start();
@@ -78,11 +78,11 @@ export class OtherHosts {
   }
 
   /** Returns whether the new main has a primary on another host. */
-  private async followElsewhere({ asideDirectory, timeoutMs, progress }: ResumeOptions): Promise<boolean> {
+  private async switchElsewhere({ asideDirectory, timeoutMs, progress }: ResumeOptions): Promise<boolean> {
     const { cluster, computes, primary } = this;
     // They would notice on their own a moment later, but until then they are connected to the former main.
     await withNodes(asideDirectory, 'restore', (nodes) =>
-      Promise.all(computes.map((compute) => askToFollow(new Computes(cluster, nodes), compute))),
+      Promise.all(computes.map((compute) => askToSwitch(new Computes(cluster, nodes), compute))),
     );
     if (primary?.isHere) return false;
     if (primary) {
@@ -101,10 +101,10 @@ export class OtherHosts {
  * Asks a compute to check which volume is main. "older" means that its release lacks this request; "away"
  * that it cannot be reached, and will check when it is back.
  */
-async function askToFollow(computes: Computes, compute: AnyCompute): Promise<'follows' | 'older' | 'away'> {
+async function askToSwitch(computes: Computes, compute: AnyCompute): Promise<'switches' | 'older' | 'away'> {
   try {
     await computes.ask(compute, 'POST', '/follow', ASK_TIMEOUT_MS);
-    return 'follows';
+    return 'switches';
   } catch (err) {
     if (!isDbError(err)) throw err;
     return err.code === 'USAGE_NO_ROUTE' ? 'older' : 'away';
@@ -120,7 +120,7 @@ async function isWriting(computes: Computes, all: readonly AnyCompute[], name: s
   return status?.role === 'primary' && ['running', 'throttled'].includes(status.state);
 }
 
-function notFollowing(older: readonly string[]): DbError {
+function cannotSwitch(older: readonly string[]): DbError {
   return new DbError(
     'RESTORE_HOSTS',
     `${older.join(', ')} runs an older release that would keep writing to the replaced state`,

@@ -6,7 +6,7 @@ import { createTwoFilesPatch } from 'diff';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { splitBranchAt } from '../branches/registry/branch-at.js';
-import { followBranches } from '../branches/registry/hosts.js';
+import { syncBranches } from '../branches/registry/hosts.js';
 import { homeOf, rootOfBranch } from '../branches/registry/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
 import { assertDatabase } from '../catalog/databases.js';
@@ -116,7 +116,7 @@ async function serverOf(
   done: AbortSignal,
 ): Promise<DefaultServer> {
   if (asOf === null) return defaultServer(await ensureRunning(home, name, undefined, cancellation))!;
-  await followBranches(homeOf(home));
+  await syncBranches(homeOf(home));
   const server = await startSessionPointInTime({
     root: rootOfBranch(home, name),
     asOf,

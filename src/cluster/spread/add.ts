@@ -19,7 +19,7 @@ import {
 import type { ChangeResult, Steps } from '../hosts/members/steps.js';
 import { changePlacementWith, readPlacement } from '../hosts/placement/change-placement.js';
 import { ASK_TIMEOUT_MS } from '../status/node-clients.js';
-import { letBranchesFollow } from './follow.js';
+import { syncBranchMembers } from './branch-members.js';
 import { assertPagesFit, assertVoteFits, lacksVoters, rosterOf, zoneOfNewNode } from './rules.js';
 import { Session, type SpreadState } from './session.js';
 
@@ -82,7 +82,7 @@ export async function bringIn(session: Session, node: NewNode, replaces?: string
     await steps.settled();
     return isUnfinished;
   });
-  await letBranchesFollow(session, isNew ? { awaited: id } : {});
+  await syncBranchMembers(session, isNew ? { awaited: id } : {});
   if (!isNew) return;
   await session.withHome((steps) =>
     changePlacementWith(steps, (now) => {

@@ -11,7 +11,7 @@ import {
 import type { Striping } from '../../engine/placement/striping.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { lacking, PLACEMENT_FEATURE } from '../../net/features.js';
-import { followBranches } from '../branches/registry/hosts.js';
+import { syncBranches } from '../branches/registry/hosts.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging } from '../directory/lock.js';
 import type { VolumeRecord } from '../directory/volume-record.js';
@@ -24,7 +24,7 @@ import {
   readPlacement,
   withPlacementAccess,
 } from '../hosts/placement/change-placement.js';
-import { haveBranchesOtherMembers, letBranchesFollow } from './follow.js';
+import { haveBranchesOtherMembers, syncBranchMembers } from './branch-members.js';
 import { olderComputes } from './older-computes.js';
 import { assertCopiesFit, rosterOf } from './rules.js';
 import { notSpread, Session } from './session.js';
@@ -92,7 +92,7 @@ export async function configurePlacement(
     await statusesOf(nodes);
     if (await readPlacement(access)) return settingOf((await change())!, record);
     if (copies === undefined) throw notSpread();
-    await followBranches(root);
+    await syncBranches(root);
     const first = await whileChanging(layout, () => assertAllAble(access).then(change));
     // A change of members that was interrupted may have left branches behind, where no group could then move.
     if (haveBranchesOtherMembers(root)) {
@@ -102,7 +102,7 @@ export async function configurePlacement(
         timeoutMs: FOLLOW_MS,
         cancellation: new AbortController().signal,
       };
-      await Session.use(options, letBranchesFollow);
+      await Session.use(options, syncBranchMembers);
     }
     return settingOf(first!, record);
   });

@@ -9,7 +9,7 @@ import {
   changePlacementWith,
   withPlacementAccess,
 } from '../hosts/placement/change-placement.js';
-import { followMembers } from '../status/follow-members.js';
+import { syncMembers } from '../status/sync-members.js';
 import { Cluster } from '../directory/cluster.js';
 import { memberTroubles, moveObstacles } from './obstacles.js';
 import { rosterOf, staying, type Roster } from './rules.js';
@@ -125,7 +125,7 @@ export function awaitDrained({ home, waiter }: Session, id: string, placement: P
           ({ membership }) => (membership.configuration?.generation ?? 0) > record.membership.generation,
         )
       )
-        await Cluster.use(home, (cluster) => followMembers(cluster, nodes));
+        await Cluster.use(home, (cluster) => syncMembers(cluster, nodes));
       if (reports.some(({ placementVersion = 0 }) => placementVersion > placement.version)) {
         const announced = await announcedPlacement(nodes);
         if (announced && announced.version > placement.version) placement = announced;

@@ -18,7 +18,7 @@ import {
 import type { ChangeResult } from '../hosts/members/steps.js';
 import { bringIn } from './add.js';
 import { assertMayDrain, awaitDrained, markDraining, staysDead, takenBack } from './drain.js';
-import { letBranchesFollow, removeUnfinishedBranches } from './follow.js';
+import { syncBranchMembers, removeUnfinishedBranches } from './branch-members.js';
 import { assertPagesFit, assertVoteMayPass, heirOf, staying, type Roster } from './rules.js';
 import { Session, type SpreadState } from './session.js';
 import { assertNonePassing, passVote } from './vote.js';
@@ -147,7 +147,7 @@ async function tryToLeave(
     return { to: heirIn(state), isMember: steps.member(id) !== undefined };
   });
   if (to !== null) await passVote(session, { from: id, to }, false);
-  if (isMember) await letBranchesFollow(session, { without: id });
+  if (isMember) await syncBranchMembers(session, { without: id });
   return session.withHome(async (steps, state) => {
     const member = steps.member(id);
     const node = steps.record.storageNodes.find((one) => one.id === id);

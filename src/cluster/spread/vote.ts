@@ -12,7 +12,7 @@ import { changeDocument } from '../hosts/document.js';
 import type { ChangeOptions } from '../hosts/members/change.js';
 import { assertNoneUnfinished } from '../hosts/members/entry-and-exit.js';
 import type { ChangeResult, Steps } from '../hosts/members/steps.js';
-import { letBranchesFollow } from './follow.js';
+import { syncBranchMembers } from './branch-members.js';
 import { assertVoteMayPass } from './rules.js';
 import { Session, type SpreadState } from './session.js';
 
@@ -48,7 +48,7 @@ export async function passVote(
 ): Promise<ChangeResult> {
   await session.withHome((steps, state) => begin(steps, state, vote, checksZones));
   // A branch that cannot follow now must not leave the first volume with a dead voter.
-  await letBranchesFollow(session, { isFirstTry: true });
+  await syncBranchMembers(session, { isFirstTry: true });
   const result = await session.withHome(async (steps, { passing }) => {
     if (passing?.from === vote.from && passing.to === vote.to) {
       await steps.rebuilt(vote.to);
@@ -60,7 +60,7 @@ export async function passVote(
       hint: 'Check them with: aurora storage list',
     });
   });
-  await letBranchesFollow(session);
+  await syncBranchMembers(session);
   return result;
 }
 

@@ -30,7 +30,7 @@ import { Computes, type AnyCompute } from './all-computes.js';
 import { backupReport, type BackupReport } from './backup.js';
 import { withClock, wrongClocks, type WrongClock } from './clocks.js';
 import { readExpected, shortfallsOf } from './expected.js';
-import { takeOverMembers } from './follow-members.js';
+import { takeOverMembers } from './sync-members.js';
 import { historyOf, wholeHistory, type HistoryReport } from './history.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
 import { addPeerViews } from './peer-views.js';

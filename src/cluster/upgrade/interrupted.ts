@@ -1,7 +1,7 @@
 /** Finishes a change of main that a command has left unfinished: a restore in place, an upgrade, an undo or a rewind. */
 import { existsSync } from 'node:fs';
 import { isDbError } from '../../engine/errors.js';
-import { followBranches } from '../branches/registry/hosts.js';
+import { syncBranches } from '../branches/registry/hosts.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid, storagePid } from '../directory/running.js';
@@ -22,7 +22,7 @@ export function finishInterrupted(options: RecoverOptions): Promise<boolean> {
     let hasLock = false;
     const locked = (work: () => Promise<unknown>) => async (): Promise<void> => {
       hasLock = true;
-      await followBranches(home);
+      await syncBranches(home);
       await work();
     };
     try {

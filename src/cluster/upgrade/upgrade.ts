@@ -15,7 +15,7 @@ import { majorOf, requestedMajor } from '../../engine/majors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import { newestCommit } from '../branches/create/create.js';
 import { deleteBranch, deleteExpired } from '../branches/delete/delete.js';
-import { changeBranches, followBranches } from '../branches/registry/hosts.js';
+import { changeBranches, syncBranches } from '../branches/registry/hosts.js';
 import { beforeUpgrade } from '../branches/registry/main-history.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { createAndSetUp } from '../branches/create/set-up.js';
@@ -184,7 +184,7 @@ function withCluster(
   return Cluster.use(home, (cluster) =>
     whileUpgrading(cluster.layout, () =>
       withStorage(cluster, timeoutMs, async () => {
-        await followBranches(home);
+        await syncBranches(home);
         await assertNotFollowing(home, 'change the major version');
         const finished = await recover(cluster, options);
         try {

@@ -34,8 +34,8 @@ const either = ({ primary, replica, past }: CurrentRuns): PrimaryRun | ReplicaRu
 const pages = (now: CurrentRuns): Partial<PageAgentCounters> => either(now)?.parts.agent.counters ?? {};
 
 const cache = (now: CurrentRuns): Partial<DiskCacheCounters> => either(now)?.parts.cache?.counters ?? {};
-const warmth = ({ primary, replica }: CurrentRuns): Partial<CacheStatus> =>
-  (primary ?? replica)?.parts.warmth.status ?? {};
+const warmer = ({ primary, replica }: CurrentRuns): Partial<CacheStatus> =>
+  (primary ?? replica)?.parts.warmer.status ?? {};
 
 const GAUGES: Metrics = {
   asleep: { help: '1 while it sleeps; then only this, up and primary are reported', value: () => 0 },
@@ -74,11 +74,11 @@ const GAUGES: Metrics = {
   },
   cache_warm_start: {
     help: '1 if this run of PostgreSQL has adopted the cache of the last one',
-    value: (now) => Number(warmth(now).start === 'warm'),
+    value: (now) => Number(warmer(now).start === 'warm'),
   },
   cache_prewarming: {
     help: '1 while blocks that were in use before a cold start are fetched in the background',
-    value: (now) => Number(typeof warmth(now).prewarmProgress === 'number'),
+    value: (now) => Number(typeof warmer(now).prewarmProgress === 'number'),
   },
   commit_lsn_bytes: {
     help: 'Commit LSN; on a replica, the newest that it has received',
@@ -153,11 +153,11 @@ const COUNTERS: Metrics = {
   },
   cache_adopted_bytes_total: {
     help: 'Cache taken over from the last run',
-    value: (now) => warmth(now).adoptedBytes ?? 0,
+    value: (now) => warmer(now).adoptedBytes ?? 0,
   },
   cache_prewarmed_bytes_total: {
     help: 'Blocks fetched in the background after a cold start',
-    value: (now) => warmth(now).prewarmedBytes ?? 0,
+    value: (now) => warmer(now).prewarmedBytes ?? 0,
   },
   page_requests_total: { help: 'Requests of the page-in library', value: (now) => pages(now).requests ?? 0 },
   pages_served_total: { help: 'Blocks given to PostgreSQL', value: (now) => pages(now).blocksServed ?? 0 },
@@ -248,7 +248,7 @@ export function computeMetrics(
     registers,
     collect() {
       this.reset();
-      const { coldReason } = warmth(current());
+      const { coldReason } = warmer(current());
       if (coldReason) this.set({ reason: coldReason }, 1);
     },
   });

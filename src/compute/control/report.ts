@@ -81,7 +81,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       poolMisses: agent?.counters.poolMisses ?? 0,
       errors: agent?.counters.errors ?? 0,
     },
-    cache: (parts ?? replica?.parts)?.warmth.status ?? null,
+    cache: (parts ?? replica?.parts)?.warmer.status ?? null,
     storage: links.endpoints.map(({ id }) => {
       const node = progress.get(id);
       return {

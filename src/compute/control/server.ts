@@ -31,7 +31,7 @@ export interface Controlled {
   /** Announces that its host is about to stop: see Lifecycle.isLeaving. Absent from point-in-time computes. */
   leave?(): void;
   /** Switches to the branch that is main now, if that has changed. Does not wait for the switch. */
-  follow(): Promise<void>;
+  checkMain(): Promise<void>;
   /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
   forget?(name: string): void;
   /** Names at most `limit` relations within `ms`. Absent from point-in-time computes, whose changes are never kept. */
@@ -203,7 +203,7 @@ export class ControlServer {
       return json(200, { leaving: true });
     }
     if (control && route === 'POST /follow') {
-      await this.daemon.follow();
+      await this.daemon.checkMain();
       return json(200, { following: true });
     }
     if (control && route === 'POST /forget' && this.daemon.forget) {

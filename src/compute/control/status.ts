@@ -6,7 +6,7 @@ import type { UnloggedData } from '../postgres/unlogged.js';
 import path from 'node:path';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import type { SlotStatus } from '../slots/slot-watch.js';
-import type { CacheStatus } from '../warm/warmth.js';
+import type { CacheStatus } from '../warm/cache-warmer.js';
 import type { FollowStatus } from '../follow/status.js';
 
 export type { CacheStatus, SlotStatus };

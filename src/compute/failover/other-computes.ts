@@ -81,7 +81,7 @@ export class OtherComputes {
    * Whether `name` is a running replica. One that has just started may not have reported to the storage nodes
    * yet, so this waits for a few heartbeats.
    */
-  async follows(name: string): Promise<boolean> {
+  async isRunningReplica(name: string): Promise<boolean> {
     const runs = (): boolean =>
       this.beacon.computes().some((c) => c.name === name && c.role === 'replica' && c.state === 'running');
     return this.beacon.heard(runs, SUCCESSOR_HEARTBEAT_MS);
@@ -145,9 +145,9 @@ export class OtherComputes {
     // yet.
     const isInRoster = (by: string): boolean =>
       by !== name && readRoster(socketDir).some((c) => c.name === by);
-    const follows = newest.by !== null && (this.members.has(newest.by) || isInRoster(newest.by));
-    this.context.log.warn(newest, follows ? 'fenced by another compute of this cluster' : 'fenced');
-    return follows;
+    const isOurs = newest.by !== null && (this.members.has(newest.by) || isInRoster(newest.by));
+    this.context.log.warn(newest, isOurs ? 'fenced by another compute of this cluster' : 'fenced');
+    return isOurs;
   }
 
   /** Asks all voters for the newest promise. `by`: the compute, null when none is known. */

@@ -31,9 +31,9 @@ export class ActivityWatch {
     this.links.off('up', this.onUp);
   }
 
-  private readonly onUp = (client: StorageClient): void => void this.follow(client);
+  private readonly onUp = (client: StorageClient): void => void this.watch(client);
 
-  private async follow(client: StorageClient): Promise<void> {
+  private async watch(client: StorageClient): Promise<void> {
     const { pace } = this.links;
     pace.markActive();
     while ((await pace.pause(ASK_MS, ASK_MS, this.closing.signal)) && client.isOpen) {

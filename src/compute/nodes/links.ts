@@ -78,7 +78,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
   }
 
   /** Adopts a newer configuration. */
-  follow(configuration: Configuration): void {
+  connectTo(configuration: Configuration): void {
     if (configuration.generation <= (this.newest?.generation ?? 0)) return;
     const { log } = this.options;
     const before = this.nodes;

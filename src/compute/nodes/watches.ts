@@ -2,7 +2,7 @@
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
 import type { Cancel } from '../../net/time/clock.js';
-import { MainFollower } from '../../net/main-follower.js';
+import { MainTracker } from '../../net/main-tracker.js';
 import type { MainBranchStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from './links.js';
@@ -49,7 +49,7 @@ export class ConfigurationWatch {
   private async ask(client: StorageClient): Promise<void> {
     try {
       const { configuration } = await client.configuration(ANSWER_MS);
-      if (configuration) this.links.follow(configuration);
+      if (configuration) this.links.connectTo(configuration);
     } catch (err) {
       this.log.debug(
         { node: client.nodeId, err: errorMessage(err) },
@@ -99,21 +99,21 @@ export class MainWatch {
   /** Asks all voters. */
   async poll(): Promise<void> {
     const { links, volumeId, readQuorum, onOther } = this.parts;
-    const follower = new MainFollower(volumeId, 'agreed');
-    await askVoters(links, (client) => this.ask(client, follower), readQuorum());
-    const main = follower.successor(readQuorum());
+    const tracker = new MainTracker(volumeId, 'agreed');
+    await askVoters(links, (client) => this.ask(client, tracker), readQuorum());
+    const main = tracker.successor(readQuorum());
     if (main && !this.closed) onOther(main);
   }
 
   /** Asks one node, and the others only when it names another volume. */
   private readonly askOne = (client: StorageClient): void => {
-    const follower = new MainFollower(this.parts.volumeId, 'agreed');
-    void this.ask(client, follower).then(() => (follower.successor(1) ? this.poll() : undefined));
+    const tracker = new MainTracker(this.parts.volumeId, 'agreed');
+    void this.ask(client, tracker).then(() => (tracker.successor(1) ? this.poll() : undefined));
   };
 
-  private async ask(client: StorageClient, follower: MainFollower): Promise<void> {
+  private async ask(client: StorageClient, tracker: MainTracker): Promise<void> {
     try {
-      follower.report(client.nodeId, (await client.status(ANSWER_MS)).mainBranch);
+      tracker.report(client.nodeId, (await client.status(ANSWER_MS)).mainBranch);
     } catch (err) {
       const { log } = this.parts;
       log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a node did not report the main branch');

@@ -99,7 +99,8 @@ export class ReadAhead {
    */
   async read(path: string, first: number, count: number): Promise<Buffer[]> {
     const parts = this.collect(path, first, first + count);
-    const advance = this.maps && this.scans.follow(path, first, count, this.now(), this.fetches.blocksMax);
+    const advance =
+      this.maps && this.scans.recordRead(path, first, count, this.now(), this.fetches.blocksMax);
     if (advance) this.fetchRemote(path, advance, advance.fetchBlocks, true);
     return parts.length === 1 ? [await parts[0]!] : await Promise.all(parts);
   }

@@ -84,7 +84,13 @@ export class Scans {
   }
 
   /** Records a read, and returns the blocks to read ahead now, in fetches of at most `fetchBlocksMax`. */
-  follow(path: string, first: number, count: number, nowMs: number, fetchBlocksMax: number): Advance | null {
+  recordRead(
+    path: string,
+    first: number,
+    count: number,
+    nowMs: number,
+    fetchBlocksMax: number,
+  ): Advance | null {
     const end = first + count;
     const file = this.stateOf(path);
     file.answered[file.requests++ % ANSWERED_PER_FILE] = { first, end };

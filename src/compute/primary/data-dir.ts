@@ -16,9 +16,9 @@ import { startSegments } from './start-point.js';
 import { settingAtStart } from '../settings/check.js';
 import { onDisk, type OnFailure } from '../run/start-steps.js';
 import { readWholeFork } from '../run/start-paging.js';
-import { warmthOfStart, type LocalStart } from '../run/start-warm.js';
+import { warmerOfStart, type LocalStart } from '../run/start-warm.js';
 import type { StartingVolume } from '../warm/kept-cache.js';
-import type { CacheWarmer } from '../warm/warmth.js';
+import type { CacheWarmer } from '../warm/cache-warmer.js';
 import { synthesizeDataDir } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
@@ -31,7 +31,7 @@ import type { Beginning, Recovery } from './recovery.js';
 export interface PreparedDataDir {
   readonly dirs: RunDirs;
   readonly directories: DatabaseDirectories;
-  readonly warmth: CacheWarmer;
+  readonly warmer: CacheWarmer;
   /** The settings for PostgreSQL's command line. */
   readonly settings: Record<string, string>;
   readonly files: ConfigFiles;
@@ -75,8 +75,8 @@ export async function prepareDataDir(
     warnings: context.warnings,
   });
   onFailure(() => files.close());
-  const warmth = await warmthOfStart(context, local, startingVolume(volumeId, recovery), onFailure, stop);
-  const directories = await makeDataDir(context, dirs, beginning, warmth, stop);
+  const warmer = await warmerOfStart(context, local, startingVolume(volumeId, recovery), onFailure, stop);
+  const directories = await makeDataDir(context, dirs, beginning, warmer, stop);
   const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
   const resets = config.resetsFile === null ? [] : readResets(config.resetsFile);
   const afterResets = await onDisk(context, () => applyResets(dirs.data, resets, install.runAs));
@@ -88,7 +88,7 @@ export async function prepareDataDir(
   const forSlots = await settingsForSlots(context, dirs.data, settings, keptSlots.slots);
   Object.assign(settings, forSlots.settings);
   const { raised } = forSlots;
-  return { dirs, directories, warmth, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
+  return { dirs, directories, warmer, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
 }
 
 function startingVolume(volumeId: string, { epoch, beginning }: Recovery): StartingVolume {
@@ -109,7 +109,7 @@ async function makeDataDir(
   context: RunContext,
   dirs: RunDirs,
   { point, recoveryLsn, contents, isClean: keepStatistics, earlyLog }: Beginning,
-  warmth: CacheWarmer,
+  warmer: CacheWarmer,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
@@ -126,7 +126,7 @@ async function makeDataDir(
       controlFile: point.controlFile,
       walSegments,
       keepStatistics,
-      kept: warmth.adoption,
+      kept: warmer.adoption,
       readFork: (fork) => readWholeFork(reader, fork, lsn),
     }),
   );

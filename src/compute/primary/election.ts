@@ -87,7 +87,7 @@ export async function elect(
     highestEpoch = Math.max(highestEpoch, core.highestEpochSeen);
     if (core.newer) {
       log.info({ generation: core.newer.generation }, 'a node knows a newer configuration of the volume');
-      links.follow(core.newer);
+      links.connectTo(core.newer);
       config = quorumOf(core.newer);
       continue;
     }

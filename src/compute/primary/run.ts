@@ -100,7 +100,7 @@ export class PrimaryRun extends PostgresRun {
 
   protected async stopNow(mode: StopMode): Promise<void> {
     const { log } = this.context;
-    const { blocks, cache, files, gate, postgres, shipper, slotWatch, warmth } = this.parts;
+    const { blocks, cache, files, gate, postgres, shipper, slotWatch, warmer } = this.parts;
     const { signal } = this.immediate;
     const attempt = <T>(work: Promise<T>, failure: string): Promise<T | null> =>
       untilStopped(work, signal).catch((err: unknown) => {
@@ -108,7 +108,7 @@ export class PrimaryRun extends PostgresRun {
         return null;
       });
     let extent: Extent | null = null;
-    const listed = signal.aborted ? Promise.resolve() : warmth.finish();
+    const listed = signal.aborted ? Promise.resolve() : warmer.finish();
     gate.lift(); // or a backend that waits there would not see that PostgreSQL is to stop
     try {
       if (!signal.aborted && postgres.running) {
@@ -138,7 +138,7 @@ export class PrimaryRun extends PostgresRun {
     } finally {
       await this.release();
       await this.parts.lease.confirmEnd();
-      if (extent) warmth.keep(extent);
+      if (extent) warmer.keep(extent);
       this.finish(null);
     }
   }
@@ -155,7 +155,7 @@ export class PrimaryRun extends PostgresRun {
   protected async release(): Promise<void> {
     const { blocks, cache, files, gate, lease, shipper, slotWatch, source, writer, agent } = this.parts;
     gate.close();
-    await this.parts.warmth.close();
+    await this.parts.warmer.close();
     await cache?.close();
     lease.close();
     await files.close();

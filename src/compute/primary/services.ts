@@ -74,7 +74,7 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     writeQuorum: () => knownQuorum(context).writeQuorum,
   });
   const alter: PageSource['putFile'] = (name, content) => files.alter(name, content);
-  const [isWoken, isWarm] = [context.hasActivator, start.warmth.adoption !== null];
+  const [isWoken, isWarm] = [context.hasActivator, start.warmer.adoption !== null];
   const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, isWoken, lease, isWarm);
   onFailure(() => source.close());
   const cache = await makeDiskCache(context, dirs, source, onFailure);

@@ -9,7 +9,7 @@ import type { StartPoint } from './start-point.js';
 import { forgetPosition } from '../run/replay-position.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally } from '../run/start-warm.js';
-import type { CacheWarmer } from '../warm/warmth.js';
+import type { CacheWarmer } from '../warm/cache-warmer.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
@@ -27,7 +27,7 @@ export interface RunParts extends PageServices, ServerServices {
   point: StartPoint;
   files: ConfigFiles;
   slots: SlotKeeper;
-  warmth: CacheWarmer;
+  warmer: CacheWarmer;
 }
 
 /**
@@ -53,12 +53,12 @@ export async function startPrimaryRun(
 
     const { core, lease, writer } = recovery.epoch;
     const { point } = recovery.beginning;
-    const { dirs, directories, files, slots, warmth, resets, afterResets } = dataDir;
+    const { dirs, directories, files, slots, warmer, resets, afterResets } = dataDir;
     if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
     const { agent, cache, source } = pages;
     const beforePrewarm = (): Promise<void> => source.savePrefetchList();
-    useDirectories(dirs, context, warmth.start({ directories, agent, cache, beforePrewarm }));
+    useDirectories(dirs, context, warmer.start({ directories, agent, cache, beforePrewarm }));
     lease.moveTo(() => writer.commitLsn);
     log.info(
       {
@@ -71,6 +71,6 @@ export async function startPrimaryRun(
       },
       'PostgreSQL is ready',
     );
-    return { dirs, lease, writer, point, files, slots, warmth, ...pages, ...server };
+    return { dirs, lease, writer, point, files, slots, warmer, ...pages, ...server };
   });
 }

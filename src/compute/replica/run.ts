@@ -150,8 +150,8 @@ export class ReplicaRun extends PostgresRun {
   }
 
   protected async stopNow(mode: StopMode): Promise<void> {
-    const { cache, postgres, warmth } = this.parts;
-    const listed = mode === 'immediate' ? null : warmth.finish();
+    const { cache, postgres, warmer } = this.parts;
+    const listed = mode === 'immediate' ? null : warmer.finish();
     await this.slotWatch.close();
     await cache?.close();
     try {
@@ -186,12 +186,12 @@ export class ReplicaRun extends PostgresRun {
    * relayed.
    */
   private keepCache(): void {
-    const { dirs, point, relay, warmth } = this.parts;
+    const { dirs, point, relay, warmer } = this.parts;
     const [control, last] = [readControlFile(dirs.data), relay.relayedEnd];
     if (!control || !IN_RECOVERY.includes(control.dbState) || !last || last.end < point.lsn) return;
     const tail = last.bytes.subarray(-SAMPLE_BYTES);
     const sample = sampleOf(lsn(last.end - tail.length), tail);
-    warmth.keep({ completeLsn: control.checkpoint.redo, endLsn: last.end, epoch: last.epoch, sample });
+    warmer.keep({ completeLsn: control.checkpoint.redo, endLsn: last.end, epoch: last.epoch, sample });
   }
 
   private async abandon(reason: DbError): Promise<void> {
@@ -203,7 +203,7 @@ export class ReplicaRun extends PostgresRun {
   protected async release(): Promise<void> {
     const { cache, dirs, lease, server, agent } = this.parts;
     clearInterval(this.watch);
-    await this.parts.warmth.close();
+    await this.parts.warmer.close();
     const needed = readControlFile(dirs.data);
     if (needed) this.context.standbyLimits.need(needed.parameters);
     await this.notePosition(needed?.minRecoveryPoint);

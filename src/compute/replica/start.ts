@@ -23,8 +23,8 @@ import { ReplicationServer } from '../replication/server.js';
 import { Timelines } from '../replication/timelines.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
-import { beginLocally, warmthOfStart } from '../run/start-warm.js';
-import type { CacheWarmer } from '../warm/warmth.js';
+import { beginLocally, warmerOfStart } from '../run/start-warm.js';
+import type { CacheWarmer } from '../warm/cache-warmer.js';
 import { committedWal } from './committed-wal.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
@@ -57,7 +57,7 @@ export interface ReplicaParts {
   /** Null: the compute's disk has no limit. */
   cache: DiskCache | null;
   postgres: PostgresProcess;
-  warmth: CacheWarmer;
+  warmer: CacheWarmer;
 }
 
 export interface ReplicaStartOptions {
@@ -123,8 +123,8 @@ export async function startReplica(
       postgresMajor,
       ...committedWal(reader),
     };
-    const warmth = await warmthOfStart(context, local, starting, onFailure, stop);
-    const directories = await makeStandbyDir(context, dirs, point, files, lease, warmth, stop);
+    const warmer = await warmerOfStart(context, local, starting, onFailure, stop);
+    const directories = await makeStandbyDir(context, dirs, point, files, lease, warmer, stop);
     await onDisk(context, () => writeFiles(dirs.data, statistics(point.state), install.runAs, true));
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
@@ -161,7 +161,7 @@ export async function startReplica(
     );
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
     await onDisk(context, () => checkSettingsFiles(context, dirs.data, settings));
-    useDirectories(dirs, context, warmth.start({ directories, agent, cache }));
+    useDirectories(dirs, context, warmer.start({ directories, agent, cache }));
     log.info(
       {
         lsn: formatLsn(point.lsn),
@@ -187,7 +187,7 @@ export async function startReplica(
       agent,
       cache,
       postgres,
-      warmth,
+      warmer,
     };
   });
 }
@@ -207,7 +207,7 @@ async function makeStandbyDir(
   { lsn, state, controlFile, timeline }: ReplicaPoint,
   settings: VolumeFiles,
   lease: LeaseKeeper,
-  warmth: CacheWarmer,
+  warmer: CacheWarmer,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
@@ -225,7 +225,7 @@ async function makeStandbyDir(
       walSegments: [],
       // Those in the volume are the primary's.
       keepStatistics: false,
-      kept: warmth.adoption,
+      kept: warmer.adoption,
       readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),
     }),
   );

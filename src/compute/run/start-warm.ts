@@ -13,7 +13,7 @@ import {
 } from '../warm/kept-cache.js';
 import { adoptsIndexes, type ColdReason } from '../warm/rule.js';
 import { programsOf } from '../warm/surroundings.js';
-import { CacheWarmer } from '../warm/warmth.js';
+import { CacheWarmer } from '../warm/cache-warmer.js';
 import type { RunContext } from './context.js';
 import { pageinOf } from './start-paging.js';
 import { directoriesOfStart, freeSpace, type OnFailure } from './start-steps.js';
@@ -37,7 +37,7 @@ export async function beginLocally(context: RunContext, onFailure: OnFailure): P
 }
 
 /** Any doubt, and any error in the comparison, makes the start cold. Throws COMPUTE_DISK, COMPUTE_STOPPED. */
-export async function warmthOfStart(
+export async function warmerOfStart(
   context: RunContext,
   { dirs, programs, found }: LocalStart,
   start: StartingVolume,
@@ -53,12 +53,12 @@ export async function warmthOfStart(
   }
   const pagein = pageinOf(context, dirs);
   const { volume, isPrimary } = start;
-  const warmth = new CacheWarmer(
+  const warmer = new CacheWarmer(
     { config, dirs, install, pagein, programs, volume, isPrimary, log },
     outcome,
   );
-  onFailure(() => warmth.close());
-  return warmth;
+  onFailure(() => warmer.close());
+  return warmer;
 }
 
 async function tryToAdopt(

@@ -426,11 +426,11 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
    * After the core adopts a newer configuration, updates the connections and has every node start the epoch
    * in it.
    */
-  private followConfiguration(): void {
+  private adoptConfiguration(): void {
     const { configuration } = this.core.quorum;
     if (!configuration || configuration.generation <= this.generation) return;
     this.generation = configuration.generation;
-    this.links.follow(configuration);
+    this.links.connectTo(configuration);
     for (const client of this.links.connected()) void this.start(client);
   }
 
@@ -468,7 +468,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
       this.emit('fenced', this.fencedError);
       return;
     }
-    this.followConfiguration();
+    this.adoptConfiguration();
     if (this.core.settled > this.settled) this.announceSettled();
     if (this.core.commitLsn > before) {
       this.waitingSinceMs = performance.now();

@@ -76,7 +76,7 @@ export class Sleeper {
   private attempts: Promise<unknown> = Promise.resolve();
   /** For a replica: whether it has heard of a primary, and the last epoch whose sleep it has reacted to. */
   private knowsPrimary = false;
-  private followedEpoch = 0;
+  private sleptEpoch = 0;
 
   constructor(
     private readonly context: RunContext,
@@ -85,7 +85,7 @@ export class Sleeper {
     private readonly daemon: SleepingDaemon,
   ) {
     this.afterMs = context.config.suspendAfterMs;
-    beacon.on('update', () => this.followPrimary());
+    beacon.on('update', () => this.sleepWithPrimary());
   }
 
   /** A PostgreSQL is ready for clients. Never rejects. */
@@ -231,19 +231,19 @@ export class Sleeper {
   }
 
   /** A replica sleeps when its primary does. If it cannot, or has just woken, it wakes the primary. */
-  private followPrimary(): void {
+  private sleepWithPrimary(): void {
     const primary = this.primary();
     if (!primary) return;
     const wasKnown = this.knowsPrimary;
     this.knowsPrimary = true;
-    if (!hasGoneToSleep(primary) || primary.epoch === this.followedEpoch) return;
-    this.followedEpoch = primary.epoch;
+    if (!hasGoneToSleep(primary) || primary.epoch === this.sleptEpoch) return;
+    this.sleptEpoch = primary.epoch;
     const { server } = this;
     const { log } = this.context;
     const holderOf = async (running: Server): Promise<string | null> =>
       (await this.activityOf(running)).holder ??
       (hasGoneToSleep(this.primary()) ? null : 'the primary has woken');
-    const follow = async (): Promise<void> => {
+    const joinSleep = async (): Promise<void> => {
       const holder =
         wasKnown && server
           ? await this.attempt(server, SETTLE_MS, () => holderOf(server)).catch(errorMessage)
@@ -254,7 +254,7 @@ export class Sleeper {
       await this.beacon.broadcast();
       await wakeByConnecting(primary);
     };
-    follow().catch((err: unknown) => log.warn(errorMessage(err)));
+    joinSleep().catch((err: unknown) => log.warn(errorMessage(err)));
   }
 
   /** Null unless this is a replica. */

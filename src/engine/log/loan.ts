@@ -76,7 +76,7 @@ export const newRing = (): SharedArrayBuffer =>
   new SharedArrayBuffer(RING_BYTES + LENGTH_BYTES + MAX_PAYLOAD);
 
 /** Returns the position of the entry after the one at `position`. */
-function following(position: number, length: number): number {
+function positionAfter(position: number, length: number): number {
   return Math.min(
     position + LENGTH_BYTES + maxAlign(length),
     position - (position % RING_BYTES) + RING_BYTES,
@@ -113,7 +113,7 @@ export class Loan {
       const length = ring.readUInt32LE(at - LENGTH_BYTES);
       copied.fill(ring.subarray(at, at + length), filled, (filled += length)); // copy() would go byte by byte
       frames.push(length);
-      this.taken = following(this.taken, length);
+      this.taken = positionAfter(this.taken, length);
     }
     Atomics.store(words, TAKEN, published);
     const before = this.syncs;
@@ -194,7 +194,7 @@ export class BorrowedEnd {
       buffers.push(...encodeLogFrame(FrameType.data, lsn(begin + from), [payload], this.terms.salt, offset));
       this.ring.writeUInt32LE(payload.length, position % RING_BYTES);
       this.ring.set(payload, (position % RING_BYTES) + LENGTH_BYTES);
-      position = following(position, payload.length);
+      position = positionAfter(position, payload.length);
       fileBytes += payload.length + FRAME_OVERHEAD;
     }
     // After a failure the state stays WRITING, so the owner does not trust the file.

@@ -55,7 +55,7 @@ type LiveMember = CoveredMember & { readonly status: HolderStatus };
 export function coverageOf(placement: Placement, members: readonly CoveredMember[]): Coverage {
   const wanted = placement.copies;
   const live = members.filter((member): member is LiveMember => member.status !== null);
-  const current = live.filter(({ status }) => followsWal(status));
+  const current = live.filter(({ status }) => isIngesting(status));
   const moving: GroupCoverage[] = [];
   const groups = allGroups(placement.striping).map((group) => {
     const named = namedNodes(placement, group);
@@ -84,7 +84,7 @@ export function coverageOf(placement: Placement, members: readonly CoveredMember
   };
 }
 
-function followsWal({ state, ingestError, writeError, storeError }: HolderStatus): boolean {
+function isIngesting({ state, ingestError, writeError, storeError }: HolderStatus): boolean {
   return state !== 'disk-full' && ingestError === null && !writeError && !storeError;
 }
 

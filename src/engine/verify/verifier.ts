@@ -56,7 +56,7 @@ export class RedoVerifier {
     try {
       assertReplayable(rec);
       applyRelationEffects(rec, this.pages);
-      if (this.options.followParameters) this.follow(rec);
+      if (this.options.followParameters) this.trackParameters(rec);
     } catch (err) {
       this.failed(err, rec, count, judged);
       for (const block of rec.blocks) this.takeOver(rec, block);
@@ -175,7 +175,7 @@ export class RedoVerifier {
     if (judged) this.options.onFailure(err, rec);
   }
 
-  private follow(rec: WalRecord): void {
+  private trackParameters(rec: WalRecord): void {
     if (rec.rmid !== Rmgr.XLOG || (rec.info & 0xf0) !== PARAMETER_CHANGE) return;
     this.redo = { ...this.redo, walLogHints: parseParameterChange(rec).walLogHints };
   }

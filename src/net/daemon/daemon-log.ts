@@ -65,7 +65,7 @@ export class LogOutput implements DestinationStream {
       this.lines.push(newest);
       this.bytes += newest.length;
     }
-    this.followRotation();
+    this.reopenIfRotated();
     try {
       for (let next = this.lines[0]; next; next = this.lines[0]) {
         const written = writeSync(this.fd, next);
@@ -78,7 +78,7 @@ export class LogOutput implements DestinationStream {
     }
   }
 
-  private followRotation(): void {
+  private reopenIfRotated(): void {
     try {
       if (this.file === undefined || !mustReopen(this.fd, this.file)) return;
       const former = this.fd;

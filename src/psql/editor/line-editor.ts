@@ -29,7 +29,7 @@ export interface ReadOptions {
    */
   marksPastes?: boolean;
   /** Whether another line follows at once, for which the terminal stays as it is. */
-  isFollowed?: (answer: Answer) => boolean;
+  expectsMore?: (answer: Answer) => boolean;
 }
 
 /** When no line followed after all, the terminal is left as it was found, and ^C stops what is running. */
@@ -71,7 +71,7 @@ export class LineEditor {
     } finally {
       this.screen.off('resize', onResize);
       this.source.release();
-      if (options.isFollowed?.(answer))
+      if (options.expectsMore?.(answer))
         this.leaving = setTimeout(() => this.leave(marks), FOLLOWED_WITHIN_MS);
       else this.leave(marks);
     }

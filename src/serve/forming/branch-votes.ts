@@ -3,7 +3,7 @@
  * and a branch that is stopped or asleep has none. Without this, hosts that lose their disks one after the other would
  * leave such a branch with no voter.
  */
-import { followBranches } from '../../cluster/branches/registry/hosts.js';
+import { syncBranches } from '../../cluster/branches/registry/hosts.js';
 import { BranchRegistry } from '../../cluster/branches/registry/registry.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { AnyWriter } from '../../cluster/spread/any-writer.js';
@@ -28,7 +28,7 @@ export async function regainBranchVotes(root: string, say: Say, stop: AbortSigna
   const sayOnce = withoutRepeats(say);
   do {
     try {
-      await followBranches(root);
+      await syncBranches(root);
       const { mainId, own } = Cluster.use(root, ({ manifest }) => ({
         mainId: manifest.cluster.mainId,
         own: manifest.storageNodes.filter(({ dir }) => dir !== '').map(({ id }) => id),

@@ -5,7 +5,7 @@
  */
 import { mkdirSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { followBranches } from '../../cluster/branches/registry/hosts.js';
+import { syncBranches } from '../../cluster/branches/registry/hosts.js';
 import { addMember } from '../../cluster/change-members.js';
 import { addReplica } from '../../cluster/computes/computes.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
@@ -88,7 +88,7 @@ async function awaitThirdCopy({ settings, peers, say, stop }: JoinOptions): Prom
 
 async function attempt({ parts, name }: Joining, { settings, start, say, stop }: JoinOptions): Promise<void> {
   const { root } = settings;
-  await followBranches(root);
+  await syncBranches(root);
   if (parts.includes('storage')) takeOwnPlace(root, say);
   if (parts.includes('compute')) await addCompute(root, name, settings.port ?? DEFAULT_PORT);
   await start();

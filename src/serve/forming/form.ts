@@ -2,7 +2,7 @@
 import { createCluster } from '../../cluster/create/create.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { follow } from '../../cluster/directory/members-document.js';
+import { adoptDocument } from '../../cluster/directory/members-document.js';
 import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
 import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';
@@ -188,7 +188,7 @@ export class Forming {
     if (typeof members === 'string') return { reason: `${peer} ${members}` };
     const configuration = parseConfiguration(members.configuration);
     Cluster.use(settings.root, ({ layout, manifest: { stored } }) => {
-      follow(layout, stored, { configuration, retired: members.retired, replacing: {}, homes: {} });
+      adoptDocument(layout, stored, { configuration, retired: members.retired, replacing: {}, homes: {} });
       stored.setSettled(Math.min(members.settled, stored.membership.generation));
     });
     say(`${peer} knows newer members: generation ${configuration.generation}`);

@@ -17,10 +17,10 @@ export function ownRestarts(): Restarts {
 }
 
 /** Counts a start that follows a crash; any other start resets the count. */
-export function countStart(dir: string, followsDeath: boolean, logger: Logger): void {
+export function countStart(dir: string, isAfterDeath: boolean, logger: Logger): void {
   const file = path.join(dir, 'restarts');
   try {
-    if (!followsDeath) return rmSync(file, { force: true });
+    if (!isAfterDeath) return rmSync(file, { force: true });
     restarts = restartAfter(Number(readIfThere(file)) || 0);
     logger.warn(`storage node ${restartsText(restarts)}`);
     writeFileSync(file, `${restarts.count}\n`);

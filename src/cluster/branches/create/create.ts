@@ -17,7 +17,7 @@ import { clusterLayout } from '../../directory/layout.js';
 import { whileChanging } from '../../directory/lock.js';
 import { assertPortFree } from '../../ports.js';
 import { shellWord } from '../../shell-word.js';
-import { takeOverMembers } from '../../status/follow-members.js';
+import { takeOverMembers } from '../../status/sync-members.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../../status/node-clients.js';
 import {
   homeOf,
@@ -30,7 +30,7 @@ import { discardBranch, removeExpired, removeRemains } from '../delete/delete.js
 import { firstVoters, moveVotes } from './first-voters.js';
 import { inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
-import { changeBranches, followBranches } from '../registry/hosts.js';
+import { changeBranches, syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch, type Lasting } from '../registry/registry.js';
 
 /** Nodes wait until they have applied the WAL up to the moment. */
@@ -73,7 +73,7 @@ export interface CreatedBranch {
  */
 export async function createBranch(options: CreateBranchOptions): Promise<CreatedBranch> {
   const home = homeOf(options.root);
-  await followBranches(home);
+  await syncBranches(home);
   return Cluster.use(home, ({ layout }) =>
     whileChanging(layout, async () => {
       const { name, port, isAwaited } = options;

@@ -17,7 +17,7 @@ import { homeOf, type BranchAt } from '../registry/branch-directory.js';
 import { copyNotice } from '../copy-notice.js';
 import { createBranch, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { deleteBranch } from '../delete/delete.js';
-import { followBranches } from '../registry/hosts.js';
+import { syncBranches } from '../registry/hosts.js';
 import { assertInitSql, digestOf } from '../init-sql/stored-script.js';
 import { assertIdentifier, openPassword, sealPassword } from '../passwords/own-password.js';
 import { BranchRegistry, MAIN, needsSetUp, type Branch, type Lasting } from '../registry/registry.js';
@@ -156,7 +156,7 @@ async function startOrDelete(
 /** Waits for another command that is creating the branch. Null: there is no branch. Throws CLUSTER_BUSY. */
 async function finishedBranch(home: string, wanted: WantedBranch): Promise<Branch | null> {
   const { name } = wanted;
-  await followBranches(home);
+  await syncBranches(home);
   let branch: Branch | undefined;
   const isSettled = await waitUntil(wanted, () =>
     BranchRegistry.use(home, (registry) => {

@@ -18,7 +18,7 @@ import { assertHere, withComputes } from '../../status/all-computes.js';
 import { withNodes, type NodeClients } from '../../status/node-clients.js';
 import { homeOf, removeDirectory, stopComputes } from '../registry/branch-directory.js';
 import { expiring, recordNextExpiry, unfinishedVolumes } from '../registry/expiry.js';
-import { changeBranches, followBranches } from '../registry/hosts.js';
+import { changeBranches, syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, MAIN, type Branch } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import { stopForGood } from './stop-for-good.js';
@@ -41,7 +41,7 @@ export interface DeleteBranchOptions {
  */
 export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<ShownBranch> {
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   return Cluster.use(home, ({ layout }) =>
     whileChanging(layout, async () => {
       await removeUnfinishedChild(home, name);
@@ -261,7 +261,7 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
       },
     );
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   await Cluster.use(home, ({ layout }) =>
     whileChanging(layout, () =>
       changeBranches(home, (registry) =>

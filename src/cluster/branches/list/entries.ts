@@ -11,7 +11,7 @@ import {
   type AccessOptions,
 } from '../access.js';
 import { homeOf, rootOfBranch } from '../registry/branch-directory.js';
-import { followBranches } from '../registry/hosts.js';
+import { syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, parentOf } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 
@@ -35,7 +35,7 @@ export interface BranchServer {
 /** Main comes first. Throws CLUSTER_MISSING. */
 export async function branchEntries(root: string): Promise<BranchEntry[]> {
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   return BranchRegistry.use(home, ({ main, all, volumes }) => {
     const entries = [main, ...all];
     const shown = new Map(entries.map((entry) => [entry.name, shownBranch(volumes, entry)]));

@@ -7,7 +7,7 @@ import { computePid } from '../../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { accessAt, addressElsewhere, addressHere, type AccessOptions } from '../access.js';
 import { deleteExpired } from '../delete/delete.js';
-import { followBranches } from '../registry/hosts.js';
+import { syncBranches } from '../registry/hosts.js';
 import { homeOf } from '../registry/branch-directory.js';
 import { BranchRegistry, MAIN } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
@@ -39,7 +39,7 @@ export interface BranchDetails extends ListedBranch {
 /** Lists the branches by name, after deleting expired ones. Throws CLUSTER_MISSING. */
 export async function listBranches(root: string, warn: (line: string) => void): Promise<ListedBranch[]> {
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   await deleteExpired(home, warn);
   const all = BranchRegistry.use(home, (registry) => {
     const { volumes } = registry;
@@ -89,7 +89,7 @@ async function findListed(root: string, name: string, warn: (line: string) => vo
 }
 
 async function showMain(home: string): Promise<ListedBranch> {
-  await followBranches(home);
+  await syncBranches(home);
   const { main, parent } = BranchRegistry.use(home, (registry) => {
     const main = shownBranch(registry.volumes, registry.main);
     return { main, parent: registry.all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null };

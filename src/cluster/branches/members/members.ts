@@ -1,6 +1,6 @@
 /**
- * Branches follow the members of their cluster: each is held by the cluster's voting storage nodes. For a spread
- * cluster, see spread/follow.ts.
+ * Branches have the members of their cluster: each is held by the cluster's voting storage nodes. For a spread
+ * cluster, see spread/branch-members.ts.
  */
 import { DbError } from '../../../engine/errors.js';
 import type { Configuration } from '../../../engine/quorum/index.js';
@@ -11,17 +11,17 @@ import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../hos
 import { withComputes } from '../../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { HistoryLoss } from './history-loss.js';
-import { followBranches } from '../registry/hosts.js';
+import { syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, MAIN } from '../registry/registry.js';
 import { whileElected } from '../../computes/own-writer.js';
 
-/** Runs a change of the cluster's members, and lets its branches follow. */
+/** Runs a change of the cluster's members, and then changes those of its branches. */
 export function withBranches<O extends ChangeOptions, R>(
   change: (options: O) => Promise<R>,
   options: O,
 ): Promise<R> {
   const run = (): Promise<R> =>
-    change({ ...options, others: (without) => followClusterMembers(options, without) });
+    change({ ...options, others: (without) => syncBranchVoters(options, without) });
   const idle = Cluster.use(options.root, ({ layout, manifest: { stored, served } }) =>
     served.volumeId === stored.volumeId ? null : branchDirectory(layout, stored.volumeId),
   );
@@ -33,9 +33,9 @@ export function withBranches<O extends ChangeOptions, R>(
  * Gives each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch
  * that only it has must be elsewhere by then. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST.
  */
-async function followClusterMembers(options: ChangeOptions, without?: string): Promise<void> {
+async function syncBranchVoters(options: ChangeOptions, without?: string): Promise<void> {
   const { root: home, progress } = options;
-  await followBranches(home);
+  await syncBranches(home);
   const { configuration, firstId } = Cluster.use(home, ({ manifest: { stored } }) => ({
     configuration: stored.configuration,
     firstId: stored.volumeId,

@@ -1,7 +1,7 @@
 /** Resolves BRANCH and BRANCH@MOMENT, as commands take them. */
 import { parseMoment } from '../../../engine/moment.js';
 import { homeOf, type BranchAt } from './branch-directory.js';
-import { followBranches } from './hosts.js';
+import { syncBranches } from './hosts.js';
 import { splitAtMoment } from './names.js';
 import { BranchRegistry, MAIN } from './registry.js';
 
@@ -12,7 +12,7 @@ export async function splitBranchAt(
 ): Promise<{ name: string; asOf: string | null }> {
   if (!text.includes('@')) return { name: text, asOf: null };
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   const names = BranchRegistry.use(home, ({ all }) => all.map(({ name }) => name));
   return splitAtMoment(text, (name) => name === MAIN || names.includes(name));
 }

@@ -6,7 +6,7 @@
 import { enoughAnswers } from '../../../net/time/waiting.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
-import { MainFollower } from '../../../net/main-follower.js';
+import { MainTracker } from '../../../net/main-tracker.js';
 import { checkBranchId } from '../../../storage/branch-row.js';
 import { changeDocument, readDocument, type DocumentAccess } from '../../hosts/document.js';
 import { Cluster } from '../../directory/cluster.js';
@@ -29,7 +29,7 @@ interface WithBranches extends MembersDocument {
  * Takes over the branches that other hosts have made, renamed and deleted. While too few storage nodes run,
  * the local table counts.
  */
-export async function followBranches(home: string): Promise<void> {
+export async function syncBranches(home: string): Promise<void> {
   await withDocument(home, async (access) => {
     try {
       // Most often nothing has changed. Commands then need not take turns, which is slow while a node is silent.
@@ -49,14 +49,14 @@ export async function followBranches(home: string): Promise<void> {
  * Takes over a restore that another host has made. Most voters took part in it, so one of any majority reports
  * it, and the rest are not waited for. The first answer alone may come from a node that was cut off meanwhile.
  */
-export async function followMain(root: string): Promise<void> {
+export async function syncMain(root: string): Promise<void> {
   const { volume, firstId, voters } = Cluster.use(root, ({ manifest }) => ({
     volume: manifest.volume,
     voters: manifest.cluster.firstVolume.configuration.members.filter(({ voter }) => voter),
     firstId: manifest.cluster.firstVolume.volumeId,
   }));
   if (!volume.network || volume.isBranch) return;
-  const follower = new MainFollower(volume.volumeId, 'agreed');
+  const tracker = new MainTracker(volume.volumeId, 'agreed');
   await withNodes(root, { clientId: 'main branch', volumeId: firstId }, async (nodes) => {
     const asked = voters.map(async ({ id }) => {
       const [answer] = await nodes.askAllSettled(
@@ -67,9 +67,9 @@ export async function followMain(root: string): Promise<void> {
       throw nodes.noNode(answer);
     });
     const majority = Math.floor(voters.length / 2) + 1;
-    for (const { id, mainBranch } of await enoughAnswers(asked, majority, 0)) follower.report(id, mainBranch);
+    for (const { id, mainBranch } of await enoughAnswers(asked, majority, 0)) tracker.report(id, mainBranch);
   });
-  if (follower.successor(1)) await followBranches(root);
+  if (tracker.successor(1)) await syncBranches(root);
 }
 
 /** Changes the table here and on all hosts, or nowhere. Throws as `work`, BRANCH_EXISTS, DOCUMENT_*. */

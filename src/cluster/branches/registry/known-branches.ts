@@ -6,7 +6,7 @@ import type { Freshness } from '../../../gateway/branch-routes.js';
 import { within } from '../../../gateway/session.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
-import { followBranches } from './hosts.js';
+import { syncBranches } from './hosts.js';
 import { BranchRegistry, labelOf, MAIN } from './registry.js';
 
 const RECENT_MS = 250;
@@ -76,7 +76,7 @@ export class KnownBranches {
 
   private async fetch(): Promise<void> {
     const begunMs = performance.now();
-    const problem = await followBranches(this.home).then(() => '', errorMessage);
+    const problem = await syncBranches(this.home).then(() => '', errorMessage);
     if (problem !== '' && problem !== this.problem)
       this.say(`could not look up the branches of other hosts: ${problem}`);
     this.problem = problem;

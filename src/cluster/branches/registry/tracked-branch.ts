@@ -1,22 +1,22 @@
 /** Finds a branch again after renames, resets and restores, for a process that outlives them. */
 import { Cluster } from '../../directory/cluster.js';
 import { homeOf } from './branch-directory.js';
-import { followBranches } from './hosts.js';
+import { syncBranches } from './hosts.js';
 import { BranchRegistry, identityOf, type Branch } from './registry.js';
 
-export class FollowedBranch {
+export class TrackedBranch {
   private constructor(
     readonly home: string,
     private readonly identity: string,
   ) {}
 
   /** Null unless `root` is the directory of a branch. Throws CLUSTER_MISSING. */
-  static at(root: string): FollowedBranch | null {
+  static at(root: string): TrackedBranch | null {
     const { isBranch, volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
     if (!isBranch) return null;
     const home = homeOf(root);
     const branch = BranchRegistry.use(home, ({ all }) => all.find((one) => one.volumeId === volumeId));
-    return branch ? new FollowedBranch(home, identityOf(branch)) : null;
+    return branch ? new TrackedBranch(home, identityOf(branch)) : null;
   }
 
   /** The branch as this host knows it, with its directory; null once it is deleted. */
@@ -32,7 +32,7 @@ export class FollowedBranch {
    * each node.
    */
   async volumeId(askHosts: boolean): Promise<string | null> {
-    if (askHosts) await followBranches(this.home);
+    if (askHosts) await syncBranches(this.home);
     return this.current?.volumeId ?? null;
   }
 }

@@ -6,7 +6,7 @@ import type { Cancellation } from '../../daemons/interrupt.js';
 import { runsHere } from '../access.js';
 import { homeOf } from '../registry/branch-directory.js';
 import { deleteBranch, deleteExpired } from '../delete/delete.js';
-import { followBranches } from '../registry/hosts.js';
+import { syncBranches } from '../registry/hosts.js';
 import { withSuffix } from '../registry/names.js';
 import { BranchRegistry, identityOf, type Branch } from '../registry/registry.js';
 import { ensureRunning } from '../start.js';
@@ -40,7 +40,7 @@ export async function cleanUpRestore(
   cancellation: Cancellation,
 ): Promise<void> {
   const home = homeOf(root);
-  await followBranches(home);
+  await syncBranches(home);
   await deleteExpired(home, warn); // and with them the volumes whose set-up was killed
   const { branch, remains } = BranchRegistry.use(home, (registry) => ({
     branch: registry.all.find((one) => identityOf(one) === trace.identity),

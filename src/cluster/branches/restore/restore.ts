@@ -18,7 +18,7 @@ import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../cre
 import { homeOf, stopComputes, type BranchAt } from '../registry/branch-directory.js';
 import { copyComputes, retireComputes } from '../registry/carry-over.js';
 import { assertGivenUp, assertUnused, deleteBranch, removeBranch } from '../delete/delete.js';
-import { changeBranches, followBranches } from '../registry/hosts.js';
+import { changeBranches, syncBranches } from '../registry/hosts.js';
 import { assertInitSql, digestOf, storedInitSql, storeInitSql } from '../init-sql/stored-script.js';
 import { withSuffix } from '../registry/names.js';
 import {
@@ -83,7 +83,7 @@ interface Plan {
 export async function restoreBranch(options: RestoreBranchOptions): Promise<RestoredBranch> {
   const home = homeOf(options.root);
   const layout = clusterLayout(home);
-  await followBranches(home);
+  await syncBranches(home);
   const first = planOf(home, options);
   await options.onDirectory?.(first.oldRoot);
   const prepared = await prepare(home, first, options);

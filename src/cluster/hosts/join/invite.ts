@@ -8,7 +8,7 @@ import { HOSTS_FEATURE, lacking } from '../../../net/features.js';
 import { HOLDERS_SUFFIX, holdersText } from '../../../storage/node/invitations.js';
 import { Cluster } from '../../directory/cluster.js';
 import { shellWord } from '../../shell-word.js';
-import { followMembers } from '../../status/follow-members.js';
+import { syncMembers } from '../../status/sync-members.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { pendingRestore } from './restore-share.js';
 import { newToken, seal, tokenText, type HostPart, type Invitation } from './token.js';
@@ -82,7 +82,7 @@ export function makeInvitation({ root, parts, name }: Omit<InviteOptions, 'ttlMs
         });
       });
     return withNodes(root, { clientId: 'token', volumeId }, async (nodes) => {
-      await followMembers({ layout, manifest }, nodes);
+      await syncMembers({ layout, manifest }, nodes);
       const { configuration, membership, isSpread } = record;
       return {
         parts,

@@ -23,7 +23,7 @@ import {
   NewClusterDirectory,
   removeEmpty,
 } from '../../directory/new-directory.js';
-import { followBranches } from '../../branches/registry/hosts.js';
+import { syncBranches } from '../../branches/registry/hosts.js';
 import { addMember } from '../../change-members.js';
 import { withBindir } from '../../directory/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
@@ -82,7 +82,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
     share &&= { ...share, restore: await restoreShare(layout, { volumeId, network }, share, options) };
   });
   if (share) await startShare(layout.root, share, options);
-  await followBranches(layout.root);
+  await syncBranches(layout.root);
   const { parts } = invitation;
   const compute = parts.includes('compute') ? await startReplica(options, invitation, network, share) : null;
   const storageNode = share?.member.id ?? (parts.includes('storage') ? await addOwnNode(options) : null);

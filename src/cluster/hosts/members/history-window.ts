@@ -2,7 +2,7 @@
 import { DbError } from '../../../engine/errors.js';
 import { HISTORY_WINDOW_FEATURE, lacking } from '../../../net/features.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
-import { followMembers } from '../../status/follow-members.js';
+import { syncMembers } from '../../status/sync-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from '../../status/node-clients.js';
 import { Cluster } from '../../directory/cluster.js';
 
@@ -32,7 +32,7 @@ export interface WantedHistory {
 export async function configureHistory(root: string, wanted: WantedHistory): Promise<HistorySetting> {
   return Cluster.use(root, async (cluster) => {
     return withNodes(root, 'storage configure', async (nodes) => {
-      await followMembers(cluster, nodes);
+      await syncMembers(cluster, nodes);
       const before = await nodes.ask(windowOf);
       const newest = newestOf(before);
       if (wanted.timeMs === undefined && wanted.bytes === undefined) return setting(newest, before);

@@ -25,7 +25,7 @@ import type { StorageClient } from '../../../net/storage-client.js';
 import type { Cluster } from '../../directory/cluster.js';
 import type { ClusterLayout } from '../../directory/layout.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
-import { follow, nextDocument } from '../../directory/members-document.js';
+import { adoptDocument, nextDocument } from '../../directory/members-document.js';
 import type { VolumeRecord } from '../../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../status/node-clients.js';
 import { changeDocument, readDocument, type DocumentAccess, type Kept } from '../document.js';
@@ -214,7 +214,7 @@ export class Steps implements DocumentAccess {
     }
     if (record.membership.generation < next.generation) record.change(next, extras);
     // A further attempt has learned the generation from the nodes, but not which host a new node belongs to.
-    else if (kept.document) follow(layout, record, kept.document);
+    else if (kept.document) adoptDocument(layout, record, kept.document);
   }
 
   /**

@@ -22,8 +22,8 @@ export class Draft {
 
   /** No replica may take over from a primary that is stopped on purpose, unless its host is leaving. */
   resign(): void {
-    const { isLeaving, asleepSince, followsMain } = this.state;
-    if (!isLeaving || asleepSince !== null || followsMain) this.state.resigned = 'stopped';
+    const { isLeaving, asleepSince, switchesMain } = this.state;
+    if (!isLeaving || asleepSince !== null || switchesMain) this.state.resigned = 'stopped';
   }
 
   log(level: 'info' | 'warn', fields: Record<string, string>, message: string): void {
@@ -98,7 +98,7 @@ export class StepDraft extends Draft {
 
   /** A stop makes steps fail, so errors after it are expected. Being fenced is reported all the same. */
   exitAfter(error: unknown): void {
-    if (!this.isStopping || (isFence(error) && !this.state.followsMain))
+    if (!this.isStopping || (isFence(error) && !this.state.switchesMain))
       return this.goTo({ kind: 'exit', failure: { error } });
     this.log('info', { err: errorMessage(error) }, 'stopped while starting');
     this.finish();

@@ -26,7 +26,7 @@
  * the new volume, is the start of a new one in the role that the old one had last.
  */
 import { Draft, StepDraft } from './draft.js';
-import { follow, refusalOf } from './orders.js';
+import { obey, refusalOf } from './orders.js';
 import {
   becomeReplica,
   beginPrimary,
@@ -60,7 +60,7 @@ export function initialLifecycle(settings: LifecycleSettings): Lifecycle {
     stopMode: null,
     asleepSince: null,
     isLeaving: false,
-    followsMain: false,
+    switchesMain: false,
     lastEpoch: 0,
     claimedAbove: 0,
     resigned: 'no',
@@ -83,7 +83,7 @@ export function next(state: Lifecycle, event: LifecycleEvent): Transition {
   const refusal = refusalOf(state, event);
   if (refusal) return { state, effects: [], refusal };
   const draft = new Draft(state);
-  follow(draft, event);
+  obey(draft, event);
   return { state: draft.state, effects: draft.effects, refusal: null };
 }
 
@@ -119,7 +119,7 @@ function stepEnded(draft: StepDraft): void {
     case 'change-mode':
       return beginPrimary(draft);
     case 'check-main':
-      return state.followsMain ? draft.finish() : draft.goTo({ kind: 'check-fencer', error: step.error });
+      return state.switchesMain ? draft.finish() : draft.goTo({ kind: 'check-fencer', error: step.error });
     case 'check-fencer':
       return yes() ? becomeReplica(draft) : draft.fail(step.error);
     case 'reconnect':

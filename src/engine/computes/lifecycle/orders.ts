@@ -31,12 +31,12 @@ function unlessServing({ settings, role, hasRun, phase }: Lifecycle): DbError | 
   return new DbError('COMPUTE_NOT_READY', `compute "${settings.name}" is not running`, { reaction: 'usage' });
 }
 
-/** Follows an order that was not refused. It never changes the step, but its effects may end the step. */
-export function follow(draft: Draft, order: Order): void {
+/** Obeys an order that was not refused. It never changes the step, but its effects may end the step. */
+export function obey(draft: Draft, order: Order): void {
   const { state } = draft;
   switch (order.type) {
     case 'stop':
-      state.followsMain = false;
+      state.switchesMain = false;
       return shutDown(draft, order.mode, null);
     case 'leave':
       state.isLeaving = true;
@@ -46,7 +46,7 @@ export function follow(draft: Draft, order: Order): void {
     case 'main-changed':
       if (draft.isStopping) return;
       draft.log('warn', { volumeId: order.volumeId }, 'main has changed; switching to the new volume');
-      state.followsMain = true;
+      state.switchesMain = true;
       return shutDown(draft, 'fast', null);
     case 'promote':
       if (state.promotion !== null) return;

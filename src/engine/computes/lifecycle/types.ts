@@ -82,7 +82,7 @@ export interface Lifecycle {
   /** Its host is about to stop: it is no candidate for promotion, and a replica may take over when it has stopped. */
   readonly isLeaving: boolean;
   /** The daemon ends because main has changed, and another daemon in this process serves the new volume. */
-  readonly followsMain: boolean;
+  readonly switchesMain: boolean;
   /** The epoch of this compute's last run as the primary. */
   readonly lastEpoch: number;
   /** The newest epoch that this compute has held, or had seen when it was promoted. */

@@ -199,7 +199,7 @@ export class Holdings {
    * Marks the groups that the parent has dropped, durably. That must precede any work which has left them out: the
    * parent's holdings no longer count if it loses its pages.
    */
-  followParent(): void {
+  markParentDrops(): void {
     const lost = this.groups('dropping').filter((group) => this.entry(group).state !== 'dropping');
     if (lost.length > 0) this.change(this.db.batch(), lost, 'dropping');
   }

@@ -82,7 +82,7 @@ export class GroupFill {
   static resume(store: PageStore): GroupFill | null {
     const { holdings } = store;
     // The cursor is about to pass the pages of groups that the parent has dropped.
-    if (holdings.fillLsn !== null) holdings.followParent();
+    if (holdings.fillLsn !== null) holdings.markParentDrops();
     const groups = holdings.groups('filling');
     return groups.length === 0 ? null : new GroupFill(store, groups, holdings.fillLsn!);
   }

@@ -83,7 +83,7 @@ export class LongRecord {
   /** Takes the remaining steps, and puts the record's changes of forks into its batch. */
   put(batch: RocksBatch, pages: PageWriter): void {
     while (!this.done) this.step(() => false);
-    if (this.copies.length > 0) this.parts.holdings.followParent();
+    if (this.copies.length > 0) this.parts.holdings.markParentDrops();
     if (this.parts.holdings.fillLsn !== null)
       for (const copy of this.copies) putCopiedDatabase(batch, { ...copy, lsn: this.at });
     if (this.putList) {

@@ -128,7 +128,7 @@ export class Mover {
     const placement = this.parts.placement.current!;
     const survey = inventory.survey(placement);
     const moves = this.movesIn(placement, survey);
-    this.reviewSetbacks(placement, moves);
+    this.updateBackoffs(placement, moves);
     if (survey.volumes.every(({ held }) => without(held, namedMask(placement, nodeId)) === ''))
       this.dropper.forget();
     const home = survey.volumes[0]!;
@@ -184,7 +184,7 @@ export class Mover {
   }
 
   /** Forgets the backoffs of moves that are over, and ends all backoff when there is news. */
-  private reviewSetbacks({ version }: Placement, moves: readonly Move[]): void {
+  private updateBackoffs({ version }: Placement, moves: readonly Move[]): void {
     const peers = livePeers(this.parts).map(({ id, status }) => [
       id,
       status.placementVersion,

@@ -154,7 +154,7 @@ export class BackupRun {
   }
 
   /** Adopts newer settings if they have the same destination. */
-  follows(settings: BackupSettings): boolean {
+  adopt(settings: BackupSettings): boolean {
     const isSame = isDeepStrictEqual(
       [settings.place, settings.key],
       [this.settings.place, this.settings.key],

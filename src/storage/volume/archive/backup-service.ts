@@ -81,7 +81,7 @@ export class BackupService {
     this.problem = null;
     this.archived = null;
     this.movedMs = performance.now();
-    if (this.run?.follows(settings) === false) this.run.stop();
+    if (this.run?.adopt(settings) === false) this.run.stop();
     this.logger.info(
       { to: settings.place?.url ?? null, version: settings.version },
       'backups are configured',
@@ -156,7 +156,7 @@ export class BackupService {
       let pause = ROUND_MS;
       try {
         this.learnPosition();
-        if (!this.isOurTurn() || !(this.run?.follows(settings) ?? true)) await this.leave();
+        if (!this.isOurTurn() || !(this.run?.adopt(settings) ?? true)) await this.leave();
         else {
           this.run ??= await BackupRun.begin(this.parts, settings, this.logger);
           if (this.settings === settings && !settings.volume)

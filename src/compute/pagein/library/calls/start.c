@@ -41,7 +41,7 @@
  * Asks the kernel to stop this process when the daemon dies. A fork clears this, so backends are left to the
  * postmaster.
  */
-static void follow_parent(void)
+static void end_with_parent(void)
 {
     const char *on = getenv("AURORA_PDEATHSIG"), *pid = getenv("AURORA_PARENT_PID");
     if (!on || strcmp(on, "1") != 0 || !pid) return;
@@ -61,7 +61,7 @@ __attribute__((constructor)) static void start(void)
         static const char hello[] = "openaurora-pagein 1\n";
         _exit(real.write(1, hello, sizeof hello - 1) == (ssize_t) sizeof hello - 1 ? 0 : 1);
     }
-    follow_parent();
+    end_with_parent();
     const char *maps = getenv("AURORA_PAGEIN_MAPS"), *data = getenv("AURORA_PAGEIN_DATA");
     const char *agent = getenv("AURORA_PAGEIN_SOCKET"), *timeout = getenv("AURORA_PAGEIN_TIMEOUT_MS");
     if (!maps || !data || !agent) return;

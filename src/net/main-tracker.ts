@@ -1,6 +1,6 @@
 /**
  * Decides from the statuses of storage nodes whether a restore has made another volume main. Computes,
- * gateways and commands all follow main by this rule; they differ in how they collect statuses, and in how
+ * gateways and commands all find main by this rule; they differ in how they collect statuses, and in how
  * many nodes they require.
  */
 import type { MainBranchStatus } from './node-status.js';
@@ -11,7 +11,7 @@ import type { MainBranchStatus } from './node-status.js';
  */
 export type MainEvidence = 'agreed' | 'any';
 
-export class MainFollower {
+export class MainTracker {
   /** The latest report of each node that names another volume. */
   private readonly others = new Map<string, MainBranchStatus>();
 

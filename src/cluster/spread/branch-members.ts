@@ -2,14 +2,14 @@
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
 import { removeRemains } from '../branches/delete/delete.js';
-import { followBranches } from '../branches/registry/hosts.js';
+import { syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { Cluster } from '../directory/cluster.js';
 import { enter, retire, takeOut } from '../hosts/members/entry-and-exit.js';
 import { statusesOf, type Steps } from '../hosts/members/steps.js';
 import type { Session, SpreadState, VolumeAt } from './session.js';
 
-export interface FollowOptions {
+export interface SyncOptions {
   /** A node that is about to leave the cluster. */
   readonly without?: string;
   /** A new node, whose rebuild in each branch is waited for. */
@@ -22,14 +22,14 @@ type BranchAt = VolumeAt & { readonly volumeId: string; readonly label: string }
 
 /**
  * Takes one turn for each branch, so one that is stuck does not hold up the others. Branches that are made meanwhile
- * follow too. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST, after it has tried all.
+ * are included. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST, after it has tried all.
  */
-export async function letBranchesFollow(session: Session, options: FollowOptions = {}): Promise<void> {
+export async function syncBranchMembers(session: Session, options: SyncOptions = {}): Promise<void> {
   const ended = new Set<string>();
   const failures: unknown[] = [];
   if (options.awaited !== undefined) await removeUnfinishedBranches(session);
   for (;;) {
-    await followBranches(session.home);
+    await syncBranches(session.home);
     const due = branchesOf(session.home).filter(({ volumeId }) => !ended.has(volumeId));
     if (due.length === 0) break;
     for (const { volumeId } of due)
@@ -37,7 +37,7 @@ export async function letBranchesFollow(session: Session, options: FollowOptions
         const done = await session.turn(async () => {
           // It may have been deleted or become main since the last turn.
           const branch = branchesOf(session.home).find((one) => one.volumeId === volumeId);
-          if (branch) await session.withSteps(branch, (steps) => follow(session, steps, branch, options));
+          if (branch) await session.withSteps(branch, (steps) => syncBranch(session, steps, branch, options));
         });
         if (done || options.isFirstTry) ended.add(volumeId);
       } catch (err) {
@@ -101,11 +101,11 @@ function branchesOf(home: string): BranchAt[] {
   });
 }
 
-async function follow(
+async function syncBranch(
   session: Session,
   steps: Steps,
   { label }: BranchAt,
-  options: FollowOptions,
+  options: SyncOptions,
 ): Promise<void> {
   await correctFirstGeneration(steps);
   await steps.catchUp();
@@ -157,5 +157,5 @@ async function correctFirstGeneration({ record, nodes }: Steps): Promise<void> {
   const first = reported.find((configuration) => configuration?.generation === 1);
   if (!first || sameConfiguration(first, record.configuration)) return;
   const put = first.members.map(({ id, host, port }) => ({ id, host, port, dir: '' }));
-  record.follow(first, { retired: [] }, { put, gone: record.storageNodes.map(({ id }) => id) });
+  record.adoptMembers(first, { retired: [] }, { put, gone: record.storageNodes.map(({ id }) => id) });
 }

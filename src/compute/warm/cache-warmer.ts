@@ -44,7 +44,7 @@ export interface CacheStatus {
   prewarmProgress: number | null;
 }
 
-export interface WarmthOptions {
+export interface CacheWarmerOptions {
   readonly config: Pick<ComputeConfig, 'keepCache' | 'prewarmBytes'>;
   readonly dirs: RunDirs;
   readonly install: PgInstall;
@@ -56,7 +56,7 @@ export interface WarmthOptions {
   readonly log: Logger;
 }
 
-export interface WarmthParts {
+export interface CacheWarmerParts {
   readonly directories: DatabaseDirectories;
   readonly agent: PageAgent;
   readonly cache: DiskCache | null;
@@ -77,7 +77,7 @@ export class CacheWarmer {
   private lastWork: Promise<void> = Promise.resolve();
 
   constructor(
-    private readonly options: WarmthOptions,
+    private readonly options: CacheWarmerOptions,
     outcome: Adoption | ColdReason,
   ) {
     this.adoption = typeof outcome === 'string' ? null : outcome;
@@ -98,7 +98,7 @@ export class CacheWarmer {
    * Begins the work in the background. PostgreSQL must be running, and `dirs.current` must still name the last
    * run. Resolves when that run's directory may be removed; never rejects.
    */
-  start(parts: WarmthParts): Promise<void> {
+  start(parts: CacheWarmerParts): Promise<void> {
     const { adoption } = this;
     if (adoption) {
       parts.cache?.adopted(adoption.bytes);
@@ -178,7 +178,7 @@ export class CacheWarmer {
     writeFileSync(listedMarker(dataDir), '');
   }
 
-  private async prewarm({ agent, cache, beforePrewarm }: WarmthParts): Promise<void> {
+  private async prewarm({ agent, cache, beforePrewarm }: CacheWarmerParts): Promise<void> {
     const { config, dirs, install, pagein, log } = this.options;
     const { signal } = this.stopping;
     const limits = {

@@ -1,12 +1,12 @@
 /** The rule by which computes, gateways and commands follow main. */
 import assert from 'node:assert/strict';
-import { MainFollower, type MainEvidence } from '../../src/net/main-follower.js';
+import { MainTracker, type MainEvidence } from '../../src/net/main-tracker.js';
 
-describe('a follower of main', () => {
-  const following = (evidence: MainEvidence, isAgreed: boolean, ...named: string[]): MainFollower => {
-    const follower = new MainFollower('old', evidence);
-    named.forEach((volumeId, i) => follower.report(`${i}`, { volumeId, isAgreed, configuration: null }));
-    return follower;
+describe('a tracker of main', () => {
+  const following = (evidence: MainEvidence, isAgreed: boolean, ...named: string[]): MainTracker => {
+    const tracker = new MainTracker('old', evidence);
+    named.forEach((volumeId, i) => tracker.report(`${i}`, { volumeId, isAgreed, configuration: null }));
+    return tracker;
   };
 
   it('chooses the volume that a quorum names, unless another one has a quorum too', () => {
@@ -17,9 +17,9 @@ describe('a follower of main', () => {
   });
 
   it('counts only the voters, if it is given them', () => {
-    const follower = following('agreed', true, 'new', 'old', 'old', 'new', 'new');
-    assert.equal(follower.successor(2, ['0', '1', '2']), null);
-    assert.equal(follower.successor(2, ['0', '1', '3'])?.volumeId, 'new');
+    const tracker = following('agreed', true, 'new', 'old', 'old', 'new', 'new');
+    assert.equal(tracker.successor(2, ['0', '1', '2']), null);
+    assert.equal(tracker.successor(2, ['0', '1', '3'])?.volumeId, 'new');
   });
 
   it("counts a node's own configuration only when asked to", () => {
@@ -28,8 +28,8 @@ describe('a follower of main', () => {
   });
 
   it('goes by the latest report of each node', () => {
-    const follower = following('any', true, 'new', 'new');
-    follower.report('0', { volumeId: 'old', isAgreed: true, configuration: null });
-    assert.equal(follower.successor(2), null);
+    const tracker = following('any', true, 'new', 'new');
+    tracker.report('0', { volumeId: 'old', isAgreed: true, configuration: null });
+    assert.equal(tracker.successor(2), null);
   });
 });

@@ -8,7 +8,7 @@ import { isDiskFull } from '../../engine/sqlite.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { Cluster } from '../directory/cluster.js';
 import type { ClusterLayout } from '../directory/layout.js';
-import { follow } from '../directory/members-document.js';
+import { adoptDocument } from '../directory/members-document.js';
 import type { VolumeRecord } from '../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
 
@@ -28,7 +28,7 @@ export function takeOverMembers(
     try {
       if (value?.placementVersion) record.markSpread();
       if (!configuration || configuration.generation <= record.membership.generation) continue;
-      follow(layout, record, {
+      adoptDocument(layout, record, {
         configuration: parseConfiguration(configuration),
         retired: [],
         replacing,
@@ -53,7 +53,7 @@ export function takeOverMembers(
 /**
  * Asks the nodes, and updates the record of their volume as takeOverMembers does. Silent nodes are skipped.
  */
-export async function followMembers(
+export async function syncMembers(
   { layout, manifest }: Pick<Cluster, 'layout' | 'manifest'>,
   nodes: NodeClients,
 ): Promise<void> {
