@@ -1,13 +1,13 @@
 /** The parts of bench -- scale in which pages move: a node is added to six, and a node dies. */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { signalTo } from '../../src/cluster/daemons/daemon-process.js';
 import { clusterLayout, storageDir } from '../../src/cluster/directory/layout.js';
 import { withNodes, type NodeClients } from '../../src/cluster/status/node-clients.js';
 import { errorMessage } from '../../src/engine/errors.js';
 import { groupsIn } from '../../src/engine/placement/group-mask.js';
 import { inspectPlacement } from '../../src/inspect/placement/inspect.js';
 import type { PlacedNode } from '../../src/inspect/placement/report.js';
+import { signalTo } from '../../src/net/daemon/pid-file.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import { DirectoryUse } from '../../src/storage/volume/disk.js';

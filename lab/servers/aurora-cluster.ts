@@ -2,7 +2,6 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
-import { signalTo } from '../../src/cluster/daemons/daemon-process.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { storagePid } from '../../src/cluster/directory/running.js';
@@ -17,6 +16,7 @@ import type {
   Settings,
   Stalls,
 } from '../../src/experiment.js';
+import { signalTo } from '../../src/net/daemon/pid-file.js';
 import { ClusterDriver, PRIMARY } from './cluster-driver.js';
 import { diskBytes, SHARED_SETTINGS } from './postgres-instance.js';
 import { postgresMs, processorMs } from './processor-time.js';

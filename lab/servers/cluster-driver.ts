@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
-import { endDaemon, signalTo } from '../../src/cluster/daemons/daemon-process.js';
+import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
 import { startStorageNode } from '../../src/cluster/daemons/start.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
@@ -18,7 +18,7 @@ import type { StopMode } from '../../src/compute/postgres/process.js';
 import { unlessAbsent } from '../../src/engine/absent-files.js';
 import { DbError, errorMessage } from '../../src/engine/errors.js';
 import type { Settings } from '../../src/experiment.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
 import { removePoolOf } from '../../src/storage/pool-files.js';
 import { Sessions } from './sessions.js';
 

@@ -1,31 +1,46 @@
 /** Work on files that need not exist. */
 import { promises as fs, readFileSync } from 'node:fs';
-import { isAbsent } from './errors.js';
+import { hasErrno } from './errors.js';
 
-export function unlessAbsent<T, U>(work: Promise<T>, instead: U): Promise<T | U> {
+/** `alike`: the codes of other errors that count as absence, such as ENOTDIR. */
+export function unlessAbsent<T, U>(work: Promise<T>, instead: U, ...alike: string[]): Promise<T | U> {
   return work.catch((err: unknown) => {
-    if (isAbsent(err)) return instead;
+    if (hasErrno(err, 'ENOENT', ...alike)) return instead;
     throw err;
   });
 }
 
-export function unlessAbsentNow<T, U>(work: () => T, instead: U): T | U {
+export function unlessAbsentNow<T, U>(work: () => T, instead: U, ...alike: string[]): T | U {
   try {
     return work();
   } catch (err) {
-    if (isAbsent(err)) return instead;
+    if (hasErrno(err, 'ENOENT', ...alike)) return instead;
     throw err;
   }
 }
 
 /** Returns null if the file does not exist or may not be read, or is in /proc and its process has just ended. */
 export function readIfThere(file: string): string | null {
+  return unlessAbsentNow(() => readFileSync(file, 'utf8'), null, 'EACCES', 'ESRCH');
+}
+
+/** Returns null unless the text is JSON. A power failure may leave a file that was not synced empty. */
+export function jsonOrNull<T>(text: string | null): T | null {
   try {
-    return readFileSync(file, 'utf8');
+    return JSON.parse(text ?? 'null') as T | null;
   } catch (err) {
-    if (['ENOENT', 'EACCES', 'ESRCH'].includes((err as NodeJS.ErrnoException).code ?? '')) return null;
+    if (err instanceof SyntaxError) return null;
     throw err;
   }
+}
+
+/** Returns null if the file does not exist, or is not JSON. */
+export async function readJson<T>(file: string): Promise<T | null> {
+  return jsonOrNull(await unlessAbsent(fs.readFile(file, 'utf8'), null));
+}
+
+export function readJsonNow<T>(file: string): T | null {
+  return jsonOrNull(unlessAbsentNow(() => readFileSync(file, 'utf8'), null));
 }
 
 /** True also for a symbolic link whose target is missing. */

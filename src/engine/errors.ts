@@ -91,7 +91,12 @@ export function errorMessage(err: unknown): string {
   return err instanceof Error ? err.message : String(err);
 }
 
+/** Whether a system error has one of these codes. */
+export function hasErrno(err: unknown, ...codes: string[]): boolean {
+  return codes.includes((err as NodeJS.ErrnoException | null)?.code ?? '');
+}
+
 /** Whether a file system error means that a file does not exist. */
 export function isAbsent(err: unknown): boolean {
-  return (err as NodeJS.ErrnoException | null)?.code === 'ENOENT';
+  return hasErrno(err, 'ENOENT');
 }

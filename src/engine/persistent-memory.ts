@@ -1,5 +1,6 @@
 /** Recognizes persistent memory, as Linux describes its block devices. */
 import { promises as fs } from 'node:fs';
+import { unlessAbsent } from './absent-files.js';
 
 /**
  * Whether the file's device allows direct access (DAX). Such a device writes no sector atomically, however its file
@@ -12,14 +13,10 @@ export async function isPersistentMemory(file: string): Promise<boolean> {
   const minor = (dev & 0xffn) | ((dev >> 12n) & 0xffffff00n);
   // A partition has no queue of its own.
   for (const queue of ['queue', '../queue']) {
-    const said = await fs.readFile(`/sys/dev/block/${major}:${minor}/${queue}/dax`, 'utf8').catch(unreadable);
+    const file = `/sys/dev/block/${major}:${minor}/${queue}/dax`;
+    // A sandbox may hide the devices.
+    const said = await unlessAbsent(fs.readFile(file, 'utf8'), null, 'EACCES', 'EPERM');
     if (said !== null) return said.trim() === '1';
   }
   return false;
-}
-
-/** A sandbox may hide the devices. */
-function unreadable(err: unknown): null {
-  if (['ENOENT', 'EACCES', 'EPERM'].includes((err as NodeJS.ErrnoException).code ?? '')) return null;
-  throw err;
 }

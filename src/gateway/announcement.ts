@@ -4,7 +4,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../engine/absent-files.js';
+import { jsonOrNull, readIfThere } from '../engine/absent-files.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { runsWith } from '../net/daemon/pid-file.js';
 
@@ -55,12 +55,4 @@ export function announcedGateways(runDir: string): Announcement[] {
     .sort((a, b) => Number(b.hasSqlPort) - Number(a.hasSqlPort) || a.sinceMs - b.sinceMs);
 }
 
-function read(file: string): Stored | null {
-  // The file is not synced, so a power failure may leave it empty.
-  try {
-    return JSON.parse(readIfThere(file) ?? 'null') as Stored | null;
-  } catch (err) {
-    if (err instanceof SyntaxError) return null;
-    throw err;
-  }
-}
+const read = (file: string): Stored | null => jsonOrNull(readIfThere(file));

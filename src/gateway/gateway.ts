@@ -6,6 +6,7 @@ import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { within } from '../net/time/waiting.js';
 import { announce, type Announcement } from './announcement.js';
 import { namingsInHost, namingsInStartup, type KnownBranch } from './branch-choice.js';
 import { BranchRoutes, type BranchSource } from './branch-routes.js';
@@ -15,15 +16,7 @@ import { connectForTls, greet } from './encryption.js';
 import type { StorageNodes, VolumeAccess } from './nodes.js';
 import { Route, type RouteOptions } from './route.js';
 import type { Purpose, Routing, Target } from './routing.js';
-import {
-  connectTo,
-  passOn,
-  sendCancel,
-  sessionsOf,
-  SOCKET_OPTIONS,
-  within,
-  type Session,
-} from './session.js';
+import { connectTo, passOn, sendCancel, sessionsOf, SOCKET_OPTIONS, type Session } from './session.js';
 import type { SqlOptions, SqlServer } from './sql/server.js';
 import { FOLLOWING_REFUSAL } from '../engine/computes/types.js';
 import { KeyFinder, keyOfCancel, type Refusal } from '../pgwire/startup.js';

@@ -1,7 +1,7 @@
 /** The file that a running gateway keeps in the cluster's run/ directory, for `aurora status`. */
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../engine/absent-files.js';
+import { jsonOrNull, readIfThere } from '../engine/absent-files.js';
 import { errorMessage } from '../engine/errors.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { runsWith } from '../net/daemon/pid-file.js';
@@ -66,12 +66,4 @@ function filesIn(runDir: string): string[] {
   return (existsSync(runDir) ? readdirSync(runDir) : []).filter((name) => /^gateway-.*\.json$/.test(name));
 }
 
-function read(file: string): GatewayReport | null {
-  try {
-    return JSON.parse(readIfThere(file) ?? 'null') as GatewayReport | null;
-  } catch (err) {
-    // These files are not synced: a power failure may leave an empty one.
-    if (err instanceof SyntaxError) return null;
-    throw err;
-  }
-}
+const read = (file: string): GatewayReport | null => jsonOrNull(readIfThere(file));

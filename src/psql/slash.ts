@@ -17,16 +17,10 @@ export type SlashResult = 'done' | 'send' | 'edited' | 'quit' | 'error';
 export type RunFile = (session: Session, name: string, isRelative: boolean) => Promise<number>;
 
 /** A running command. */
-export interface SlashContext {
+export interface SlashContext extends SlashPlace {
   session: Session;
   /** The name as typed, without its backslash: "d+", "gx". */
   name: string;
-  conditions: ConditionalStack;
-  /** Absent for a command of -c. */
-  query: QueryBuffer | null;
-  previous: QueryBuffer | null;
-  sql: SqlScanner | null;
-  runFile: RunFile;
   /** The next argument's text, null when there is none. */
   arg(kind?: ArgumentKind, stripSemicolon?: boolean): string | null;
   /** The same with its quoting. */
@@ -41,9 +35,10 @@ export interface SlashCommand {
   isBranching?: boolean;
 }
 
-/** Where a line's command runs; see SlashContext. */
+/** Where a line's command runs. */
 export interface SlashPlace {
   conditions: ConditionalStack;
+  /** Absent for a command of -c. */
   query: QueryBuffer | null;
   previous: QueryBuffer | null;
   sql: SqlScanner | null;
@@ -54,4 +49,10 @@ export interface SlashPlace {
 export function missingArgument({ session, name }: SlashContext): SlashResult {
   session.error(`\\${name}: missing required argument`);
   return 'error';
+}
+
+export function remainingArguments(context: SlashContext): string[] {
+  const list: string[] = [];
+  for (let word = context.arg(); word !== null; word = context.arg()) list.push(word);
+  return list;
 }

@@ -2,7 +2,7 @@ import { isDbError } from '../../src/engine/errors.js';
 import { INVALID_LSN, lsn } from '../../src/engine/lsn.js';
 import { Acceptor } from '../../src/engine/quorum/acceptor.js';
 import { commonPoint } from '../../src/engine/quorum/history.js';
-import type { IdentityRecord, LogState } from '../../src/engine/quorum/acceptor.js';
+import type { IdentityRecord, LogState } from '../../src/engine/quorum/steps.js';
 import type {
   Append,
   AppendAnswer,

@@ -1,8 +1,8 @@
 /** The computes of a local cluster: adding and removing replicas, starting and stopping one compute. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
+import { pollUntil } from '../../net/time/waiting.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';
 import { type ComputeInfo, type ComputeOptions } from '../directory/manifest.js';
@@ -253,14 +253,12 @@ function stopElsewhere(
       throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`);
     await warnOfUnlogged(compute.name, (route, ms) => computes.ask(compute, 'GET', route, ms), options);
     await computes.ask(compute, 'POST', `/stop?mode=${mode}`, ASK_MS);
-    const deadline = Date.now() + timeoutMs;
-    while ((await computes.list()).some((one) => one.name === compute.name && one.isRunning)) {
-      if (Date.now() > deadline)
-        throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" does not shut down`, {
-          hint: 'Try again with "-m immediate".',
-        });
-      await sleep(POLL_MS);
-    }
+    const isDown = async (): Promise<boolean> =>
+      !(await computes.list()).some((one) => one.name === compute.name && one.isRunning);
+    if (await pollUntil(isDown, timeoutMs, POLL_MS)) return;
+    throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" does not shut down`, {
+      hint: 'Try again with "-m immediate".',
+    });
   });
 }
 

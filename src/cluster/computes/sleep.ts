@@ -9,6 +9,7 @@ import { wakeByConnecting } from '../../compute/sleep/wake.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { gone } from '../../net/daemon/pid-file.js';
+import { pollUntil } from '../../net/time/waiting.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
 import { Cluster } from '../directory/cluster.js';
 import type { VolumeInfo } from '../directory/manifest.js';
@@ -113,9 +114,9 @@ export function suspendCompute(root: string, name: string, timeoutMs: number): P
  * Waits until the compute is asleep, or a client has woken it again. False: neither has happened in time.
  */
 async function hasSettled(place: Place, name: string): Promise<boolean> {
-  for (const deadline = performance.now() + WAKE_MS; performance.now() < deadline; await sleep(POLL_MS))
-    if ((await computeStatus(place, name, ASK_MS)).state !== 'starting') return true;
-  return false;
+  const isAwake = async (): Promise<boolean> =>
+    (await computeStatus(place, name, ASK_MS)).state !== 'starting';
+  return pollUntil(isAwake, WAKE_MS, POLL_MS);
 }
 
 /**

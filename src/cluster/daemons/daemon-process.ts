@@ -11,12 +11,13 @@ import { packageRoot } from '../../engine/package-root.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import {
+  gone,
   LOG_FILE_VARIABLE,
   PID_FILE_VARIABLE,
+  signalTo,
   SPARE_VARIABLE,
-  writePid,
-  gone,
   watchdogFile,
+  writePid,
 } from '../../net/daemon/pid-file.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
@@ -272,13 +273,4 @@ export async function endDaemon(
   // A daemon that was just starting may have started its watchdog meanwhile.
   await cancelRestart(runDir, name);
   return true;
-}
-
-/** Sends a signal, and ignores a process that has just exited. */
-export function signalTo(pid: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(pid, signal);
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code !== 'ESRCH') throw err;
-  }
 }

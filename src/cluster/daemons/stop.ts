@@ -11,12 +11,12 @@ import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { recordAutostart } from './autostart.js';
 import { controlRequest } from './control-client.js';
-import { endDaemon, signalTo } from './daemon-process.js';
+import { endDaemon } from './daemon-process.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
 import { untilStopped } from '../../net/time/waiting.js';
-import { gone } from '../../net/daemon/pid-file.js';
+import { gone, signalTo } from '../../net/daemon/pid-file.js';
 import {
   computeDaemonName,
   storageDaemonName,

@@ -15,7 +15,8 @@ import {
   rmSync,
 } from 'node:fs';
 import path from 'node:path';
-import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { DbError, errnoWords, hasErrno, isAbsent } from '../../engine/errors.js';
 import { syncPathNow } from '../../engine/sync-path.js';
 import { writePid, isAlive } from '../../net/daemon/pid-file.js';
 import { clusterLayout } from './layout.js';
@@ -73,8 +74,7 @@ export function removeEmpty(made: readonly string[]): void {
     try {
       rmdirSync(directory);
     } catch (err) {
-      const { code } = err as NodeJS.ErrnoException;
-      if (code !== 'ENOTEMPTY' && code !== 'EEXIST' && code !== 'ENOENT' && code !== 'EBUSY') throw err;
+      if (!hasErrno(err, 'ENOTEMPTY', 'EEXIST', 'ENOENT', 'EBUSY')) throw err;
       return;
     }
   }
@@ -179,13 +179,10 @@ export function removeUnfinishedCluster(root: string): void {
 }
 
 function makerOf(root: string): number | null {
-  try {
-    const pid = Number.parseInt(readFileSync(path.join(clusterLayout(root).run, MAKER), 'utf8'), 10);
-    return pid > 0 && isAlive(pid) ? pid : null;
-  } catch (err) {
-    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes((err as NodeJS.ErrnoException).code ?? '')) return null;
-    throw err;
-  }
+  const file = path.join(clusterLayout(root).run, MAKER);
+  const text = unlessAbsentNow(() => readFileSync(file, 'utf8'), '', 'ENOTDIR', 'EACCES');
+  const pid = Number.parseInt(text, 10);
+  return pid > 0 && isAlive(pid) ? pid : null;
 }
 
 function busy(root: string, maker: number | null): DbError {

@@ -27,6 +27,7 @@ import { markCopied } from '../../compute/primary/copied-marker.js';
 import { writeSource } from '../../compute/replication/source.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { renewSecret } from '../../net/secret.js';
 import { isOfThisHost } from '../network.js';
@@ -297,16 +298,8 @@ function daemonsInside(layout: ClusterLayout): number[] {
 
 function openFiles(pid: number): string[] {
   const directory = `/proc/${pid}/fd`;
-  const ifThere = <T>(read: () => T): T | null => {
-    try {
-      return read();
-    } catch (err) {
-      // The process has exited, or belongs to another account.
-      if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes((err as NodeJS.ErrnoException).code ?? ''))
-        return null;
-      throw err;
-    }
-  };
+  // The process may have exited, or belong to another account.
+  const ifThere = <T>(read: () => T): T | null => unlessAbsentNow(read, null, 'ESRCH', 'EACCES', 'EPERM');
   return (ifThere(() => readdirSync(directory)) ?? []).flatMap(
     (fd) => ifThere(() => readlinkSync(path.join(directory, fd))) ?? [],
   );

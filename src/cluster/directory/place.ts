@@ -5,6 +5,7 @@
  */
 import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import type { ClusterLayout } from './layout.js';
 
 export interface Place {
@@ -56,11 +57,5 @@ export function rebase(file: string, from: string, to: string): string | null {
 
 /** Resolves symbolic links; a directory that is gone keeps its name. */
 export function realPath(directory: string): string {
-  try {
-    return realpathSync.native(directory);
-  } catch (err) {
-    const { code } = err as NodeJS.ErrnoException;
-    if (code === 'ENOENT' || code === 'ENOTDIR' || code === 'EACCES') return path.resolve(directory);
-    throw err;
-  }
+  return unlessAbsentNow(() => realpathSync.native(directory), path.resolve(directory), 'ENOTDIR', 'EACCES');
 }

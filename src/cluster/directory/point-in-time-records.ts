@@ -8,7 +8,7 @@ import { endReasonFile, type EndReason } from '../../compute/point-in-time/end-r
 import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
-import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
+import { jsonOrNull, readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
 import type { ClusterLayout } from './layout.js';
 import { realPath } from './place.js';
 import { computeDaemonName, computePid, configFile, forgetDaemon } from './running.js';
@@ -36,24 +36,14 @@ export function pointInTimeComputes(layout: ClusterLayout): PointInTimeCompute[]
   const names = readdirSync(layout.run).flatMap((file) => /^compute-(.+)\.json$/.exec(file)?.[1] ?? []);
   return names.flatMap((name) => {
     const file = configFile(layout.run, computeDaemonName(name));
-    const config = parsed<ComputeConfig>(readIfThere(file));
+    const config = jsonOrNull<ComputeConfig>(readIfThere(file));
     // A copy of a cluster's directory must not touch the original's computes.
     if (!config?.past || realPath(config.secretFile) !== realPath(layout.secret)) return [];
     const { port, dir, socketDir, past } = config;
     const pid = computePid(layout, name);
-    const ended = pid === null ? parsed<EndReason>(readIfThere(endReasonFile(file))) : null;
+    const ended = pid === null ? jsonOrNull<EndReason>(readIfThere(endReasonFile(file))) : null;
     return [{ name, role: 'past', port, dir, socketDir, pid, session: past.session, ended }];
   });
-}
-
-/** Null also for a file that is just being written. */
-function parsed<T>(text: string | null): T | null {
-  try {
-    return text === null ? null : (JSON.parse(text) as T);
-  } catch (err) {
-    if (err instanceof SyntaxError) return null;
-    throw err;
-  }
 }
 
 /** Removes all files of a point-in-time compute that does not run. */

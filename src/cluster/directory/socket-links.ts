@@ -4,6 +4,7 @@
  */
 import { existsSync, readdirSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { Cluster } from './cluster.js';
 import { homeOfBranch, type ClusterLayout } from './layout.js';
 import type { VolumeInfo } from './manifest.js';
@@ -54,10 +55,5 @@ export function clientSocketDir(
 
 /** Null unless the file is a link. */
 function targetOf(file: string): string | null {
-  try {
-    return readlinkSync(file);
-  } catch (err) {
-    if (['ENOENT', 'EINVAL'].includes((err as NodeJS.ErrnoException).code ?? '')) return null;
-    throw err;
-  }
+  return unlessAbsentNow(() => readlinkSync(file), null, 'EINVAL');
 }

@@ -14,9 +14,11 @@ import {
   rmSync,
 } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { syncPath } from '../../engine/sync-path.js';
 import { makeDirectories, removeEmpty } from '../directory/new-directory.js';
 import type { RunAs } from '../../compute/postgres/install.js';
-import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { DbError, errnoWords } from '../../engine/errors.js';
 import { isAlive, writePid } from '../../net/daemon/pid-file.js';
 
 const CONTROL = 'global/pg_control';
@@ -64,7 +66,7 @@ export class ExportDirectory {
       await handle.close();
     }
     await fs.rename(unfinished, path.join(this.dir, CONTROL));
-    await syncOne(path.join(this.dir, 'global'));
+    await syncPath(path.join(this.dir, 'global'));
   }
 
   /** Removes everything that the export has created. */
@@ -108,14 +110,9 @@ export async function sync(dir: string, files: boolean): Promise<void> {
   for (const entry of await fs.readdir(dir, { withFileTypes: true })) {
     const full = path.join(dir, entry.name);
     if (entry.isDirectory()) await sync(full, files);
-    else if (files && entry.isFile()) await syncOne(full);
+    else if (files && entry.isFile()) await syncPath(full);
   }
-  await syncOne(dir);
-}
-
-async function syncOne(file: string): Promise<void> {
-  const handle = await fs.open(file, 'r');
-  await handle.sync().finally(() => handle.close());
+  await syncPath(dir);
 }
 
 /**
@@ -123,11 +120,6 @@ async function syncOne(file: string): Promise<void> {
  * if there was none.
  */
 function makerOf(dir: string): number | null {
-  try {
-    const pid = Number.parseInt(readFileSync(path.join(dir, UNFINISHED), 'latin1'), 10);
-    return pid > 0 ? pid : 0;
-  } catch (err) {
-    if (isAbsent(err) || (err as NodeJS.ErrnoException).code === 'ENOTDIR') return null;
-    throw err;
-  }
+  const text = unlessAbsentNow(() => readFileSync(path.join(dir, UNFINISHED), 'latin1'), null, 'ENOTDIR');
+  return text === null ? null : Math.max(Number.parseInt(text, 10) || 0, 0);
 }

@@ -3,9 +3,9 @@
  * changed, and switch to the new one, so no command has to run there. This file checks that they can, and
  * makes sure that there is a primary afterwards.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
+import { pollUntil } from '../../net/time/waiting.js';
 import { whileElected } from '../computes/own-writer.js';
 import { promote } from '../computes/promote.js';
 import type { Cluster } from '../directory/cluster.js';
@@ -87,8 +87,9 @@ export class OtherHosts {
     if (primary?.isHere) return false;
     if (primary) {
       progress(`waiting for the primary, ${primary.name} on ${primary.host}`);
-      for (const deadline = performance.now() + timeoutMs; performance.now() < deadline; await sleep(POLL_MS))
-        if (await withComputes(cluster, (asked, all) => isWriting(asked, all, primary.name))) return true;
+      const writes = (): Promise<boolean> =>
+        withComputes(cluster, (asked, all) => isWriting(asked, all, primary.name));
+      if (await pollUntil(writes, timeoutMs, POLL_MS)) return true;
     }
     // A new epoch fences a primary that is cut off. Otherwise it could commit in the former main when it
     // reconnects, before it notices the change.

@@ -3,9 +3,9 @@
  * commands that want to connect to it. It decides nothing (epochs do). If it is lost, commands fall back on
  * the primary in the cluster's manifest.
  */
-import { readFileSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
+import { readJsonNow } from '../../engine/absent-files.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 
 export interface LastPrimary {
@@ -17,14 +17,7 @@ const lastPrimaryFile = (socketDir: string): string => path.join(socketDir, 'pri
 
 /** Null when there is none, or it cannot be read. */
 export function readLastPrimary(socketDir: string): LastPrimary | null {
-  let last: unknown;
-  try {
-    last = JSON.parse(readFileSync(lastPrimaryFile(socketDir), 'utf8'));
-  } catch (err) {
-    if (isAbsent(err) || err instanceof SyntaxError) return null;
-    throw err;
-  }
-  const { name, epoch } = (last ?? {}) as Partial<LastPrimary>;
+  const { name, epoch } = readJsonNow<Partial<LastPrimary>>(lastPrimaryFile(socketDir)) ?? {};
   return typeof name === 'string' && Number.isSafeInteger(epoch) ? { name, epoch: epoch! } : null;
 }
 

@@ -2,9 +2,9 @@
  * The last known release of each member, in a small file beside the sockets. Computes keep it, so that `aurora status`
  * can name the release of a member that does not answer.
  */
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { readJsonNow } from '../../engine/absent-files.js';
+import { errorMessage } from '../../engine/errors.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { RELEASES_FEATURE } from '../../net/features.js';
@@ -20,12 +20,7 @@ const releasesFile = (socketDir: string): string => path.join(socketDir, 'releas
 
 /** Empty when there is no file, or a crash has left it incomplete. */
 export function readReleases(socketDir: string): KnownReleases {
-  try {
-    return JSON.parse(readFileSync(releasesFile(socketDir), 'utf8')) as KnownReleases;
-  } catch (err) {
-    if (isAbsent(err) || err instanceof SyntaxError) return {};
-    throw err;
-  }
+  return readJsonNow<KnownReleases>(releasesFile(socketDir)) ?? {};
 }
 
 /** Tells a node this compute's release, and stores those that it answers with. Never rejects. */

@@ -4,12 +4,12 @@
  * it from here. A fenced compute also learns here that the other writer belongs to its cluster, and becomes
  * its replica.
  */
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { readJsonNow } from '../../engine/absent-files.js';
 import { DEFAULT_FAILOVER_TIMES, isHeard } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
-import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { errorMessage } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 
 export interface RosterEntry {
@@ -23,12 +23,7 @@ const keyOf = ({ name, host, port }: RosterEntry): string => `${name} ${host}:${
 
 /** Empty when there is no file, or a crash has left it incomplete: running computes are then entered again. */
 export function readRoster(socketDir: string): RosterEntry[] {
-  try {
-    return JSON.parse(readFileSync(rosterFile(socketDir), 'utf8')) as RosterEntry[];
-  } catch (err) {
-    if (isAbsent(err) || err instanceof SyntaxError) return [];
-    throw err;
-  }
+  return readJsonNow<RosterEntry[]>(rosterFile(socketDir)) ?? [];
 }
 
 /** Returns whether the roster had the compute. */

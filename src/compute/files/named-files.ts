@@ -5,6 +5,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { FIXED_SETTINGS, refusal, refusedSetting, type SettingValue } from '../postgres/refused-settings.js';
 import { isWithin, readInside } from './read-inside.js';
 import { ALTERED_FILE, CONFIG_FILES } from './volume-files.js';
@@ -58,7 +59,6 @@ const OWN = /^((base|global|pg_[a-z_]+)(\/|$)|PG_VERSION$|postmaster\.)/;
 const DEPTH_MAX = 10;
 const BYTES_MAX = 8 * 1024 * 1024;
 const FILES_MAX = 1000;
-const UNREADABLE = new Set(['ENOENT', 'ENOTDIR', 'EISDIR', 'EACCES']);
 
 /**
  * `given`: settings on the command line. `root`: the directory whose contents do not outlast this data
@@ -216,12 +216,7 @@ class Search {
 
 /** Returns null also for an unreadable file: PostgreSQL reports the reason when it tries to read it. */
 async function readIfReadable(file: string): Promise<string | null> {
-  try {
-    return await fs.readFile(file, 'utf8');
-  } catch (err) {
-    if (UNREADABLE.has((err as NodeJS.ErrnoException).code ?? '')) return null;
-    throw err;
-  }
+  return unlessAbsent(fs.readFile(file, 'utf8'), null, 'ENOTDIR', 'EISDIR', 'EACCES');
 }
 
 // Parsing of postgresql.conf and postgresql.auto.conf, line by line as PostgreSQL's own scanner does

@@ -15,8 +15,8 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 
-const ABSENT = new Set(['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP', 'ENXIO']);
 /** Up to this size a file is read at once, which costs less than waking a thread of the pool. */
 const SMALL_BYTES = 256 * 1024;
 
@@ -24,13 +24,9 @@ const SMALL_BYTES = 256 * 1024;
  * Returns the file's content, or its real path if that is outside `dataDir`, or null if it does not exist.
  */
 export async function readInside(dataDir: string, name: string): Promise<Buffer | string | null> {
-  let fd: number;
-  try {
-    fd = openSync(path.join(dataDir, name), constants.O_RDONLY | constants.O_NONBLOCK);
-  } catch (err) {
-    if (ABSENT.has((err as NodeJS.ErrnoException).code ?? '')) return null;
-    throw err;
-  }
+  const open = (): number => openSync(path.join(dataDir, name), constants.O_RDONLY | constants.O_NONBLOCK);
+  const fd = unlessAbsentNow(open, null, 'ENOTDIR', 'EACCES', 'ELOOP', 'ENXIO');
+  if (fd === null) return null;
   try {
     // The real path of the open file, whatever the links on the way are by now.
     const real = readlinkSync(`/proc/self/fd/${fd}`);

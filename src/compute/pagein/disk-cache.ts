@@ -5,7 +5,6 @@
  */
 import { chownSync, promises as fs, statfsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
@@ -13,6 +12,7 @@ import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { Cancel } from '../../net/time/clock.js';
 import type { Pace } from '../../net/time/pace.js';
+import { orAfter } from '../../net/time/waiting.js';
 import type { PgInstall } from '../postgres/install.js';
 import type { PageinEnvironment } from './build.js';
 import type { PageSource } from './page-agent.js';
@@ -234,10 +234,7 @@ export class DiskCache implements PageSource {
   private async writersFirst(bytes: number): Promise<void> {
     this.allowance -= bytes;
     if (this.allowance >= 0 || performance.now() <= this.notBefore) return;
-    const timer = new AbortController();
-    const over = sleep(CATCH_UP_PAUSE_MS, undefined, { signal: timer.signal }).catch(() => undefined);
-    await Promise.race([this.catchingUp ?? this.check(), over]);
-    timer.abort();
+    await orAfter(this.catchingUp ?? this.check(), CATCH_UP_PAUSE_MS, undefined);
     this.allowance = BYTES_PER_PAUSE - bytes;
   }
 

@@ -13,6 +13,7 @@
  *                  VolumeSource*                     path to page key and LSN; PrimarySource extends it
  *                  ReadRouter                        picks the storage node
  */
+import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -197,15 +198,9 @@ export class PageAgent {
     const { socketPath, owner } = this.options;
     try {
       await fs.rm(socketPath, { force: true });
-      await new Promise<void>((resolve, reject) => {
-        this.server.once('error', reject);
-        // A full queue is EAGAIN for the library, which then
-        // waits and tries again; every backend may come at once.
-        this.server.listen({ path: socketPath, backlog: 1024 }, () => {
-          this.server.off('error', reject);
-          resolve();
-        });
-      });
+      // A full queue is EAGAIN for the library, which then
+      // waits and tries again; every backend may come at once.
+      await once(this.server.listen({ path: socketPath, backlog: 1024 }), 'listening');
       await fs.chmod(socketPath, 0o600);
       if (owner) await fs.chown(socketPath, owner.uid, owner.gid);
     } catch (cause) {

@@ -1,11 +1,11 @@
 /**
  * Resolves a point in time to an LSN. The storage node that finds it takes a lease on it in the same step.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
 import { MOMENTS_FEATURE } from '../../net/features.js';
+import { retrying } from '../../net/time/waiting.js';
 import { votersFirst } from '../nodes/voters.js';
 import type { RunContext } from '../run/context.js';
 
@@ -30,15 +30,8 @@ export async function findMoment(
   context: Context,
   wanted: { moment: Moment; lease: string; timeoutMs: number },
 ): Promise<FoundMoment> {
-  const deadline = performance.now() + wanted.timeoutMs;
-  for (;;) {
-    try {
-      return await askNodes(context, wanted);
-    } catch (err) {
-      if (!isDbError(err) || err.reaction !== 'retry' || performance.now() > deadline) throw err;
-    }
-    await sleep(RETRY_MS);
-  }
+  const mayPass = (err: unknown): boolean => isDbError(err) && err.reaction === 'retry';
+  return retrying(() => askNodes(context, wanted), mayPass, wanted.timeoutMs, RETRY_MS);
 }
 
 /**

@@ -10,6 +10,8 @@ import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { signalTo } from '../../net/daemon/pid-file.js';
+import { retrying } from '../../net/time/waiting.js';
 import { serverCommand, type PgInstall } from './install.js';
 
 const TIMEOUT_MS = 10_000;
@@ -50,20 +52,16 @@ export async function freeSharedMemory(install: PgInstall, dataDir: string): Pro
   rmSync(lockFile, { force: true }); // its pid may be another program's by now
   const small = ['--config_file=/dev/null', '--shared_buffers=16', '--huge_pages=off'];
   const { file, args, options } = serverCommand(install, ['--check', '-D', dataDir, ...small], {});
-  for (const deadline = performance.now() + SESSIONS_MS; ; await sleep(ASK_MS))
-    try {
-      await promisify(execFile)(file, args, { ...options, cwd: '/', timeout: TIMEOUT_MS });
-      return;
-    } catch (err) {
-      if (performance.now() > deadline || !errorMessage(err).includes('is still in use')) throw err;
-    }
+  const run = (): Promise<unknown> =>
+    promisify(execFile)(file, args, { ...options, cwd: '/', timeout: TIMEOUT_MS });
+  await retrying(run, (err) => errorMessage(err).includes('is still in use'), SESSIONS_MS, ASK_MS);
 }
 
 async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void> {
   const pid = postmasterOf(lockFile);
   if (pid === null) return;
   log.info({ pid }, 'waiting for the former PostgreSQL to end');
-  signal(pid, 'SIGQUIT');
+  signalTo(pid, 'SIGQUIT');
   const deadline = performance.now() + TIMEOUT_MS;
   for (let killed = false; postmasterOf(lockFile) === pid;) {
     if (performance.now() > deadline + (killed ? TIMEOUT_MS : 0)) {
@@ -72,7 +70,7 @@ async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void>
           'COMPUTE_OLD_POSTGRES',
           `a former postgres (pid ${pid}, named in ${lockFile}) cannot be ended`,
         );
-      signal(pid, 'SIGKILL');
+      signalTo(pid, 'SIGKILL');
       killed = true;
     }
     await sleep(ASK_MS); // not our child: there is no event to wait for
@@ -93,12 +91,4 @@ export function postmasterOf(lockFile: string): number | null {
   const commandLine = readIfThere(`/proc/${pid}/cmdline`);
   if (state === null || commandLine === null || /^\d+ \(.*\) [ZX]/.test(state)) return null;
   return commandLine.includes(dataDir) ? pid : null;
-}
-
-function signal(pid: number, name: NodeJS.Signals): void {
-  try {
-    process.kill(pid, name);
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code !== 'ESRCH') throw err;
-  }
 }

@@ -4,6 +4,7 @@
  * continues at the next primary.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { signalTo } from '../../net/daemon/pid-file.js';
 import { childrenOf, titleOf } from './children.js';
 
 /** How long a shutdown waits for replication clients, before its checkpoint and again after it. */
@@ -34,15 +35,8 @@ export async function endLateSenders(
       sinceMs = performance.now();
       break;
     }
-    if (performance.now() - sinceMs >= GRACE_MS) senders.filter((pid) => pid !== spared()).forEach(terminate);
-  }
-}
-
-/** As pg_terminate_backend(). */
-function terminate(pid: number): void {
-  try {
-    process.kill(pid, 'SIGTERM');
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code !== 'ESRCH') throw err;
+    if (performance.now() - sinceMs < GRACE_MS) continue;
+    // As pg_terminate_backend().
+    for (const pid of senders) if (pid !== spared()) signalTo(pid, 'SIGTERM');
   }
 }

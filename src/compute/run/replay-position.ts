@@ -4,7 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
+import { readJson } from '../../engine/absent-files.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import type { ComputeDirs } from '../dirs.js';
@@ -20,13 +20,8 @@ const fileIn = ({ root }: Root): string => path.join(root, 'replay-position.json
 
 /** Null if there is none for this volume. Throws the file system's error. */
 export async function readPosition(dirs: Root, volumeId: string): Promise<Lsn | null> {
-  try {
-    const found = JSON.parse(await fs.readFile(fileIn(dirs), 'utf8')) as Partial<ReplayPosition> | null;
-    return found?.volumeId === volumeId && Number.isSafeInteger(found.lsn) ? found.lsn! : null;
-  } catch (err) {
-    if (isAbsent(err) || err instanceof SyntaxError) return null;
-    throw err;
-  }
+  const found = await readJson<Partial<ReplayPosition>>(fileIn(dirs));
+  return found?.volumeId === volumeId && Number.isSafeInteger(found.lsn) ? found.lsn! : null;
 }
 
 /** `isDurable`: it must survive a power failure. Throws the file system's error. */

@@ -1,8 +1,8 @@
 /** The settings of a start: those in the files, or as many of them as PostgreSQL can start with. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { errorMessage, isAbsent, isDbError } from '../../engine/errors.js';
+import { readJson, unlessAbsent } from '../../engine/absent-files.js';
+import { errorMessage, isDbError } from '../../engine/errors.js';
 import { majorOf } from '../../engine/majors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import type { RunDirs } from '../dirs.js';
@@ -152,13 +152,8 @@ async function remember(dirs: RunDirs, placed: NamedFiles['values']): Promise<vo
 }
 
 async function lastGood(dirs: RunDirs): Promise<Map<string, string>> {
-  try {
-    const text = await fs.readFile(path.join(dirs.root, LAST_GOOD), 'utf8');
-    return new Map(Object.entries(JSON.parse(text) as Record<string, string>));
-  } catch (err) {
-    if (err instanceof SyntaxError || isAbsent(err)) return new Map();
-    throw err;
-  }
+  const stored = await readJson<Record<string, string>>(path.join(dirs.root, LAST_GOOD));
+  return new Map(Object.entries(stored ?? {}));
 }
 
 async function texts(dirs: RunDirs): Promise<[string, string][]> {

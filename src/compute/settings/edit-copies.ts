@@ -5,6 +5,7 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
+import { syncPath } from '../../engine/sync-path.js';
 import { listed, writeFiles } from '../files/file-bundle.js';
 import { digest, type Edit } from './edits.js';
 
@@ -32,11 +33,11 @@ export async function copyEdits(root: string, edits: readonly Edit[], why: strin
   await fs.mkdir(directory, { recursive: true, mode: 0o700 });
   await writeFiles(directory, files, null, false);
   for (const { name, content } of files) {
-    if (Buffer.isBuffer(content)) await flush(path.join(directory, name));
-    await flush(path.join(directory, path.dirname(name)));
+    if (Buffer.isBuffer(content)) await syncPath(path.join(directory, name));
+    await syncPath(path.join(directory, path.dirname(name)));
   }
   await writeFiles(directory, [{ name: REASON_FILE, content: reason }], null, true);
-  for (const made of [path.join(directory, REASON_FILE), directory, root]) await flush(made);
+  for (const made of [path.join(directory, REASON_FILE), directory, root]) await syncPath(made);
 }
 
 export async function editCopies(root: string): Promise<EditCopy[]> {
@@ -52,9 +53,4 @@ export async function editCopies(root: string): Promise<EditCopy[]> {
     }
   }
   return copies;
-}
-
-async function flush(file: string): Promise<void> {
-  const handle = await fs.open(file, 'r');
-  await handle.sync().finally(() => handle.close());
 }

@@ -6,9 +6,8 @@
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { readJson, unlessAbsent } from '../../engine/absent-files.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
-import { isAbsent } from '../../engine/errors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import { BASELINE_FILE } from '../dirs.js';
 import { namedFiles, type NamedFile } from '../files/named-files.js';
@@ -86,12 +85,7 @@ export async function findEdits(place: string, settings: Settings): Promise<Edit
 }
 
 async function readBaseline(dataDir: string): Promise<Baseline | null> {
-  try {
-    return JSON.parse(await fs.readFile(baselineFile(dataDir), 'utf8')) as Baseline;
-  } catch (err) {
-    if (err instanceof SyntaxError || isAbsent(err)) return null;
-    throw err;
-  }
+  return readJson(baselineFile(dataDir));
 }
 
 function baselineFile(dataDir: string): string {

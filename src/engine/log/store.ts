@@ -4,7 +4,7 @@ import { crc32c } from '../native-crc32c.js';
 import { DbError, errorMessage } from '../errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
-import type { LogState } from '../quorum/acceptor.js';
+import type { LogState } from '../quorum/steps.js';
 import type { EpochHistory } from '../quorum/types.js';
 import { Extents } from './extents.js';
 import type { Damage } from './extents.js';

@@ -35,17 +35,6 @@ import type {
   Configuration,
 } from './types.js';
 
-export type {
-  AcceptorState,
-  AppendStep,
-  IdentityRecord,
-  LogPosition,
-  LogState,
-  PromiseStep,
-  RegisterStep,
-  StartEpochStep,
-} from './steps.js';
-
 function comparePositions(a: LogPosition, b: LogPosition): number {
   return a.epoch - b.epoch || a.scl - b.scl;
 }

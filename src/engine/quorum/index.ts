@@ -18,6 +18,6 @@ export type {
   PromiseStep,
   RegisterStep,
   StartEpochStep,
-} from './acceptor.js';
+} from './steps.js';
 export { WriterCore } from './writer.js';
 export type { Donor, NodeProgress, WriterPhase } from './writer.js';

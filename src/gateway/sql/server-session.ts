@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import pg from 'pg';
 import { errorMessage } from '../../engine/errors.js';
+import { orAfter } from '../../net/time/waiting.js';
 import { CANCEL_REQUEST, frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { proveAsLibpq } from '../../pgwire/client/password.js';
 import type { Route } from '../route.js';
@@ -200,19 +201,10 @@ export class ServerSession implements Session {
 
   private async cancelUntilClosed(): Promise<void> {
     this.socket.resume();
-    for (let i = 0; i < CANCELS_MAX && !(await this.closesWithin(i === 0 ? BUSY_MS : CANCEL_MS)); i++)
+    const closed = this.closed.then(() => true);
+    for (let i = 0; i < CANCELS_MAX && !(await orAfter(closed, i === 0 ? BUSY_MS : CANCEL_MS, false)); i++)
       await this.cancel();
     this.end();
-  }
-
-  private closesWithin(ms: number): Promise<boolean> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(() => resolve(false), ms);
-      void this.closed.then(() => {
-        clearTimeout(timer);
-        resolve(true);
-      });
-    });
   }
 
   private receive(chunk: Buffer): void {

@@ -4,6 +4,7 @@
  */
 import { closeSync, openSync, promises as fs, readdirSync, readSync, statSync } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsent, unlessAbsentNow } from '../../engine/absent-files.js';
 import {
   assertSupportedCluster,
   DbState,
@@ -69,12 +70,8 @@ export async function openDataDirBase(dataDir: string): Promise<VerifyBase> {
 
 /** Reads pg_control; null when the file does not exist. Throws CONTROL_*. */
 export async function controlFileOf(dataDir: string): Promise<ControlFile | null> {
-  try {
-    return parseControlFile(await fs.readFile(path.join(dataDir, 'global', 'pg_control')));
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
+  const image = await unlessAbsent(fs.readFile(path.join(dataDir, 'global', 'pg_control')), null, 'ENOTDIR');
+  return image && parseControlFile(image);
 }
 
 export function redoContextOf(control: ControlFile): RedoContext {
@@ -161,15 +158,5 @@ class DataDirPages implements BasePages {
 }
 
 function namesIn(dir: string): string[] {
-  try {
-    return readdirSync(dir);
-  } catch (err) {
-    if (isAbsent(err)) return [];
-    throw err;
-  }
-}
-
-function isAbsent(err: unknown): boolean {
-  const code = (err as NodeJS.ErrnoException).code;
-  return code === 'ENOENT' || code === 'ENOTDIR';
+  return unlessAbsentNow(() => readdirSync(dir), [], 'ENOTDIR');
 }

@@ -79,3 +79,12 @@ export async function gone(pid: number, timeoutMs: number): Promise<boolean> {
   }
   return true;
 }
+
+/** Sends a signal, and ignores a process that has just exited. */
+export function signalTo(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch (err) {
+    if ((err as NodeJS.ErrnoException).code !== 'ESRCH') throw err;
+  }
+}

@@ -1,4 +1,5 @@
-/** Waiting with a limit: until a signal fires, or until enough nodes have answered. */
+/** Waiting with a limit: until a signal fires, a time has passed, or enough nodes have answered. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../engine/errors.js';
 
 /** How long to wait for the last nodes once enough have answered. */
@@ -36,6 +37,60 @@ async function raceSignal<T>(work: Promise<T>, signal: AbortSignal, error: () =>
   } finally {
     signal.removeEventListener('abort', onAbort);
   }
+}
+
+/** Runs `work` with a signal that fires after `ms`, or with the first of `signals`. */
+export async function within<T>(
+  ms: number,
+  signals: readonly AbortSignal[],
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const over = new AbortController();
+  const stop = (): void => over.abort();
+  const timer = setTimeout(stop, ms);
+  for (const signal of signals) {
+    if (signal.aborted) stop();
+    signal.addEventListener('abort', stop, { once: true });
+  }
+  try {
+    return await work(over.signal);
+  } finally {
+    clearTimeout(timer);
+    for (const signal of signals) signal.removeEventListener('abort', stop);
+  }
+}
+
+/** The result of `work`, or `instead` if that takes longer than `ms`. The work continues by itself. */
+export async function orAfter<T, U>(work: Promise<T>, ms: number, instead: U): Promise<T | U> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<U>((resolve) => (timer = setTimeout(resolve, ms, instead)));
+  return Promise.race([work, late]).finally(() => clearTimeout(timer));
+}
+
+/** Asks every `pauseMs`, at least once. Returns false if `timeoutMs` have passed without a yes. */
+export async function pollUntil(
+  isDone: () => boolean | Promise<boolean>,
+  timeoutMs: number,
+  pauseMs: number,
+): Promise<boolean> {
+  for (const deadline = performance.now() + timeoutMs; !(await isDone()); await sleep(pauseMs))
+    if (performance.now() > deadline) return false;
+  return true;
+}
+
+/** Repeats `work` after each error that may pass. When `timeoutMs` are over, throws the last one. */
+export async function retrying<T>(
+  work: () => Promise<T>,
+  mayPass: (err: unknown) => boolean,
+  timeoutMs: number,
+  pauseMs: number,
+): Promise<T> {
+  for (const deadline = performance.now() + timeoutMs; ; await sleep(pauseMs))
+    try {
+      return await work();
+    } catch (err) {
+      if (!mayPass(err) || performance.now() > deadline) throw err;
+    }
 }
 
 /**

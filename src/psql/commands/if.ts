@@ -1,20 +1,14 @@
 /** \if, \elif, \else, \endif. */
 import { parseBoolean } from '../settings.js';
-import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
+import { remainingArguments, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 
 /** The arguments as one expression, true or not; null (and a message) when it is neither. */
 function isTrue(context: SlashContext, what: string): boolean {
-  const expression = words(context).join(' ');
+  const expression = remainingArguments(context).join(' ');
   const value = parseBoolean(expression);
   if (value === null)
     context.session.error(`unrecognized value "${expression}" for "${what}": Boolean expected`);
   return value ?? false;
-}
-
-function words(context: SlashContext): string[] {
-  const list: string[] = [];
-  for (let word = context.arg(); word !== null; word = context.arg()) list.push(word);
-  return list;
 }
 
 /** The length of the query text when a branch began. */
@@ -36,7 +30,7 @@ function runIf(context: SlashContext): SlashResult {
   const wasActive = conditions.isActive;
   conditions.push(wasActive ? 'true' : 'ignored'); // active first, for the expression's variables to be expanded
   saveText(context);
-  if (!wasActive) words(context);
+  if (!wasActive) remainingArguments(context);
   else if (!isTrue(context, '\\if expression')) conditions.top!.state = 'false';
   return 'done';
 }
@@ -48,7 +42,7 @@ function runElif(context: SlashContext): SlashResult {
     case 'true':
       saveText(context);
       level.state = 'ignored';
-      words(context);
+      remainingArguments(context);
       return 'done';
     case 'false':
       discardText(context);
@@ -57,7 +51,7 @@ function runElif(context: SlashContext): SlashResult {
       return 'done';
     case 'ignored':
       discardText(context);
-      words(context);
+      remainingArguments(context);
       return 'done';
     default:
       session.error(level ? '\\elif: cannot occur after \\else' : '\\elif: no matching \\if');

@@ -1,7 +1,13 @@
 /** The extended protocol by hand: parameters, prepared statements, pipelines. */
 import type { PipelineStep } from '../pipeline.js';
 import type { SendMode } from '../session.js';
-import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
+import {
+  missingArgument,
+  remainingArguments,
+  type SlashCommand,
+  type SlashContext,
+  type SlashResult,
+} from '../slash.js';
 
 const PLAIN: SendMode = { kind: 'plain' };
 
@@ -13,14 +19,8 @@ export function refusesPipeline({ session, name }: SlashContext): boolean {
   return true;
 }
 
-function valuesOf(context: SlashContext): string[] {
-  const values: string[] = [];
-  for (let value = context.arg(); value !== null; value = context.arg()) values.push(value);
-  return values;
-}
-
 function runBind(context: SlashContext): SlashResult {
-  context.session.request.send = { kind: 'parameters', values: valuesOf(context) };
+  context.session.request.send = { kind: 'parameters', values: remainingArguments(context) };
   return 'done';
 }
 
@@ -71,7 +71,10 @@ function runGetResults(context: SlashContext): SlashResult {
 export const pipelineCommands: Record<string, SlashCommand> = {
   bind: { run: runBind },
   parse: named((name) => ({ kind: 'prepare', name }), 'send'),
-  bind_named: named((name, context) => ({ kind: 'prepared', name, values: valuesOf(context) }), 'done'),
+  bind_named: named(
+    (name, context) => ({ kind: 'prepared', name, values: remainingArguments(context) }),
+    'done',
+  ),
   close_prepared: named((name) => ({ kind: 'close', name }), 'send'),
   startpipeline: step('start'),
   endpipeline: step('end'),

@@ -5,6 +5,7 @@
 import type { Dirent } from 'node:fs';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import {
   assertSupportedCluster,
   DbState,
@@ -307,38 +308,17 @@ async function measure(
 
 /** A file's content, null if there is none. */
 export async function readOptional(file: string): Promise<Buffer | null> {
-  try {
-    return await fs.readFile(file);
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
+  return unlessAbsent(fs.readFile(file), null, 'ENOTDIR');
 }
 
 /** Entries of a directory by name; none if it does not exist. */
 export async function list(dir: string): Promise<Dirent[]> {
-  try {
-    const entries = await fs.readdir(dir, { withFileTypes: true });
-    return entries.sort((a, b) => (a.name < b.name ? -1 : 1));
-  } catch (err) {
-    if (isAbsent(err)) return [];
-    throw err;
-  }
+  const entries = await unlessAbsent(fs.readdir(dir, { withFileTypes: true }), [], 'ENOTDIR');
+  return entries.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 export async function exists(file: string): Promise<boolean> {
-  try {
-    await fs.lstat(file);
-    return true;
-  } catch (err) {
-    if (isAbsent(err)) return false;
-    throw err;
-  }
-}
-
-function isAbsent(err: unknown): boolean {
-  const code = (err as NodeJS.ErrnoException).code;
-  return code === 'ENOENT' || code === 'ENOTDIR';
+  return (await unlessAbsent(fs.lstat(file), null, 'ENOTDIR')) !== null;
 }
 
 export function refusal(code: ErrorCode, message: string, hint: string): DbError {

@@ -3,7 +3,8 @@ import { promises as fs } from 'node:fs';
 import { constants, setPriority } from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
+import { errorMessage } from '../../engine/errors.js';
 import type { Pace } from '../../net/time/pace.js';
 
 /**
@@ -20,11 +21,8 @@ const IDLE_MODE_MS = 600_000;
 async function compactingThreads(): Promise<number[]> {
   const found: number[] = [];
   for (const thread of await fs.readdir(THREADS)) {
-    const name = await fs.readFile(path.join(THREADS, thread, 'comm'), 'utf8').catch((err: unknown) => {
-      // The thread has ended meanwhile.
-      if (isAbsent(err) || (err as NodeJS.ErrnoException).code === 'ESRCH') return '';
-      throw err;
-    });
+    // The thread may have ended meanwhile.
+    const name = await unlessAbsent(fs.readFile(path.join(THREADS, thread, 'comm'), 'utf8'), '', 'ESRCH');
     if (name.trim() === COMPACTING) found.push(Number(thread));
   }
   return found;

@@ -430,7 +430,7 @@ export class Volume {
   }
 
   /** Restarts ingest if the parent's page store was reopened: ingest waits while that store is closed. */
-  markParentDrops(): void {
+  resumeAfterParent(): void {
     const { parentOpenings } = this.pages;
     if (this.parentOpenings === parentOpenings) return;
     this.parentOpenings = parentOpenings;

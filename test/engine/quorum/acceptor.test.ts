@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { isDbError } from '../../../src/engine/errors.js';
 import { INVALID_LSN, lsn } from '../../../src/engine/lsn.js';
 import { Acceptor } from '../../../src/engine/quorum/acceptor.js';
-import type { IdentityRecord, LogState } from '../../../src/engine/quorum/acceptor.js';
+import type { IdentityRecord, LogState } from '../../../src/engine/quorum/steps.js';
 import type { EpochHistory, StartEpoch } from '../../../src/engine/quorum/types.js';
 
 const at = (n: number) => lsn(1000 + n);

@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { errorMessage } from '../../../engine/errors.js';
 import type { KnownBranch } from '../../../gateway/branch-choice.js';
 import type { Freshness } from '../../../gateway/branch-routes.js';
-import { within } from '../../../gateway/session.js';
+import { within } from '../../../net/time/waiting.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { syncBranches } from './hosts.js';

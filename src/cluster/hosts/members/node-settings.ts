@@ -2,11 +2,11 @@
  * The history and backup settings, which storage nodes keep for each volume. A restore copies them to the new
  * volume.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseBackupSettings, withHistory, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
+import { retrying } from '../../../net/time/waiting.js';
 import { newArchiveForm } from '../../backup/segment-names.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../../status/node-clients.js';
 
@@ -66,13 +66,9 @@ export async function writeNodeSettings(
 
 /** Repeats `work` while too few storage nodes answer it in time. */
 export async function untilAnswered<T>(timeoutMs: number, work: () => Promise<T>): Promise<T> {
-  for (const deadline = performance.now() + timeoutMs; ; await sleep(AGAIN_MS))
-    try {
-      return await work();
-    } catch (err) {
-      const isUnanswered = isDbError(err) && /^(QUORUM_LOST$|INSPECT_NO_NODE$|NET_)/.test(err.code);
-      if (!isUnanswered || performance.now() > deadline) throw err;
-    }
+  const isUnanswered = (err: unknown): boolean =>
+    isDbError(err) && /^(QUORUM_LOST$|INSPECT_NO_NODE$|NET_)/.test(err.code);
+  return retrying(work, isUnanswered, timeoutMs, AGAIN_MS);
 }
 
 function assertQuorum(answers: readonly NodeAnswer<unknown>[], needed: number): void {

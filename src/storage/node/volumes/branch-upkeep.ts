@@ -161,7 +161,7 @@ export class BranchUpkeep {
       const volume = volumes.find(row.volumeId);
       if (!volume || volume.pages.appliedLsn === 0) continue;
       const isShared = volume.pages.sharedFrom !== null;
-      volume.markParentDrops();
+      volume.resumeAfterParent();
       if (isShared && this.isOrphan(branch))
         volume.rebuild.pagesDamaged('the node no longer keeps the pages that the branch shares');
       else if ((row.inRepair || !isShared) && !volume.needsPeers)

@@ -23,6 +23,7 @@ import {
 } from '../../../engine/pages/upkeep/retention.js';
 import { pageHeaderSize } from '../../../engine/wal/page-header.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
+import { orAfter } from '../../../net/time/waiting.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
 
 export interface MomentParts {
@@ -84,13 +85,7 @@ export class Moments {
   }
 
   private async ready(): Promise<void> {
-    const giveUp = new AbortController();
-    const late = sleep(READY_MS, true, { signal: giveUp.signal }).catch(() => false);
-    try {
-      if (!(await Promise.race([this.parts.times.ready().then(() => false), late]))) return;
-    } finally {
-      giveUp.abort();
-    }
+    if ((await orAfter(this.parts.times.ready(), READY_MS, 'late')) !== 'late') return;
     throw new DbError('NODE_BEHIND', 'this node is still scanning its WAL for commit times', {
       hint: 'Another node may be further ahead.',
     });
