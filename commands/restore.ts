@@ -215,6 +215,6 @@ function targetOf(flags: {
   if (flags['target-time'] === undefined) return null;
   const moment = parseMoment(flags['target-time'], new Date());
   if (moment.kind === 'time' && moment.micros > microsOf(new Date()))
-    throw new DbError('MOMENT_AHEAD', `"${flags['target-time']}" is in the future`, { reaction: 'usage' });
+    throw new DbError('MOMENT_AHEAD', `"${flags['target-time']}" is in the future`);
   return moment;
 }

@@ -45,7 +45,6 @@ export async function openCatalog(
   const volume = id === undefined ? null : await readVolumeFacts(store, id);
   if (!volume)
     throw new DbError('BACKUP_NONE', `there are no backups in ${url}`, {
-      reaction: 'usage',
       hint: 'Use the URL that was given to "aurora backup configure --to".',
     });
   majorOf(volume, `the backup in ${url}`);
@@ -71,11 +70,9 @@ async function chooseVolume(
   const list = (await describeVolumes(store, ids)).map((line) => `\n  ${line}`).join('');
   throw id === null
     ? new DbError('BACKUP_SEVERAL', `there are backups of ${ids.length} volumes in ${store.url}`, {
-        reaction: 'usage',
         hint: `Specify one of them:${list}`,
       })
     : new DbError('BACKUP_NONE', `volume ${id} was main at that time, and has no backups in ${store.url}`, {
-        reaction: 'usage',
         hint: `These volumes have:${list}`,
       });
 }
@@ -112,18 +109,17 @@ export function chooseBase(
   };
   const chosen = all.findLast(isBefore);
   const [first] = all;
-  if (!first) throw new DbError('BACKUP_NONE', 'there is no complete base backup yet', { reaction: 'usage' });
+  if (!first) throw new DbError('BACKUP_NONE', 'there is no complete base backup yet');
   if (!chosen)
     throw new DbError(
       'BACKUP_TOO_OLD',
       `the earliest point in time that can be restored is ${formatMicros(timeOf(first.base))} (${formatLsn(first.base.lsn)})`,
-      { reaction: 'usage', hint: volume && earlierVolumesHint(volume) },
+      { hint: volume && earlierVolumesHint(volume) },
     );
   if (target.kind === 'lsn' && target.lsn > chosen.end)
     throw new DbError(
       'BACKUP_TOO_NEW',
       `the WAL after base backup ${chosen.base.id} ends at ${formatLsn(chosen.end)}, before ${formatLsn(target.lsn)}`,
-      { reaction: 'usage' },
     );
   return chosen;
 }

@@ -122,7 +122,7 @@ export function requireBase({ whole, broken }: Survey, id: string): Restorable {
   if (found) return found;
   const hint = 'List the base backups with: aurora backup list';
   const lost = broken.find((one) => one.id === id);
-  if (!lost) throw new DbError('BACKUP_NONE', `there is no base backup "${id}"`, { reaction: 'usage', hint });
+  if (!lost) throw new DbError('BACKUP_NONE', `there is no base backup "${id}"`, { hint });
   throw reworded(lost.error, brokenText(lost), { reaction: 'corrupt', hint });
 }
 
@@ -160,6 +160,6 @@ export function logGone({ base, end }: Restorable, wanted: Lsn): DbError {
   return new DbError(
     'BACKUP_LOG_GONE',
     `WAL is missing or damaged: base backup ${base.id} can be restored only up to ${formatLsn(end)}, but the volume reached ${formatLsn(wanted)}`,
-    { reaction: 'usage', hint: `Restore what came before with --target-lsn ${formatLsn(end)}.` },
+    { hint: `Restore what came before with --target-lsn ${formatLsn(end)}.` },
   );
 }

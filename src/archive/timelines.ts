@@ -39,7 +39,9 @@ export async function claimTimeline(
       used = await usedTimelines(store, own);
       if (used.filter((other) => other === timeline).length <= 1) return { timeline, warning: null };
     }
-    throw new DbError('BACKUP_CHANGED', 'other restores have taken each timeline that was tried');
+    throw new DbError('BACKUP_CHANGED', 'other restores have taken each timeline that was tried', {
+      reaction: 'bug',
+    });
   } catch (err) {
     if (!isDbError(err) || !err.code.startsWith('BACKUP_')) throw err;
     return {

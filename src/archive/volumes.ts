@@ -132,7 +132,6 @@ export function volumeGone({ url }: ObjectStore, volumeId: string): DbError {
     'BACKUP_NONE',
     `${url} has no ${volumeId}/${VOLUME_OBJECT}: it is not mounted, or backups were removed`,
     {
-      reaction: 'usage',
       hint: 'Mount it, or start over with: aurora backup configure --to URL',
     },
   );

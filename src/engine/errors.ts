@@ -33,26 +33,22 @@ export class DbError extends Error {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'DbError';
     this.code = code;
-    this.reaction = options.reaction ?? reactionOf(code);
+    this.reaction = options.reaction ?? AREAS.find(([, area]) => area.test(code))?.[0] ?? 'bug';
     this.hint = options.hint;
     this.details = options.details;
   }
 }
 
-/** Reaction implied by the code's area when the thrower does not specify one. */
-function reactionOf(code: string): Reaction {
-  if (code.startsWith('EPOCH_')) return 'fence';
-  if (
-    code.startsWith('WAL_') ||
-    code.startsWith('REDO_') ||
-    code.startsWith('LOG_') ||
-    code.startsWith('PAGE_')
-  )
-    return 'corrupt';
-  if (code.startsWith('NET_') || code.startsWith('QUORUM_') || code.startsWith('NODE_')) return 'retry';
-  if (code.startsWith('USAGE_') || code.startsWith('CLUSTER_')) return 'usage';
-  return 'bug';
-}
+/** The areas of the codes that have each reaction, unless the thrower specifies another. All others mean a bug. */
+const AREAS: readonly (readonly [Reaction, RegExp])[] = [
+  ['fence', /^EPOCH_/],
+  ['corrupt', /^(LOG|PAGE|REDO|WAL)_/],
+  ['retry', /^(CATCHUP|FILL|LEASE|NET|NODE|QUORUM|REBUILD|SCRUB)_/],
+  [
+    'usage',
+    /^(BACKUP|BRANCH|CLUSTER|DATABASE|EXPORT|HISTORY|IMPORT|INSTALL|MEMBER|MOMENT|PSQL|RESTORE|ROLE|SQL|UPGRADE|USAGE)_|^INTERRUPTED$/,
+  ],
+];
 
 /** An error with the code of another, which is also its cause. */
 export function reworded(err: DbError, message: string, options: DbErrorOptions): DbError {

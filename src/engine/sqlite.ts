@@ -69,7 +69,6 @@ function noBinary(rebuildIn: string | null, cause?: unknown): DbError {
     'INSTALL_NATIVE',
     `the native part of the package better-sqlite3 is missing, or was not built for Node.js ${process.version}`,
     {
-      reaction: 'usage',
       hint:
         rebuildIn === null
           ? `Install OpenAurora again with this Node.js, without --omit=optional${needs}. See docs/INSTALL.md.`

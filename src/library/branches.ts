@@ -28,7 +28,6 @@ export class ClusterBranches implements Cluster {
     if (url !== null && jdbcUrl !== null && connection !== null)
       return this.handleOf(name, label, this.urlsOf({ url, jdbcUrl, connection }, label));
     throw new DbError('BRANCH_NO_URL', `there is no URL for branch "${name}"`, {
-      reaction: 'usage',
       hint: 'It is unfinished, has no server on this host, or is not available to a restricted API key.',
     });
   }
@@ -115,8 +114,7 @@ export class ClusterBranches implements Cluster {
       jdbcUrl,
       reset: async () => {
         const now = await nameNow();
-        if (now === null)
-          throw new DbError('BRANCH_UNKNOWN', `branch "${name}" has been deleted`, { reaction: 'usage' });
+        if (now === null) throw new DbError('BRANCH_UNKNOWN', `branch "${name}" has been deleted`);
         await this.branches.reset(now);
       },
       delete: async () => {

@@ -139,7 +139,6 @@ export class RemoteBranches implements BranchService {
     const target = branchIn(all, name);
     if (target.default)
       throw new DbError('BRANCH_PROTECTED', 'cannot reset or restore the main branch with this command', {
-        reaction: 'usage',
         hint: 'Restore it with: aurora restore --to MOMENT',
       });
     const from = sourceIn(all, source, target);
@@ -237,7 +236,6 @@ function branchIn(all: readonly BranchObject[], name: string): BranchObject {
   const branch = all.find((one) => one.name === name);
   if (branch) return branch;
   throw new DbError('BRANCH_UNKNOWN', `there is no branch "${name}"`, {
-    reaction: 'usage',
     hint: `There are: ${all.map((one) => one.name).join(', ')}`,
   });
 }
@@ -252,9 +250,7 @@ function sourceIn(all: readonly BranchObject[], text: string, target?: BranchObj
         ? all.find(({ id }) => id === target.parent_id)
         : branchIn(all, name);
   if (!branch)
-    throw new DbError('BRANCH_NO_PARENT', `the parent of branch "${target!.name}" no longer exists`, {
-      reaction: 'usage',
-    });
+    throw new DbError('BRANCH_NO_PARENT', `the parent of branch "${target!.name}" no longer exists`);
   if (asOf === null) return { branch };
   const moment = parseMoment(asOf, new Date());
   if (moment.kind === 'lsn') return { branch, lsn: formatLsn(moment.lsn) };

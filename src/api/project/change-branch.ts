@@ -78,7 +78,7 @@ async function restoreMain(
   if (preserveAs !== undefined) {
     assertBranchName(preserveAs);
     if (await project.named(preserveAs))
-      throw new DbError('BRANCH_EXISTS', `branch "${preserveAs}" already exists`, { reaction: 'usage' });
+      throw new DbError('BRANCH_EXISTS', `branch "${preserveAs}" already exists`);
   }
   const { keptAs } = await project.cluster.restore(to, options);
   if (preserveAs !== undefined) await project.cluster.branches.rename(keptAs, preserveAs);

@@ -49,7 +49,7 @@ export class Project {
   async find(id: string): Promise<BranchEntry> {
     const branch = (await this.cluster.branches.entries()).find((one) => idOf(one) === id);
     if (branch) return branch;
-    throw new DbError('BRANCH_UNKNOWN', `there is no branch with the ID "${id}"`, { reaction: 'usage' });
+    throw new DbError('BRANCH_UNKNOWN', `there is no branch with the ID "${id}"`);
   }
 
   async named(name: string): Promise<BranchEntry | undefined> {

@@ -349,7 +349,6 @@ export async function readManifest(store: VolumeStore, id: string): Promise<Base
   throw new DbError(
     'BACKUP_FORMAT',
     `base backup ${id} has format ${manifest.format}, this release reads ${FORMAT}`,
-    { reaction: 'usage' },
   );
 }
 

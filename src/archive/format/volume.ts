@@ -203,7 +203,6 @@ export async function readVolumeFacts(store: ObjectStore, volumeId: string): Pro
   throw new DbError(
     'BACKUP_FORMAT',
     `the backups of volume ${volumeId} have format ${facts.format}, this release reads ${FORMAT}`,
-    { reaction: 'usage' },
   );
 }
 
@@ -228,7 +227,6 @@ export async function prepareVolume(
   const salt = randomBytes(16);
   if (encrypt && !passphrase)
     throw new DbError('BACKUP_KEY', 'a passphrase is needed to encrypt backups', {
-      reaction: 'usage',
       hint: 'Set AURORA_BACKUP_PASSPHRASE. Encrypted backups cannot be restored without it.',
     });
   const key = encrypt ? await derive(passphrase!, salt) : null;
@@ -265,7 +263,7 @@ export function isKeyOf({ encryption }: VolumeFacts, key: Buffer | null): boolea
 }
 
 function keyError({ volumeId }: VolumeFacts, what: string, hint: string): DbError {
-  return new DbError('BACKUP_KEY', `the backups of volume ${volumeId} ${what}`, { reaction: 'usage', hint });
+  return new DbError('BACKUP_KEY', `the backups of volume ${volumeId} ${what}`, { hint });
 }
 
 function derive(passphrase: string, salt: Buffer): Promise<Buffer> {

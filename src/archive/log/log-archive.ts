@@ -184,7 +184,7 @@ export class LogArchive {
     return new DbError(
       'BACKUP_OTHER_HISTORY',
       `${this.store.objects.url} has different WAL for this volume, up to ${formatLsn(this.reached)}: was the cluster reverted to an older copy?`,
-      { reaction: 'usage', hint: 'Send backups to another destination: aurora backup configure --to' },
+      { hint: 'Send backups to another destination: aurora backup configure --to' },
     );
   }
 
@@ -339,7 +339,6 @@ export class ArchivedLog {
       throw new DbError(
         'BACKUP_LOG_GONE',
         `the archived WAL ends at ${formatLsn(this.end)}, before ${formatLsn(at)}`,
-        { reaction: 'usage' },
       );
     const name = `${TAIL}${segmentName(at, this.form)}/${stretchName(piece)}`;
     return (await this.store.read(name)).subarray(at - piece.begin);

@@ -25,9 +25,7 @@ export async function checkSharedStore(place: Partial<StorePlace> | null, marker
   const store = openStore({ url: String(place?.url), access: place?.access ?? null }, BRIEFLY);
   await checkStore(store);
   if ((await store.head(marker)) === null)
-    throw new DbError('BACKUP_STORE_REFUSED', `its ${store.url} is not the one that this command sees`, {
-      reaction: 'usage',
-    });
+    throw new DbError('BACKUP_STORE_REFUSED', `its ${store.url} is not the one that this command sees`);
 }
 
 /** Throws the same errors as ObjectStore; BACKUP_STORE_REFUSED when the store misbehaves. */
@@ -35,10 +33,7 @@ export async function checkStore(store: ObjectStore): Promise<StoreCheck> {
   const name = `check-${randomBytes(8).toString('hex')}`;
   const body = randomBytes(1000);
   const assert = (holds: boolean, what: string): void => {
-    if (!holds)
-      throw new DbError('BACKUP_STORE_REFUSED', `${store.url} cannot hold backups: ${what}`, {
-        reaction: 'usage',
-      });
+    if (!holds) throw new DbError('BACKUP_STORE_REFUSED', `${store.url} cannot hold backups: ${what}`);
   };
   const notes: string[] = [];
   await store.put(name, body);

@@ -183,15 +183,11 @@ export class DirectoryStore implements ObjectStore {
     const where = path.join(this.root, name);
     if (code === 'ENOSPC' || code === 'EDQUOT')
       return new DbError('BACKUP_STORE_FULL', `${this.url} is full`, {
-        reaction: 'usage',
         cause,
         hint: 'Free some space there, or shorten --retention.',
       });
     if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS')
-      return new DbError('BACKUP_STORE_DENIED', `no access to ${where}: ${errnoWords(cause)}`, {
-        reaction: 'usage',
-        cause,
-      });
+      return new DbError('BACKUP_STORE_DENIED', `no access to ${where}: ${errnoWords(cause)}`, { cause });
     return new DbError('BACKUP_STORE_AWAY', `${where} cannot be used: ${errnoWords(cause)}`, {
       reaction: 'retry',
       cause,

@@ -48,7 +48,8 @@ export function isName(name: string): boolean {
 
 /** Throws BACKUP_BAD_NAME (bug): we make all names, and none may point outside the destination. */
 export function assertName(name: string): void {
-  if (!isName(name)) throw new DbError('BACKUP_BAD_NAME', `invalid object name "${name}"`);
+  if (!isName(name))
+    throw new DbError('BACKUP_BAD_NAME', `invalid object name "${name}"`, { reaction: 'bug' });
 }
 
 /** Collects a whole listing. Only for listings that are known to be short. */

@@ -71,7 +71,6 @@ export function openStore(
 ): ObjectStore {
   const { bucket, path: at } = parse(url);
   if (bucket === null) return new DirectoryStore(at, options.marker);
-  if (access === null)
-    throw new DbError('BACKUP_NO_CREDENTIALS', `no credentials for ${url}`, { reaction: 'usage' });
+  if (access === null) throw new DbError('BACKUP_NO_CREDENTIALS', `no credentials for ${url}`);
   return new S3Store({ bucket, prefix: at, access, ...options });
 }

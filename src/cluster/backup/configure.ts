@@ -145,7 +145,6 @@ async function settingsInUse(nodes: NodeClients): Promise<InUse> {
 
 function noBackups(): DbError {
   return new DbError('BACKUP_OFF', 'no backups are made of this cluster', {
-    reaction: 'usage',
     hint: 'Begin with: aurora backup configure --to s3://BUCKET/PREFIX',
   });
 }

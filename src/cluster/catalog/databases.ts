@@ -25,7 +25,7 @@ export function createDatabase(root: string, name: string, owner: string): Promi
   return inCatalog(root, async (wire) => {
     await roleNamed(wire, owner);
     if ((await databasesOf(wire)).some((other) => other.name === name))
-      throw new DbError('DATABASE_EXISTS', `database "${name}" already exists`, { reaction: 'usage' });
+      throw new DbError('DATABASE_EXISTS', `database "${name}" already exists`);
     await sql(wire, `create database ${pg.escapeIdentifier(name)} owner ${pg.escapeIdentifier(owner)}`);
     return databaseNamed(wire, name);
   });
@@ -64,5 +64,5 @@ export async function assertDatabase(server: DefaultServer, name: string): Promi
 }
 
 function unknown(name: string): DbError {
-  return new DbError('DATABASE_UNKNOWN', `database "${name}" does not exist`, { reaction: 'usage' });
+  return new DbError('DATABASE_UNKNOWN', `database "${name}" does not exist`);
 }

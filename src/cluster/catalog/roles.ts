@@ -53,8 +53,7 @@ export function createRole(
 ): Promise<Role & { password: string | null }> {
   const role = { name, canLogin, isPrivileged: false };
   return inCatalog(root, async (wire) => {
-    if (await findRole(wire, name))
-      throw new DbError('ROLE_EXISTS', `role "${name}" already exists`, { reaction: 'usage' });
+    if (await findRole(wire, name)) throw new DbError('ROLE_EXISTS', `role "${name}" already exists`);
     assertAllowed(root, role, options);
     const statement = `create role ${pg.escapeIdentifier(name)} createdb`;
     if (canLogin) return { ...role, password: await renew(wire, root, role, `${statement} login`) };
@@ -116,7 +115,7 @@ export function passwordOf(root: string, name: string, options: RoleOptions): Pr
 export async function roleNamed(wire: Wire, name: string): Promise<Role> {
   const role = await findRole(wire, name);
   if (role) return role;
-  throw new DbError('ROLE_UNKNOWN', `role "${name}" does not exist`, { reaction: 'usage' });
+  throw new DbError('ROLE_UNKNOWN', `role "${name}" does not exist`);
 }
 
 async function findRole(wire: Wire, name: string): Promise<Role | undefined> {
@@ -163,7 +162,6 @@ function withOther(own: OwnPassword, password: RolePassword): OwnPassword {
   const { others = [] } = without(own, password.role);
   if (others.length < STORED_MAX) return { ...own, others: [...others, password] };
   throw new DbError('ROLE_TOO_MANY', `a branch stores the passwords of at most ${STORED_MAX} further roles`, {
-    reaction: 'usage',
     hint: 'Drop a role, or set the password with ALTER ROLE.',
   });
 }
@@ -190,7 +188,6 @@ function assertAllowed(root: string, { name, isPrivileged }: Role, { ordinaryOnl
   const own = entryOf(root)?.password;
   if (!own)
     throw new DbError('ROLE_PRIVILEGED', "the branch has its parent's passwords, which may open main", {
-      reaction: 'usage',
       hint: 'Create a branch of it through the API, and use that.',
     });
   if (isPrivileged)
@@ -210,7 +207,6 @@ function assertAllowed(root: string, { name, isPrivileged }: Role, { ordinaryOnl
 
 function withheld(name: string, reason: string, hint: string): DbError {
   return new DbError('ROLE_PRIVILEGED', `role "${name}" is not available to a restricted key: ${reason}`, {
-    reaction: 'usage',
     hint,
   });
 }

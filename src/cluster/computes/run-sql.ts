@@ -19,6 +19,6 @@ export async function runSql(
       ...(detail ? [`DETAIL:  ${detail}`] : []),
       ...(hint ? [`HINT:  ${hint}`] : []),
     ];
-    throw new DbError('SQL_FAILED', lines.join('\n'), { reaction: 'usage', cause: err });
+    throw new DbError('SQL_FAILED', lines.join('\n'), { cause: err });
   }
 }

@@ -98,9 +98,9 @@ async function endOf(wire: Wire, first: Event): Promise<DbError> {
 
 function failed({ severity = 'ERROR', message = '', detail, hint }: ServerMessage): DbError {
   const lines = [`${severity}:  ${message}`, ...(detail ? [`DETAIL:  ${detail}`] : [])];
-  return new DbError('SQL_FAILED', lines.join('\n'), { reaction: 'usage', ...(hint && { hint }) });
+  return new DbError('SQL_FAILED', lines.join('\n'), { ...(hint && { hint }) });
 }
 
 function lost(): DbError {
-  return new DbError('SQL_FAILED', 'the connection to the server was lost', { reaction: 'usage' });
+  return new DbError('SQL_FAILED', 'the connection to the server was lost');
 }

@@ -54,11 +54,10 @@ export async function superuserOf(pgdata: string): Promise<string> {
   const names = new Set(roles.filter(({ oid }) => oid === BOOTSTRAP_SUPERUSER).map(({ name }) => name));
   if (names.size === 1) return [...names][0]!;
   throw new DbError('IMPORT_SUPERUSER', `the superuser of ${pgdata} cannot be determined from its files`, {
-    reaction: 'usage',
     hint: 'Name the role that initdb made (its oid is 10) with -U.',
   });
 }
 
 function settingsError(message: string, hint: string): DbError {
-  return new DbError('IMPORT_SETTINGS', message, { reaction: 'usage', hint });
+  return new DbError('IMPORT_SETTINGS', message, { hint });
 }

@@ -46,10 +46,7 @@ export class Interrupt {
   /** Throws INTERRUPTED once a signal was caught. */
   check(hint?: string): void {
     if (this.caught !== null)
-      throw new DbError('INTERRUPTED', `interrupted by ${this.caught}`, {
-        reaction: 'usage',
-        ...(hint && { hint }),
-      });
+      throw new DbError('INTERRUPTED', `interrupted by ${this.caught}`, { ...(hint && { hint }) });
   }
 
   /** Restores the default handling of signals, which terminates the process. */
@@ -60,7 +57,7 @@ export class Interrupt {
 
   private record(cause: NodeJS.Signals | 'the caller'): void {
     this.caught = cause;
-    this.stopping.abort(new DbError('INTERRUPTED', `interrupted by ${cause}`, { reaction: 'usage' }));
+    this.stopping.abort(new DbError('INTERRUPTED', `interrupted by ${cause}`));
   }
 }
 

@@ -80,15 +80,12 @@ export class ExportDirectory {
     const maker = existsSync(path.join(this.dir, CONTROL)) ? null : makerOf(this.dir);
     if (maker === null)
       throw new DbError('EXPORT_NOT_EMPTY', `directory "${this.dir}" exists but is not empty`, {
-        reaction: 'usage',
         hint: existsSync(path.join(this.dir, 'cluster.db'))
           ? 'It is the cluster itself: -D names the new data directory; name the cluster with --cluster or AURORA_HOME.'
           : 'Specify a new directory, or empty this one.',
       });
     if (maker !== 0 && isAlive(maker))
-      throw new DbError('EXPORT_BUSY', `another process (PID: ${maker}) is exporting to "${this.dir}"`, {
-        reaction: 'usage',
-      });
+      throw new DbError('EXPORT_BUSY', `another process (PID: ${maker}) is exporting to "${this.dir}"`);
     this.empty();
   }
 

@@ -186,7 +186,6 @@ async function requireSpace(dir: string, bytes: number): Promise<void> {
     'EXPORT_NO_SPACE',
     `the data directory needs ${shortBytes(bytes)}, and ${shortBytes(free)} are free where "${dir}" is`,
     {
-      reaction: 'usage',
       hint: 'Specify a directory on another disk, or free some space.',
     },
   );
@@ -195,8 +194,5 @@ async function requireSpace(dir: string, bytes: number): Promise<void> {
 /** Turns an error of the file system into EXPORT_DISK. */
 function onDisk(err: unknown, dataDir: string): unknown {
   if (typeof (err as NodeJS.ErrnoException).errno !== 'number') return err;
-  return new DbError('EXPORT_DISK', `could not write to "${dataDir}": ${errnoWords(err)}`, {
-    reaction: 'usage',
-    cause: err,
-  });
+  return new DbError('EXPORT_DISK', `could not write to "${dataDir}": ${errnoWords(err)}`, { cause: err });
 }

@@ -119,7 +119,6 @@ function nowSeconds(): number {
 
 function noCheckpoint(wanted: Lsn, why: string): DbError {
   return new DbError('EXPORT_NO_CHECKPOINT', `no usable checkpoint before ${formatLsn(wanted)}: ${why}`, {
-    reaction: 'usage',
     hint: 'Run the SQL command CHECKPOINT, then export the current state.',
   });
 }

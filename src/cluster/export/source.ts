@@ -237,7 +237,6 @@ function unsettled(known: Lsn): DbError {
     'EXPORT_UNSETTLED',
     `it is not known whether what was written after ${formatLsn(known)} is committed: no primary is running`,
     {
-      reaction: 'usage',
       hint: `Start the cluster, which resolves this, or export the state before it: --as-of ${formatLsn(known)}`,
     },
   );

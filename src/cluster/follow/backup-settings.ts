@@ -189,7 +189,6 @@ class BackupSettings {
       if (unplaced(await this.failure([name])) !== unplaced(why)) return this.leaveOut([name], why);
     if (!this.hasOwnRules) return this.replaceRules(why);
     throw new DbError('IMPORT_SETTINGS', `PostgreSQL could not start with the source's settings: ${why}`, {
-      reaction: 'usage',
       hint: 'Install the libraries and files that they name on this host.',
     });
   }

@@ -64,7 +64,7 @@ export class Backups {
         const { backup } = await clusterStatus(root);
         const { base = null, making = null, problem = null } = backup ?? {};
         if (base && Date.parse(base.startedAt) >= baseAfterMs) return base;
-        if (problem !== null && !making) throw new DbError('BACKUP_FAILED', problem, { reaction: 'usage' });
+        if (problem !== null && !making) throw new DbError('BACKUP_FAILED', problem);
         if (making)
           meter.report({ what: 'base', done: making.pagesDone, total: making.pagesTotal, unit: 'pages' });
         if (performance.now() > deadlineMs)
@@ -132,7 +132,6 @@ export class BackupArchive {
     const found = all.find(({ base }) => base.id === id);
     if (found) return found;
     throw new DbError('BACKUP_NONE', `there is no base "${id}" that is whole`, {
-      reaction: 'usage',
       hint: 'List the base backups with: aurora backup list',
     });
   }
@@ -189,7 +188,6 @@ async function verifyVolume(
   const newest = chosen.at(-1);
   if (!newest)
     throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', {
-      reaction: 'usage',
       hint: 'List the base backups with: aurora backup list',
     });
   if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);

@@ -57,5 +57,5 @@ export function begin({ root, handleSignals }: Scope, options: OperationOptions)
 
 /** Throws INTERRUPTED. */
 export function assertNotCancelled(signal: AbortSignal | undefined): void {
-  if (signal?.aborted) throw new DbError('INTERRUPTED', 'interrupted by the caller', { reaction: 'usage' });
+  if (signal?.aborted) throw new DbError('INTERRUPTED', 'interrupted by the caller');
 }

@@ -178,7 +178,6 @@ function branchOf(home: string, name: string): Branch {
   if (branch?.state !== 'ready') throw unknown(home, name);
   if (!branch.password) return branch;
   throw new DbError('RESTORE_OWN_PASSWORD', `the password of branch "${name}" would then open main`, {
-    reaction: 'usage',
     hint: `Make a branch of it, set main's passwords there, and restore to that one: aurora branch create NAME --parent ${shellWord(name)}`,
   });
 }
@@ -186,7 +185,6 @@ function branchOf(home: string, name: string): Branch {
 function unknown(root: string, name: string): DbError {
   const kept = keptStates(root);
   return new DbError('RESTORE_UNKNOWN', `nothing is kept under the name "${name}"`, {
-    reaction: 'usage',
     hint:
       kept.length === 0
         ? 'No restore has put anything aside.'
@@ -210,7 +208,6 @@ async function requireAllHere(cluster: Cluster): Promise<void> {
     'RESTORE_HOSTS',
     `a state that a former release has kept can be brought back on one host only, and there is ${[...away, ...computes].join(', ')} on another one`,
     {
-      reaction: 'usage',
       hint: 'Make a branch of that moment, and work there: aurora branch create NAME --parent "main@MOMENT"',
     },
   );

@@ -85,6 +85,6 @@ function requireWhole(layout: ClusterLayout, { name, volume, nodes }: KeptVolume
   throw new DbError(
     'RESTORE_GONE',
     `storage node ${gone.map(({ id }) => id).join(', ')} of "${name}" no longer exists`,
-    { reaction: 'usage', hint: `Remove the rest of it with: aurora restore --give-up ${name}` },
+    { hint: `Remove the rest of it with: aurora restore --give-up ${name}` },
   );
 }

@@ -126,7 +126,6 @@ function cannotSwitch(older: readonly string[]): DbError {
     'RESTORE_HOSTS',
     `${older.join(', ')} runs an older release that would keep writing to the replaced state`,
     {
-      reaction: 'usage',
       hint: 'Restart it with this release, or make a branch of that moment, and work there: aurora branch create NAME --parent "main@MOMENT"',
     },
   );

@@ -63,7 +63,6 @@ export async function dumpSchema(
     const reason =
       (cause as { stderr?: string }).stderr?.trim().replace(CONNECTION_FAILED, '') || errorMessage(cause);
     throw new DbError('SQL_FAILED', `could not read the schema of database "${database}": ${reason}`, {
-      reaction: 'usage',
       cause,
     });
   }

@@ -180,7 +180,6 @@ async function assertAllAble({ layout, record, nodes }: DocumentAccess): Promise
       'MEMBER_TOO_FEW',
       `all storage nodes must answer before pages are spread; these do not: ${silent.join(', ')}`,
       {
-        reaction: 'usage',
         hint: 'Start them with "aurora storage start", or remove them with "aurora storage remove".',
       },
     );

@@ -60,7 +60,6 @@ export function assertMayDrain(state: Holdings, id: string): void {
       'MEMBER_LAST',
       `storage node ${id} does not answer, and no running node has ${last} groups of pages`,
       {
-        reaction: 'usage',
         hint: 'Start the nodes that are down. With --force the node is removed anyway, and pages that only it has are lost.',
       },
     );
@@ -73,7 +72,6 @@ function assertNotPaused(state: Holdings, id: string): void {
     'MEMBER_PAUSED',
     `the balancer is paused, so no other node would take the pages of node ${id}`,
     {
-      reaction: 'usage',
       hint: 'Resume it with "aurora storage configure --balancer resume", and run the command again.',
     },
   );

@@ -50,7 +50,6 @@ export function assertVoteFits(roster: Roster, zone: string): void {
 export function assertVoteMayPass(roster: Roster, from: string, zone: string): void {
   if (mayPass(roster, from, zone)) return;
   throw new DbError('MEMBER_UNEVEN', `zone ${zone} would have more votes than any zone has now`, {
-    reaction: 'usage',
     hint: `Choose a node in the zone of node ${from}, ${FORCE}`,
   });
 }
@@ -75,7 +74,6 @@ export function assertPagesFit(roster: Roster, id: string, successor?: Zoned): v
       'MEMBER_TOO_FEW',
       `${others.length} storage nodes would be left for ${copies} copies of each page`,
       {
-        reaction: 'usage',
         hint: `Use "aurora storage replace ${id}", or add a node first, ${FORCE}`,
       },
     );
@@ -83,7 +81,6 @@ export function assertPagesFit(roster: Roster, id: string, successor?: Zoned): v
   const after = copiesInOneZone(successor ? [...others, successor] : others, copies);
   if (after <= copiesInOneZone([...others, ...leaving], copies)) return;
   throw new DbError('MEMBER_UNEVEN', `${after} copies of a page would be in one zone`, {
-    reaction: 'usage',
     hint: `Add a node in zone ${leaving[0]?.zone} first, ${FORCE}`,
   });
 }
@@ -98,7 +95,6 @@ export function assertCopiesFit(roster: Roster, copies: number): void {
     'MEMBER_CHANGING',
     `storage node ${leaving.id} is being removed, which leaves ${left} nodes for ${copies} copies of each page`,
     {
-      reaction: 'usage',
       hint: `Take it back with "aurora storage add ${leaving.id}", or add another node first.`,
     },
   );
@@ -140,12 +136,10 @@ export function heirOf(
       'MEMBER_UNEVEN',
       `no running page node in zone ${zone} can take the vote of node ${id}`,
       {
-        reaction: 'usage',
         hint: `Use "aurora storage replace ${id}", ${FORCE}`,
       },
     );
   throw new DbError('MEMBER_TOO_FEW', `no running page node can take the vote of node ${id}`, {
-    reaction: 'usage',
     hint: `Start one, or use "aurora storage replace ${id}", ${FORCE}`,
   });
 }

@@ -78,7 +78,6 @@ async function begin(
   if ((passing?.from === from && passing.to === to) || (heir.voter && !hasVote)) return steps.settled();
   if (!state.statuses.has(to))
     throw new DbError('MEMBER_TOO_FEW', `storage node ${to} does not answer, so it cannot take a vote`, {
-      reaction: 'usage',
       hint: 'Check it with: aurora storage status',
     });
   const amend = (document: MembersDocument): MembersDocument => ({ ...document, passing: { from, to } });

@@ -103,7 +103,7 @@ export async function addLeftOut(
     throw new DbError(
       'UPGRADE_FAILED',
       `could not keep the settings of ALTER ROLE ALL, the replication origins and the built-in tablespaces: ${reason}`,
-      { reaction: 'usage', hint: 'Nothing was changed. Remove the cause, and run the command again.', cause },
+      { hint: 'Nothing was changed. Remove the cause, and run the command again.', cause },
     );
   }
 }

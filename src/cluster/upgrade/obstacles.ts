@@ -105,7 +105,6 @@ export function assertNoObstacles(obstacles: readonly string[], major: number): 
   if (obstacles.length === 0) return;
   const lines = obstacles.map((line) => `\n  - ${line}`).join('');
   throw new DbError('UPGRADE_OBSTACLE', `cannot upgrade to PostgreSQL ${major}:${lines}`, {
-    reaction: 'usage',
     hint: 'Nothing was changed.',
     details: { obstacles },
   });

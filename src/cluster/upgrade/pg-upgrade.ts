@@ -176,7 +176,6 @@ async function failure(space: Workspace, said: string): Promise<DbError> {
     .slice(0, REPORT_LINES)
     .map((line) => `\n  ${line.replace(/ {2,}/g, ' ')}`);
   return new DbError('UPGRADE_FAILED', `pg_upgrade failed:${report.join('')}`, {
-    reaction: 'usage',
     hint: 'Nothing was changed. Remove the cause, and run the command again.',
   });
 }

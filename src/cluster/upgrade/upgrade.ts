@@ -151,7 +151,6 @@ export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
         'UPGRADE_NO_UNDO',
         `main runs PostgreSQL ${present}, and ${before ? `the state that it had until the upgrade of ${before.until} was given up` : 'no state of an earlier version is kept'}`,
         {
-          reaction: 'usage',
           hint: 'To list the states that are kept: aurora restore',
         },
       );
@@ -286,7 +285,6 @@ async function assertNoWriterSince(
     'UPGRADE_DISTURBED',
     'a server was started on main meanwhile, or another command has changed it',
     {
-      reaction: 'usage',
       hint: 'Main keeps its version and all its data. Run the command again.',
     },
   );

@@ -58,8 +58,7 @@ export interface FindOptions {
 /** Throws INSTALL_PLATFORM if this machine cannot run both a storage node and a compute. */
 export function assertSupportedPlatform(): void {
   const problem = platformProblem();
-  if (problem !== null)
-    throw new DbError('INSTALL_PLATFORM', problem.reason, { reaction: 'usage', hint: problem.advice });
+  if (problem !== null) throw new DbError('INSTALL_PLATFORM', problem.reason, { hint: problem.advice });
 }
 
 const unknown: Known = () => null;

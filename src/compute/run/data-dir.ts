@@ -79,7 +79,6 @@ export async function synthesizeDataDir(input: SynthesisInput): Promise<Database
       'CLUSTER_WRONG_POSTGRES',
       `the volume belongs to PostgreSQL ${postgresMajor}, but this compute runs ${install.version}`,
       {
-        reaction: 'usage',
         hint: `Restart the compute. If it has a configuration file of its own, set "postgresMajor" there to ${postgresMajor}.`,
       },
     );

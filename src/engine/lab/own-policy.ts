@@ -23,7 +23,6 @@ function noLibrary(file: string, cause: unknown): DbError {
     (dir) => `'${dir.replaceAll("'", "'\\''")}'`,
   );
   return new DbError('INSTALL_LIBRARY', `${file} imports "openaurora", which is not installed beside it`, {
-    reaction: 'usage',
     hint: `Link this installation there: npm install --prefix ${beside} --no-save --no-bin-links --ignore-scripts ${ours}`,
     cause,
   });

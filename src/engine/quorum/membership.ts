@@ -90,7 +90,7 @@ export function checkStep(from: Configuration, to: Configuration): void {
     throw new DbError(
       'MEMBER_UNSAFE_STEP',
       `generation ${to.generation} (${sizes(b)} copies/write/read) may not follow generation ${from.generation} (${sizes(a)}): ${why}`,
-      { reaction: 'usage', hint: 'Change one node at a time, or choose larger quorums.' },
+      { hint: 'Change one node at a time, or choose larger quorums.' },
     );
   };
   if (to.generation !== from.generation + 1) refuse('it is not the next one');
@@ -108,7 +108,7 @@ export function checkStep(from: Configuration, to: Configuration): void {
  */
 export function parseConfiguration(value: unknown): Configuration {
   const bad = (what: string): never => {
-    throw new DbError('MEMBER_BAD_CONFIGURATION', `invalid configuration: ${what}`, { reaction: 'usage' });
+    throw new DbError('MEMBER_BAD_CONFIGURATION', `invalid configuration: ${what}`);
   };
   const isObject = (v: unknown): v is Record<string, unknown> => typeof v === 'object' && v !== null;
   const whole = (v: unknown, min: number, max: number): v is number =>

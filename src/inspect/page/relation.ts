@@ -90,7 +90,6 @@ async function lookUp(
   } catch (err) {
     if (!isDbError(err, 'PSQL_CONNECT')) throw err;
     throw new DbError('PSQL_CONNECT', `cannot look up relation "${text}": ${err.message.split('\n')[0]}`, {
-      reaction: 'usage',
       hint: 'PostgreSQL resolves names. While it is down, specify the relation as SPC/DB/REL, e.g. 1663/5/1259.',
       cause: err,
     });

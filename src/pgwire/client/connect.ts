@@ -29,7 +29,6 @@ export async function connect(target: ResolvedConnection, options: ConnectionOpt
     const mayAsk = options.askPassword && !options.neverPassword && asked === undefined;
     if (!round.wantsPassword || !mayAsk)
       throw new DbError('PSQL_CONNECT', round.failures.join('\n'), {
-        reaction: 'usage',
         cause: round.cause,
         ...(target.isGuess && { hint: `No server was named. ${HOW_TO_NAME}` }),
       });

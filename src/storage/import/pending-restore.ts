@@ -49,7 +49,6 @@ export function withClaim(restore: PendingRestore | null, nodeId: string, claim:
   if (restore && (before === null || before === claim))
     return { ...restore, claims: { ...restore.claims, [nodeId]: claim } };
   throw new DbError('RESTORE_CLAIMED', `storage node ${nodeId} has already been restored from the backups`, {
-    reaction: 'usage',
     hint: `If its directory is lost, join with a new token to get a new node, then run: aurora storage remove ${nodeId}`,
   });
 }

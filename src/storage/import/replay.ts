@@ -86,9 +86,7 @@ export class Replay {
       await this.records();
     }
     if (target.kind === 'lsn' && target.lsn > log.end)
-      throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`, {
-        reaction: 'usage',
-      });
+      throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`);
     if (target.kind === 'latest' || (target.kind === 'lsn' && !this.isGivenUp)) this.reached = true;
   }
 

@@ -94,7 +94,6 @@ export function restoreNodes(
         'BACKUP_CHANGED',
         `the archived WAL up to ${formatLsn(end.lsn)} is not what the other storage nodes were restored from`,
         {
-          reaction: 'usage',
           hint: 'Restore the cluster again, and leave the backups alone until that is complete.',
         },
       );

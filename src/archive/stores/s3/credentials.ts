@@ -69,7 +69,6 @@ function renewedKeys(env: Environment): Keys {
     'BACKUP_NO_CREDENTIALS',
     `no credentials for S3 in the environment, nor in profile "${profileName(env)}" of ${credentialsFile(env)}`,
     {
-      reaction: 'usage',
       hint: 'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile that has both keys. If your cloud provides temporary credentials, set AWS_EC2_METADATA_SERVICE_ENDPOINT or AWS_CONTAINER_CREDENTIALS_FULL_URI to its address: none is contacted by default.',
     },
   );
@@ -134,7 +133,6 @@ function noSource(): DbError {
     'BACKUP_NO_CREDENTIALS',
     'no source of S3 credentials is set in the environment of this process (AWS_EC2_METADATA_SERVICE_ENDPOINT or the like)',
     {
-      reaction: 'usage',
       hint: 'Start the storage nodes with the variables that "aurora backup configure" had.',
     },
   );
@@ -318,7 +316,7 @@ function checked(answer: Answer, where: string): EndingKeys {
 }
 
 function missing(what: string, more: ConstructorParameters<typeof DbError>[2] = {}): DbError {
-  return new DbError('BACKUP_NO_CREDENTIALS', what, { reaction: 'usage', ...more });
+  return new DbError('BACKUP_NO_CREDENTIALS', what, { ...more });
 }
 
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -373,10 +371,7 @@ function sections(file: string): Map<string, Record<string, string>> {
     text = readFileSync(file, 'utf8');
   } catch (cause) {
     if (isAbsent(cause)) return found;
-    throw new DbError('BACKUP_NO_CREDENTIALS', `could not read ${file}: ${errnoWords(cause)}`, {
-      reaction: 'usage',
-      cause,
-    });
+    throw new DbError('BACKUP_NO_CREDENTIALS', `could not read ${file}: ${errnoWords(cause)}`, { cause });
   }
   let current: Record<string, string> = {};
   let groupIndent = Infinity;

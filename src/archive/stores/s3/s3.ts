@@ -224,22 +224,19 @@ export class S3Store implements ObjectStore {
     const says = `${this.url} refuses ${what}: ${code ?? 'no reason given'} (HTTP ${status})`;
     if (code === 'QuotaExceeded' || code === 'XMinioStorageFull' || status === 507)
       return new DbError('BACKUP_STORE_FULL', `${this.url} is full: ${code ?? `HTTP ${status}`}`, {
-        reaction: 'usage',
         hint: 'Free some space there, or shorten --retention.',
       });
     if (status >= 500 || status === 429 || status === 408 || PASSING.has(code ?? ''))
       return new DbError('BACKUP_STORE_AWAY', says, { reaction: 'retry' });
     if (code === 'NoSuchBucket')
       return new DbError('BACKUP_STORE_REFUSED', `there is no bucket "${this.options.bucket}"`, {
-        reaction: 'usage',
         hint: 'Create it first, or check AWS_ENDPOINT_URL and AWS_REGION.',
       });
     if (status === 401 || status === 403)
       return new DbError('BACKUP_STORE_DENIED', says, {
-        reaction: 'usage',
         hint: 'Check that the credentials are correct and allow reading, writing, listing and deleting there.',
       });
-    return new DbError('BACKUP_STORE_REFUSED', says, { reaction: 'usage' });
+    return new DbError('BACKUP_STORE_REFUSED', says);
   }
 }
 

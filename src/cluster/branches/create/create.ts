@@ -198,7 +198,6 @@ function assertAble(answers: readonly NodeAnswer<NodeStatus>[]): void {
     'BRANCH_OLDER',
     `storage node ${older.join(', ')} runs a release that knows no branches`,
     {
-      reaction: 'usage',
       hint: 'Restart it with this release: aurora storage stop, aurora storage start.',
     },
   );

@@ -67,7 +67,6 @@ function mainAt(root: string, moment: Moment): string | null | undefined {
     if (holder?.state === 'ready') return holder.name;
     const until = history[history.indexOf(period) + 1]!.since;
     throw new DbError('MOMENT_TOO_OLD', `the state that was main until ${until} has been given up`, {
-      reaction: 'usage',
       hint: 'Choose a later moment, or use backups: aurora restore URL -D DIRECTORY --target-time TIME',
     });
   });
@@ -79,7 +78,6 @@ export function assertNoFormer(root: string, moment: Moment, warn?: (line: strin
   if (then === null) warn?.(UNRECORDED);
   if (then && then !== MAIN)
     throw new DbError('MOMENT_TOO_OLD', `main has changed since that moment, which is in branch "${then}"`, {
-      reaction: 'usage',
       hint: `Try with: --branch ${shellWord(then)}`,
     });
 }

@@ -84,13 +84,12 @@ function noHolder(groups: number, missing: NewCopies['missing'], areHeldNow: boo
       'MOMENT_TOO_OLD',
       `${groups} groups of pages have moved to other storage nodes since then, and their history is not available`,
       {
-        reaction: 'usage',
         hint: `Choose a later time.${absent === '' ? '' : ` These nodes could not take part: ${absent}`}`,
       },
     );
   return new DbError(
     'BRANCH_NO_HOLDER',
     `${groups} groups of pages are only on storage nodes that cannot make the branch: ${absent}`,
-    { reaction: 'usage', hint: 'Check them with: aurora storage status' },
+    { hint: 'Check them with: aurora storage status' },
   );
 }

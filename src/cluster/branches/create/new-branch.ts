@@ -199,13 +199,11 @@ function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, last
       'BRANCH_DIFFERS',
       `branch "${branch.name}" exists, but with PostgreSQL ${postgresMajor}`,
       {
-        reaction: 'usage',
         hint: `Delete it first: aurora branch delete ${name}`,
       },
     );
   if (lasting.initSqlDigest !== undefined && lasting.initSqlDigest !== branch.initSqlDigest)
     throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with this init SQL`, {
-      reaction: 'usage',
       hint: `Replace its data with: aurora branch reset ${name} --init-sql FILE`,
     });
   if (!lasting.password) return;
@@ -213,7 +211,6 @@ function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, last
   const hasRole = password !== undefined && password.role === lasting.password.role;
   if (hasRole && (wanted.password === true || wanted.password === openPassword(home, password))) return;
   throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with this role and password`, {
-    reaction: 'usage',
     hint: `Delete it first: aurora branch delete ${name}`,
   });
 }
@@ -245,7 +242,7 @@ async function waitUntil(
 ): Promise<boolean> {
   for (const deadline = performance.now() + timeoutMs; !(await isDone()); await sleep(POLL_MS)) {
     if (cancellation !== 'process' && cancellation.aborted)
-      throw new DbError('INTERRUPTED', 'interrupted by the caller', { reaction: 'usage' });
+      throw new DbError('INTERRUPTED', 'interrupted by the caller');
     if (performance.now() > deadline) return false;
   }
   return true;

@@ -31,7 +31,9 @@ export function closeBackups(root: string, { timeoutMs, warn, isForced }: CloseO
     if (!backups?.place) return;
     const { lack, end } = await awaitArchive(root, nodes, timeoutMs);
     if (lack !== null && !isForced)
-      throw new DbError('BACKUP_FAILED', `the backups of the previous state are not complete: ${lack}`);
+      throw new DbError('BACKUP_FAILED', `the backups of the previous state are not complete: ${lack}`, {
+        reaction: 'bug',
+      });
     if (lack !== null) warn(`warning: the backups of the previous state end early: ${lack}`);
     const store = openStore(backups.place, BRIEFLY);
     const record = (change: Parameters<typeof amendVolumeFacts>[2], otherwise: string): Promise<void> =>

@@ -46,8 +46,7 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
     whileChanging(layout, async () => {
       await removeUnfinishedChild(home, name);
       const { branch, isShared } = BranchRegistry.use(home, (registry) => {
-        if (name === MAIN)
-          throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch', { reaction: 'usage' });
+        if (name === MAIN) throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch');
         const found = registry.get(name);
         const kept = found.keptAt !== undefined && registry.sharing(found.volumeId).length > 0;
         return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
@@ -177,7 +176,6 @@ export function assertGivenUp(registry: BranchRegistry, branch: Branch, except?:
       'BRANCH_HAS_CHILDREN',
       `branch "${name}" shares pages with branches made from it: ${others.join(', ')}`,
       {
-        reaction: 'usage',
         hint: 'Delete these first. A reset or restore can instead keep the previous state for them, with --preserve-under-name NAME.',
       },
     );
@@ -188,7 +186,6 @@ function assertUnprotected(branch: Branch): Branch {
   const { name, isProtected } = branch;
   if (!isProtected) return branch;
   throw new DbError('BRANCH_PROTECTED', `branch "${name}" is protected`, {
-    reaction: 'usage',
     hint: `Remove the protection with: aurora branch protect ${shellWord(name)} --off`,
   });
 }
@@ -256,9 +253,6 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
     throw new DbError(
       'BRANCH_PROTECTED',
       'cannot rename the main branch, or change its protection or expiry',
-      {
-        reaction: 'usage',
-      },
     );
   const home = homeOf(root);
   await syncBranches(home);

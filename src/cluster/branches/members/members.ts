@@ -95,7 +95,6 @@ export async function assertAllKnown(home: string, node: string): Promise<void> 
       'MEMBER_BRANCHES',
       `storage node ${node} has copies of ${others.size} branches that this host does not know`,
       {
-        reaction: 'usage',
         hint: 'Run "aurora branch list" on the host that made them, which announces them to the others. With --force the node is removed anyway, and those branches have one copy fewer.',
       },
     );

@@ -157,10 +157,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
       ({ volumeId }) => !gone.includes(volumeId) && !changed.some((branch) => branch.volumeId === volumeId),
     );
     const taken = changed.find(({ name }) => others.some((other) => other.name === name));
-    if (taken)
-      throw new DbError('BRANCH_EXISTS', `another host has made a branch "${taken.name}"`, {
-        reaction: 'usage',
-      });
+    if (taken) throw new DbError('BRANCH_EXISTS', `another host has made a branch "${taken.name}"`);
     return {
       ...sameMembers(access.layout, access.record, now),
       branches: [...others, ...changed],
@@ -173,7 +170,6 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
         'RESTORE_TOO_FEW',
         'most storage nodes must take part when another branch becomes the main one',
         {
-          reaction: 'usage',
           hint: 'Check them with: aurora storage status',
         },
       );

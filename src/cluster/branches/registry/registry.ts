@@ -142,7 +142,6 @@ export class BranchRegistry {
     const branch = this.get(name);
     if (branch.state === 'ready') return branch;
     throw new DbError('BRANCH_UNFINISHED', `branch "${name}" was not made or deleted to its end`, {
-      reaction: 'usage',
       hint: `Unless a command is still at work on it, remove its remains with: aurora branch delete ${shellWord(name)}`,
     });
   }
@@ -150,7 +149,6 @@ export class BranchRegistry {
   unknown(name: string): DbError {
     const others = this.all.map((other) => other.name);
     return new DbError('BRANCH_UNKNOWN', `there is no branch "${name}"`, {
-      reaction: 'usage',
       hint:
         others.length === 0
           ? 'Make one with: aurora branch create NAME'
@@ -319,7 +317,7 @@ export class BranchRegistry {
   assertFree(name: string, except: readonly string[] = []): void {
     const holder = this.find(name);
     if (name === MAIN || (holder && !except.includes(holder.volumeId)))
-      throw new DbError('BRANCH_EXISTS', `branch "${name}" already exists`, { reaction: 'usage' });
+      throw new DbError('BRANCH_EXISTS', `branch "${name}" already exists`);
     if (!holder) assertBranchName(name);
   }
 

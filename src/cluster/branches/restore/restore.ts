@@ -116,7 +116,6 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
   const { name, source, preserveAs } = options;
   if (name === MAIN)
     throw new DbError('BRANCH_PROTECTED', 'cannot reset or restore the main branch with this command', {
-      reaction: 'usage',
       hint: 'Restore it with: aurora restore --to MOMENT',
     });
   return BranchRegistry.use(home, (registry) => {
@@ -220,7 +219,6 @@ function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefi
   const stored = storedInitSql(oldRoot, old.initSqlDigest);
   if (stored !== null) return stored;
   throw new DbError('BRANCH_NO_INIT_SQL', `this host does not have the init SQL of branch "${old.name}"`, {
-    reaction: 'usage',
     hint: `Without it the data would not be masked. Give it again, as in: aurora branch reset ${shellWord(old.name)} --init-sql FILE`,
   });
 }
@@ -353,9 +351,7 @@ function sourceOf(
   if (wanted !== '^parent') return { name: wanted === MAIN ? MAIN : registry.get(wanted).name, moment };
   const parent = parentOf(registry.volumes, branch, mainId);
   if (parent !== null) return { name: parent, moment };
-  throw new DbError('BRANCH_NO_PARENT', `the parent of branch "${branch.name}" no longer exists`, {
-    reaction: 'usage',
-  });
+  throw new DbError('BRANCH_NO_PARENT', `the parent of branch "${branch.name}" no longer exists`);
 }
 
 /** Returns an unused name with the present time: dev_old_20261221_101503. */

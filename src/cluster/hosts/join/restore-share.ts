@@ -95,7 +95,6 @@ export function ownShare(invitation: Invitation, network: Network, options: Shar
     'RESTORE_WRONG_HOST',
     `the cluster is being restored, and needs the storage nodes of ${hosts} first`,
     {
-      reaction: 'usage',
       hint: hasStorage
         ? `This host is ${advertise}. If it is one of them, give that name with --advertise. ${NEW_TOKEN}`
         : 'Use a token that was made without --compute.',

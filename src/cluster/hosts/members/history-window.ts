@@ -48,7 +48,6 @@ export async function configureHistory(root: string, wanted: WantedHistory): Pro
             'HISTORY_WINDOW_OLDER',
             'its release keeps history as its own configuration says',
             {
-              reaction: 'usage',
               hint: 'Restart the storage node with this release, which then gets the setting from the others.',
             },
           );

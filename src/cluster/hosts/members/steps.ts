@@ -245,7 +245,7 @@ export class Steps implements DocumentAccess {
     throw new DbError(
       'MEMBER_TOO_FEW',
       `${needed} of the ${voters.length} nodes that would hold the volume must be running, vote and keep up; ${well.length} are (not ${missing.join(', ')})`,
-      { reaction: 'usage', hint: 'Check them with: aurora storage status' },
+      { hint: 'Check them with: aurora storage status' },
     );
   }
 }

@@ -50,7 +50,7 @@ export function assertEven(before: Members, next: Members): void {
     gone.length > 0
       ? `no copy would be left in zone ${gone.join(', ')}`
       : `copies would not be spread evenly over the zones: ${spread}`,
-    { reaction: 'usage', hint: 'Choose another zone or node, or proceed anyway with --force.' },
+    { hint: 'Choose another zone or node, or proceed anyway with --force.' },
   );
 }
 

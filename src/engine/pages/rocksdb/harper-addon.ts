@@ -106,7 +106,6 @@ function requireAddon(): Addon {
       `RocksDB cannot be loaded on ${process.platform}-${process.arch}: ${reason}`,
       {
         cause,
-        reaction: 'usage',
         hint: 'Install OpenAurora again on this machine, without --omit=optional. See docs/INSTALL.md.',
       },
     );

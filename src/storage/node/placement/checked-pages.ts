@@ -66,9 +66,7 @@ export async function fetchChecked(
     return images.sort((a, b) => a.blkno - b.blkno);
   }
   if (failures.length === 0)
-    throw new DbError('FILL_NO_SOURCE', `no connected storage node holds group ${step.group}`, {
-      reaction: 'retry',
-    });
+    throw new DbError('FILL_NO_SOURCE', `no connected storage node holds group ${step.group}`);
   if (step.count === 1 || failures.length === 1 || failures.some(isOutage)) throw failures[0];
   // Each holder may have another page that it cannot read.
   const half = Math.floor(step.count / 2);
@@ -109,7 +107,6 @@ function disputed(step: FillStep, blkno: number, holders: readonly Source[]): Db
     'FILL_DISPUTED',
     `group ${step.group} is not copied: ${runText(runOf(step), blkno)} differs on the nodes ${names}, and no version has a majority`,
     {
-      reaction: 'retry',
       hint: 'Start the other nodes that hold the group. If there are none, stop the node whose page is wrong until the group is copied.',
     },
   );

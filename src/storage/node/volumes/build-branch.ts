@@ -50,7 +50,6 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
     throw new DbError(
       'MOMENT_TOO_OLD',
       `there is no history of ${formatLsn(at)}: it begins at ${formatLsn(control.consistentFrom!)}`,
-      { reaction: 'usage' },
     );
   retainPoint(parent.pages, volumeId, at, control);
   // A compute that starts at `at` continues in the middle of the segment of the last record.

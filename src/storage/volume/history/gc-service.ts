@@ -159,7 +159,6 @@ export class GcService {
         'LEASE_ENDED',
         `the disk of this node is nearly full: it no longer keeps history for "${lease.name}"`,
         {
-          reaction: 'retry',
           hint: 'Reads at that point in time may now fail. Free some disk space on the storage nodes, then start again.',
         },
       );

@@ -100,7 +100,6 @@ export class Moments {
         throw new DbError(
           'MOMENT_AHEAD',
           `${formatLsn(wanted)} is not written yet: the WAL ends at ${formatLsn(newest)}`,
-          { reaction: 'usage' },
         );
       await this.settled(at);
     }
@@ -137,7 +136,6 @@ export class Moments {
         'MOMENT_AHEAD',
         `what was written after ${applied} is not known to be committed yet`,
         {
-          reaction: 'usage',
           hint: `A primary resolves this when it starts. Until then the newest state is that of ${applied}.`,
         },
       );
@@ -157,9 +155,7 @@ export class Moments {
   private async inFuture(micros: bigint): Promise<DbError> {
     const { time } = (await this.parts.times.before(this.parts.clock())) ?? { time: 0 };
     const newest = time === 0 ? '' : `; the newest commit is of ${formatMicros(BigInt(time))}`;
-    return new DbError('MOMENT_AHEAD', `${formatMicros(micros)} is in the future${newest}`, {
-      reaction: 'usage',
-    });
+    return new DbError('MOMENT_AHEAD', `${formatMicros(micros)} is in the future${newest}`);
   }
 
   private async tooOld(moment: Moment): Promise<DbError> {
@@ -170,7 +166,7 @@ export class Moments {
     return new DbError(
       'MOMENT_TOO_OLD',
       `there is no history of ${what}: it begins at ${since}${formatLsn(begin)}`,
-      { reaction: 'usage', ...(clock && { hint: `Note that ${clock}.` }) },
+      { ...(clock && { hint: `Note that ${clock}.` }) },
     );
   }
 }

@@ -305,13 +305,10 @@ export class LogService {
       throw new DbError(
         'CATCHUP_MISMATCH',
         `WAL [${formatLsn(begin)}, ${formatLsn(end)}) of a peer: its history ${formatHistory(theirs)} is not ours, ${formatHistory(history)}`,
-        { reaction: 'retry' },
       );
     const step = this.acceptor.append({ epoch: history.at(-1)!.epoch, begin, end, commitLsn: lsn(0) });
     if (step.kind === 'answer')
-      throw new DbError('CATCHUP_NOT_NOW', `WAL from a peer at ${formatLsn(begin)} (${step.answer.kind})`, {
-        reaction: 'retry',
-      });
+      throw new DbError('CATCHUP_NOT_NOW', `WAL from a peer at ${formatLsn(begin)} (${step.answer.kind})`);
     if (step.end > step.begin) this.writeLog(step.begin, bytes.subarray(step.skip));
     await this.sync();
     return step.end - step.begin;

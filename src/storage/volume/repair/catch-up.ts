@@ -157,9 +157,7 @@ export class CatchUp {
     const end = lsn(Math.min(best.end, logEnd + FETCH_BYTES));
     const reply = await best.peer.client!.readLog({ begin: logEnd, end, maxBytes: FETCH_BYTES });
     if (reply.bytes.length === 0)
-      throw new DbError('CATCHUP_EMPTY', `node ${best.peer.id} returned no WAL at ${formatLsn(logEnd)}`, {
-        reaction: 'retry',
-      });
+      throw new DbError('CATCHUP_EMPTY', `node ${best.peer.id} returned no WAL at ${formatLsn(logEnd)}`);
     checkWalPages(reply.bytes, reply.begin, this.options.segmentSize());
     const added = await this.logService.acceptPeerLog(reply.begin, reply.bytes, reply.history);
     this.status.fetchedBytes += added;
@@ -207,9 +205,7 @@ export class CatchUp {
           agreed === null ||
           agreed < end
         )
-          throw new DbError('CATCHUP_EMPTY', `node ${peer.id} does not have the whole range`, {
-            reaction: 'retry',
-          });
+          throw new DbError('CATCHUP_EMPTY', `node ${peer.id} does not have the whole range`);
         checkWalPages(reply.bytes, reply.begin, this.options.segmentSize());
         await this.log.heal(range.begin, reply.bytes);
         this.status.healedBytes += reply.bytes.length;

@@ -163,7 +163,6 @@ export class RebuildSource {
       throw new DbError(
         'REBUILD_GONE',
         `node ${peer.id} keeps history only from ${formatLsn(horizon)} on, not from ${formatLsn(at)}`,
-        { reaction: 'retry' },
       );
     this.peer = peer.id;
     this.leaseTtlMs = ttlMs;
@@ -268,7 +267,5 @@ function fetchFrom(
 
 export function noPeer(at: Lsn): DbError {
   const far = at === INVALID_LSN ? '' : ` that has applied ${formatLsn(at)}`;
-  return new DbError('REBUILD_NO_PEER', `no healthy peer${far} is connected to rebuild this node from`, {
-    reaction: 'retry',
-  });
+  return new DbError('REBUILD_NO_PEER', `no healthy peer${far} is connected to rebuild this node from`);
 }

@@ -429,7 +429,7 @@ export class Rebuild {
     return new DbError(
       'REBUILD_NO_PEER',
       `this node keeps its pages for now: ${length} of its groups have no sound holder among the connected peers`,
-      { reaction: 'retry', hint: '"aurora inspect placement" shows which nodes hold each group.' },
+      { hint: '"aurora inspect placement" shows which nodes hold each group.' },
     );
   }
 
@@ -545,9 +545,7 @@ export class Rebuild {
     const wanted = Math.min(segment, held, Math.floor(forHolders / segmentSize) * segmentSize);
     const begin = lsn(Math.max(wanted, logStart));
     if (begin > at)
-      throw new DbError('REBUILD_LOG_GONE', `node ${peer.id} no longer has the WAL at ${formatLsn(at)}`, {
-        reaction: 'retry',
-      });
+      throw new DbError('REBUILD_LOG_GONE', `node ${peer.id} no longer has the WAL at ${formatLsn(at)}`);
     await this.parts.logService.rebase(begin, peer.status.history);
     this.logger.info({ peer: peer.id, begin: formatLsn(begin) }, `WAL restarts at ${formatLsn(begin)}`);
     this.parts.onLogReady();

@@ -281,10 +281,7 @@ export class ScrubService {
     await this.awaitFill();
     const deadline = performance.now() + PEERS_TIMEOUT_MS;
     for (;;) {
-      if (!this.parts.ready())
-        throw new DbError('SCRUB_NOT_NOW', 'the pages of this node are being rebuilt', {
-          reaction: 'retry',
-        });
+      if (!this.parts.ready()) throw new DbError('SCRUB_NOT_NOW', 'the pages of this node are being rebuilt');
       const { appliedLsn, horizon } = this.parts.pages;
       const able = this.parts
         .peers()
@@ -300,9 +297,7 @@ export class ScrubService {
         return { at, peers };
       }
       if (performance.now() > deadline)
-        throw new DbError('SCRUB_NO_PEER', 'no peer is available to compare pages with', {
-          reaction: 'retry',
-        });
+        throw new DbError('SCRUB_NO_PEER', 'no peer is available to compare pages with');
       this.status.state = 'waiting';
       if (!(await this.pause(RETRY_MS))) throw new DbError('NODE_STOPPING', 'this node is stopping');
       this.status.state = 'running';
@@ -345,7 +340,7 @@ export class ScrubService {
     const own = await this.digest(run, at);
     const theirs = await asked;
     if (theirs.length === 0 && this.parts.holders.striping !== null) return false;
-    if (theirs.length === 0) throw new DbError('SCRUB_NO_PEER', 'no peer answered', { reaction: 'retry' });
+    if (theirs.length === 0) throw new DbError('SCRUB_NO_PEER', 'no peer answered');
     this.status.pagesCompared += run.count;
     const all = [own, ...theirs.map(({ value }) => value)];
     for (let i = 0; i < run.count; i++) {
@@ -403,14 +398,13 @@ export class ScrubService {
       throw new DbError(
         'SCRUB_BAD_PAGE',
         `node ${peer.id} returned a copy of ${runText(run, blkno)} that does not match its checksum`,
-        {
-          reaction: 'retry',
-        },
       );
     this.scrub.replace(run, image, at);
     this.parts.onReplaced();
     if (this.scrub.digest(one, at).crcs[0] !== crc)
-      throw new DbError('SCRUB_BAD_PAGE', `${runText(run, blkno)} could not be repaired`);
+      throw new DbError('SCRUB_BAD_PAGE', `${runText(run, blkno)} could not be repaired`, {
+        reaction: 'bug',
+      });
     this.status.pagesRepaired += 1;
     this.logger.warn(
       { peer: peer.id },
