@@ -19,7 +19,15 @@ import {
 } from '../../src/pgwire/frames.js';
 import { KeyFinder } from '../../src/pgwire/startup.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
-import { directClient, HEADERS, PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
+import {
+  directClient,
+  HEADERS,
+  PASSWORD,
+  SqlGateway,
+  startWithApp,
+  urlOf,
+  withWebSocket,
+} from '../helpers/serverless.js';
 import { thorough, THOROUGH } from '../helpers/thorough.js';
 
 const MIB = 2 ** 20;
@@ -327,11 +335,8 @@ describe("the limits of a gateway's SQL port", function () {
 
   it('slow down the guessing of a password, and lock nobody out', async () => {
     await cluster.sql(`create role other login password 'secret of other'`);
-    const overWebSocket = async (url: string): Promise<string> => {
-      const client = new Client(url);
-      await client.connect();
-      return Promise.resolve(codeOf(client.query('select 1'))).finally(() => client.end());
-    };
+    const overWebSocket = (url: string): Promise<string> =>
+      withWebSocket(url, async (client) => codeOf(client.query('select 1')));
     const guess = (i: number): PromiseLike<string> => {
       const url = urlOf('main', `secret guess ${i}`);
       return i % 2 === 0 ? codeOf(neon(url)`select 1`) : overWebSocket(url);

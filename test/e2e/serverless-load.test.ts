@@ -4,9 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client, neon } from '@neondatabase/serverless';
+import { neon } from '@neondatabase/serverless';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
-import { SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
+import { SqlGateway, startWithApp, urlOf, withWebSocket } from '../helpers/serverless.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
 const BRANCHES = ['main', 'sleepy', 'reset', ...(THOROUGH ? ['calm1', 'calm2'] : [])];
@@ -29,15 +29,8 @@ const WAYS: Write[] = [
   },
   async (url, values) =>
     (await neon(url).query(`with w as (${INSERT}) table w`, values))[0]!['era'] as number,
-  async (url, values) => {
-    const client = new Client(url).on('error', () => undefined); // the query gets the error too
-    await client.connect();
-    try {
-      return (await client.query<{ era: number }>(INSERT, values)).rows[0]!.era;
-    } finally {
-      await client.end();
-    }
-  },
+  async (url, values) =>
+    (await withWebSocket(url, (client) => client.query<{ era: number }>(INSERT, values))).rows[0]!.era,
 ];
 
 /** The clients of one branch, and what they were told. */

@@ -21,7 +21,14 @@ import { WebSocket } from 'ws';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
-import { directClient, PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
+import {
+  directClient,
+  PASSWORD,
+  SqlGateway,
+  startWithApp,
+  urlOf,
+  withWebSocket,
+} from '../helpers/serverless.js';
 
 const ORIGIN = 'https://app.example.org';
 const WRONG_PASSWORD = { code: '28P01' };
@@ -88,15 +95,9 @@ function outcome(running: PromiseLike<Result>): PromiseLike<unknown> {
 const overHttpValue = async (url: string, text: string): Promise<unknown> =>
   (await neon(url, { arrayMode: true }).query(text))[0]?.[0];
 
-async function overWebSocketValue(url: string, text: string): Promise<unknown> {
-  const client = new Client(url);
-  await client.connect();
-  try {
-    return (await client.query({ text, rowMode: 'array' })).rows[0]?.[0];
-  } finally {
-    await client.end();
-  }
-}
+const overWebSocketValue = async (url: string, text: string): Promise<unknown> =>
+  (await withWebSocket(url, (client) => client.query({ text, rowMode: 'array' }))).rows[0]?.[0];
+
 const BOTH_WAYS = [overHttpValue, overWebSocketValue];
 
 describe("Neon's serverless driver", function () {

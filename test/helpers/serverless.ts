@@ -1,7 +1,7 @@
 /** A cluster behind a gateway with an SQL port, and Neon's published driver pointed at that port. */
 import type { ChildProcess } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { neonConfig } from '@neondatabase/serverless';
+import { Client, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
 import { WebSocket } from 'ws';
 import { freePort } from '../../src/cluster/ports.js';
@@ -34,6 +34,19 @@ export async function directClient({ port }: TestCluster): Promise<pg.Client> {
   });
   await client.connect();
   return client;
+}
+
+/** Uses a session of the driver over a WebSocket, and ends it. */
+export async function withWebSocket<T>(url: string, use: (client: Client) => Promise<T>): Promise<T> {
+  const client = new Client(url).on('error', () => undefined); // the query gets the error too
+  const ended = new Promise((resolve) => client.once('end', resolve));
+  try {
+    await client.connect();
+    return await use(client);
+  } finally {
+    // The driver's end() never returns if the connection has been lost before.
+    await Promise.race([client.end(), ended]);
+  }
 }
 
 export async function threePorts(): Promise<number[]> {
