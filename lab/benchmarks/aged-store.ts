@@ -90,10 +90,13 @@ const coldRead = (title: string, text: string): Step<Contender> => ({
 
 const STEPS = [
   ...Array.from({ length: rounds }, (_, i) => write(i + 1)),
-  coldRead(
-    `${LOOKUPS} cold lookups`,
-    `select sum((select n from item where key >= k order by key limit 1))
-       from (select gen_random_uuid() k from generate_series(1, ${LOOKUPS})) s`,
+  // These take only seconds, so one sample says little. Each reads other pages.
+  ...[1, 2, 3].map((sample) =>
+    coldRead(
+      `${LOOKUPS} cold lookups, sample ${sample}`,
+      `select sum((select n from item where key >= k order by key limit 1))
+         from (select gen_random_uuid() k from generate_series(1, ${LOOKUPS})) s`,
+    ),
   ),
   coldRead('a cold scan', 'select sum(n) from item'),
 ];
