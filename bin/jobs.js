@@ -1,19 +1,22 @@
 #!/usr/bin/env node
 /**
  * npm run bench, soak and test:long: builds, and runs one of the jobs in tiers.js with the further arguments.
- * Without a name, test:long runs all of its jobs, and reports those that failed. --list prints the names.
+ * Without a name, test:long runs all of its jobs, and reports those that failed, and bench runs the headline
+ * benchmark. --list prints the names.
  *
- *   node bin/jobs.js bench|soak|long [NAME [ARGUMENT...] | --list]
+ *   node bin/jobs.js bench|soak|long [[NAME] [ARGUMENT...] | --list]
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import { SetUp, withoutYes } from './set-up.js';
 import { BENCHMARKS, LONG_TIER, SOAKS } from './tiers.js';
 
 const ROOT = path.dirname(import.meta.dirname);
 
 /** Returns the exit status. The test script sets the machine up, builds, and puts PostgreSQL's programs on the PATH. */
-function run({ tests, program, command, env, args = [] }, given) {
+async function run({ tests, program, command, env, args = [], needsSysbench }, given) {
+  if (needsSysbench) await new SetUp('benchmark', withoutYes(given)).prepareSysbench();
   const what = tests ?? ['--run', ...(command ?? [process.execPath, '--import', 'tsx', program])];
   const { status, error } = spawnSync(process.execPath, ['bin/test.js', ...what, ...args, ...given], {
     cwd: ROOT,
@@ -28,16 +31,18 @@ function run({ tests, program, command, env, args = [] }, given) {
   return 1;
 }
 
-const [kind, given, ...args] = process.argv.slice(2);
+const [kind, ...args] = process.argv.slice(2);
 const jobs = { bench: BENCHMARKS, soak: SOAKS, long: LONG_TIER }[kind];
-const name = given ?? (kind === 'bench' ? 'throughput' : undefined);
+const hasName = args[0] === '--list' || args[0]?.startsWith('-') === false;
+const name = kind === 'bench' && !hasName ? 'headline' : args.shift();
 if (name === '--list') console.log(Object.keys(jobs).join('\n'));
-else if (name !== undefined && Object.hasOwn(jobs, name)) process.exitCode = run(jobs[name], args);
+else if (name !== undefined && Object.hasOwn(jobs, name)) process.exitCode = await run(jobs[name], args);
 else if (name === undefined && kind === 'long') {
-  const failed = Object.keys(jobs).filter((one) => {
+  const failed = [];
+  for (const [one, job] of Object.entries(jobs)) {
     console.log(`\n==== ${one}`);
-    return run(jobs[one], []) !== 0;
-  });
+    if ((await run(job, [])) !== 0) failed.push(one);
+  }
   console.log(`\n==== ${failed.length > 0 ? `failed: ${failed.join(', ')}` : 'all parts passed'}`);
   process.exitCode = failed.length > 0 ? 1 : 0;
 } else {

@@ -77,6 +77,14 @@ export class SetUp {
     );
   }
 
+  /** For the benchmarks that run it. */
+  async prepareSysbench() {
+    if (onPath('sysbench') !== null) return;
+    const sysbench = 'there is no sysbench on this machine';
+    if (installCommand({ sysbench: true }) !== null) await this.#install({ sysbench });
+    if (onPath('sysbench') === null) this.fail(sysbench, 'Install it, with its driver for PostgreSQL.');
+  }
+
   /** Each value of `problems` says what is missing, or is false. */
   async #install(problems) {
     const text = Object.values(problems).filter(Boolean).join('; ');

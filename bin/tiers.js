@@ -44,7 +44,7 @@ const isLong = (file) => LONG.includes(file) || file.startsWith('test/e2e/spread
 
 /**
  * A job is a `program` in TypeScript, a list of `tests` for mocha, or another `command`. `env` has defaults
- * for variables, and `args` come before the user's.
+ * for variables, and `args` come before the user's. With `needsSysbench`, the set-up offers to install it.
  */
 const tests = (env, ...names) => ({ env, tests: names.map((name) => `test/${name}.ts`) });
 const THOROUGH = { THOROUGH: '1' };
@@ -87,6 +87,8 @@ export const SOAKS = {
   walk: { program: 'test/walk/soak.ts' },
 };
 
+const HEADLINE = { program: 'lab/benchmarks/headline/run.ts', needsSysbench: true };
+
 /** The third tier. Each day has other seeds for the simulations. */
 export const LONG_TIER = {
   thorough: { env: THOROUGH, tests: ['--tier=all'] },
@@ -107,6 +109,7 @@ export const LONG_TIER = {
   },
   redo: { program: 'test/verify/redo.ts' },
   'wal-coverage': { program: 'test/verify/coverage.ts' },
+  bench: { ...HEADLINE, args: ['--check'] },
   chaos: { program: 'test/chaos/run.ts' },
   'chaos-spread': { program: 'test/chaos/run.ts', args: ['--spread'] },
   hosts: { program: 'test/hosts/run.ts' },
@@ -127,11 +130,14 @@ export const LONG_TIER = {
   ...Object.fromEntries(Object.entries(SOAKS).map(([name, job]) => [`soak-${name}`, job])),
 };
 
-export const BENCHMARKS = Object.fromEntries(
-  `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput upgrade`
-    .split(' ')
-    .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
-);
+export const BENCHMARKS = {
+  headline: HEADLINE,
+  ...Object.fromEntries(
+    `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput upgrade`
+      .split(' ')
+      .map((name) => [name, { program: `lab/benchmarks/${name}.ts`, needsSysbench: name === 'pool' }]),
+  ),
+};
 
 /** Static imports and re-exports, except those of types, and dynamic imports. */
 const IMPORT = /^(?:import|export) (?!type )(?:[^;'=]*? from )?'([^']+)'|\bimport\('([^']+)'\)/gm;

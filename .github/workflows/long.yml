@@ -61,7 +61,10 @@ jobs:
         run: |
           sudo cp -r . /opt/openaurora
           cd /opt/openaurora
-          sudo env "PATH=$RUNNER_TEMP/bin:$RUNNER_TEMP/runtimes/bin:$PATH" npm run test:long -- "$PART" 2>&1 | tee "$RUNNER_TEMP/output.log"
+          # The benchmark's ratios depend on the number of processors, so it gets as many as the published run had.
+          pin=()
+          if [ "$PART" = bench ]; then pin=(taskset -c "0-$(jq '.machine.processors - 1' docs/performance.json)"); fi
+          sudo env "PATH=$RUNNER_TEMP/bin:$RUNNER_TEMP/runtimes/bin:$PATH" "${pin[@]}" npm run test:long -- "$PART" 2>&1 | tee "$RUNNER_TEMP/output.log"
       - uses: actions/upload-artifact@v4
         if: always()
         with:

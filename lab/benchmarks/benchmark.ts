@@ -10,6 +10,8 @@ import { machine } from '../results/machine.js';
 import { LabBench } from '../servers/bench.js';
 import { removeLeftovers } from '../servers/leftovers.js';
 
+export { table } from '../markdown.js';
+
 /** Benchmarks choose their own rounds and times; a load that names no time is a warm-up of 5 s. */
 const PLAN: Plan = { quick: false, rounds: 1, seconds: 5 };
 const INTERRUPTED_STATUS = 130;
@@ -79,13 +81,6 @@ export const secondsText = (ms: number, digits = 2): string => (ms / 1000).toFix
 
 /** Describes the machine. Call it before the measurements, whose own load it would report otherwise. */
 export const describeMachine = (): string => machineText(machine());
-
-/** A Markdown table whose columns, but for the first, are aligned to the right. */
-export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
-  const line = (cells: readonly (string | number)[]): string =>
-    `| ${cells.join(' | ')} |`.replaceAll('  ', ' ');
-  return [line(head), `|---|${'---:|'.repeat(head.length - 1)}`, ...rows.map(line)].join('\n');
-}
 
 export type Goal = readonly [goal: string, isMet: boolean];
 

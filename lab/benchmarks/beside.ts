@@ -1,7 +1,7 @@
 /**
  * npm run bench -- beside: small commits during each kind of bulk work, when the link to the storage nodes has
  * low bandwidth or high latency. A statement is cancelled after SECONDS_EACH (4). LINES ("0.5MB,10MB,20ms": a
- * rate per second, or a delay each way), ROWS (300000). Prints Markdown for docs/PERFORMANCE.md; the exit
+ * rate per second, or a delay each way), ROWS (300000). Prints Markdown; the exit
  * status is 1 if a commit took a second.
  */
 import { setTimeout as sleep } from 'node:timers/promises';

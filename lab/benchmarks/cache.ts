@@ -2,8 +2,7 @@
  * npm run bench -- cache: a compute whose disk holds a part of the database, compared with a PostgreSQL that has
  * all of it on its disk and as much memory: its shared buffers are as large as ours and the cache together,
  * and it reads with direct I/O, bypassing the kernel's cache. Both run, and take turns. SHARE (0.1; of the
- * data), SCALE (40), CLIENTS (8), SECONDS_EACH (10), ROUNDS (3; the median counts). Prints Markdown for
- * docs/PERFORMANCE.md.
+ * data), SCALE (40), CLIENTS (8), SECONDS_EACH (10), ROUNDS (3; the median counts). Prints Markdown.
  */
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';

@@ -23,6 +23,11 @@ export class Comparison {
     this.values.set(title, row.set(system, [...(row.get(system) ?? []), value]));
   }
 
+  /** The values of all rounds, by the figure's title and the system's name. */
+  rounds(): Record<string, Record<string, number[]>> {
+    return Object.fromEntries([...this.values].map(([title, row]) => [title, Object.fromEntries(row)]));
+  }
+
   /** The first system's median, divided by that of `other`; NaN if either has no such figure. */
   ratio(title: string, other: string): number {
     const [ours, theirs] = [this.systems[0]!, other].map(

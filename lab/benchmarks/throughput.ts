@@ -1,5 +1,5 @@
 /**
- * npm run bench: OpenAurora beside plain PostgreSQL, with two synchronous standbys and alone. STEPS
+ * npm run bench -- throughput: pgbench on OpenAurora beside plain PostgreSQL, with two synchronous standbys and alone. STEPS
  * ("tpcb,select,beside,bulk"), SCALE (40), SECONDS_EACH (8), CLIENTS ("1,8,32"), BULK_ROWS (1000000), STANDBYS
  * ("2,0": a PostgreSQL for each number), ROUNDS (3; the median counts). The exit status is 1 if a goal is missed.
  */

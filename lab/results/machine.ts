@@ -28,7 +28,7 @@ const TMPFS = 0x01021994;
 export function machine(directory = os.tmpdir()): Machine {
   const processors = os.cpus();
   return {
-    processors: processors.length,
+    processors: os.availableParallelism(),
     processor: processors[0]?.model ?? 'unknown',
     memoryBytes: os.totalmem(),
     system: `${os.type()} ${os.release()}`,

@@ -8,10 +8,11 @@ import type { Address } from './fault-net.js';
 import { diskBytes, newInstance, SHARED_SETTINGS, standbyOf, type Instance } from './postgres-instance.js';
 import { postgresMs } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
-import { untilIdle } from './waiting.js';
+import { until, untilIdle } from './waiting.js';
 
 const PORT = 5432;
 const USER = 'postgres';
+const RECONNECT_MS = 60_000;
 const LOOPBACK = '127.0.0.1';
 /** The pg_hba.conf of a primary that listens on TCP, which is for standbys only. */
 const STANDBYS_OVER_TCP = `local all all trust\nhost replication all ${LOOPBACK}/32 trust\n`;
@@ -97,6 +98,16 @@ export class PlainPostgres implements Server {
     await this.sessions.end();
     await this.primary.stop();
     await this.startPrimary({ ...this.options.settings, ...settings });
+  }
+
+  /** Waits until all standbys stream again after a restart. A commit would wait for them meanwhile. */
+  async standbysConnected(): Promise<void> {
+    const streaming = `select from pg_stat_replication where state = 'streaming'`;
+    await until(async () => (await sql(this, streaming)).length === this.standbys.size, {
+      failure: 'a standby is not connected',
+      timeoutMs: RECONNECT_MS,
+      signal: this.signal,
+    });
   }
 
   async addReader(query: string): Promise<Reader> {

@@ -8,11 +8,12 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
+import { findPostgres } from '../../src/compute/postgres/install.js';
 import { errorMessage } from '../../src/engine/errors.js';
 import { ownRelease } from '../../src/engine/package-root.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
-import { missingLine } from './transcript.js';
+import { missingLine, runTranscript } from './transcript.js';
 import {
   auroraOf,
   followPage,
@@ -21,6 +22,7 @@ import {
   releaseOf,
   ROOT,
   sqliteWithoutCompiling,
+  stopIfRunning,
 } from './user.js';
 
 const run = promisify(execFile);
@@ -109,6 +111,7 @@ describe('installed by npm', function () {
     // As the quick start leaves it. That builds the clone, so only versions.ts runs it.
     await auroraOf(user, 'initdb', '-D', 'aurora-data', '-p', String(await freePort()));
     await auroraOf(user, 'start', '-D', 'aurora-data');
+    await auroraOf({ ...user, env: { ...user.env, AURORA_HOME: 'aurora-data' } }, 'createdb', 'mydb');
     await followPage(user, await fs.readFile(path.join(ROOT, 'README.md'), 'utf8'), 'aurora-data');
   });
 
@@ -117,6 +120,32 @@ describe('installed by npm', function () {
     let page = await fs.readFile(path.join(ROOT, 'docs/TUTORIAL.md'), 'utf8');
     for (const port of [/\b5544\b/g, /\b5545\b/g]) page = page.replace(port, String(await freePort()));
     await followPage(user, page, 'aurora-tutorial');
+  });
+
+  /** The guide's section under this heading. */
+  async function guide(heading: string): Promise<string> {
+    const sections = (await fs.readFile(path.join(ROOT, 'docs/GUIDE.md'), 'utf8')).split(/^## /m);
+    return sections.find((section) => section.startsWith(`${heading}\n`))!;
+  }
+
+  it("the guide's line points PostgreSQL's own createdb and psql at a cluster", async () => {
+    const { bindir } = await findPostgres();
+    const shell = await ordinaryUser(path.join(dir, 'plain'), [bin, NODE_BIN, bindir, '/usr/bin', '/bin']);
+    // Neither the directory, nor the port, nor the role is one that those programs would find by themselves.
+    const user = { ...shell, env: { ...shell.env, AURORA_HOME: 'my data' } };
+    await auroraOf(user, 'initdb', '--storage-nodes=1', '-U', 'owner', '-p', String(await freePort()));
+    try {
+      await auroraOf(user, 'start');
+      assert.equal(await runTranscript(await guide('Connect'), user), 3);
+    } finally {
+      await stopIfRunning(user, 'my data');
+    }
+  });
+
+  thorough("the guide's six copies commit without a zone", async () => {
+    const user = await ordinaryUser(path.join(dir, 'six'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    const page = (await guide("Aurora's own layout")).replace('5544', String(await freePort()));
+    await followPage(user, page, 'aurora-six', 6);
   });
 
   it('a page that shows other output than is printed would fail', () => {

@@ -107,3 +107,28 @@ for (const script of ['quickstart.js', 'test.js'])
       assert.deepEqual([status, calls()], [1, '']);
     });
   });
+
+describe('npm run bench without sysbench', function () {
+  this.timeout(60_000);
+
+  it('gives a user without a terminal the line that installs it', function () {
+    if (installCommand({ sysbench: true }) === null) this.skip(); // no command is known for this system
+    const dir = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-set-up-'));
+    try {
+      fs.chmodSync(dir, 0o755);
+      const sources = ['machine.js', 'platform.js'].map((name) => `src/compute/postgres/${name}`);
+      for (const name of ['bin', 'package.json', 'package-lock.json', ...sources])
+        fs.cpSync(path.join(ROOT, name), path.join(dir, name), { recursive: true, dereference: true });
+      const { status, stderr } = spawnSync(process.execPath, ['bin/jobs.js', 'bench', '--check'], {
+        cwd: dir,
+        env: { PATH: dir },
+        encoding: 'utf8',
+        ...(IS_ROOT ? { uid: NOBODY, gid: NOBODY } : {}),
+      });
+      assert.match(stderr, /there is no sysbench.*\n.*hint: Run this.*\n {4}.* sysbench/);
+      assert.equal(status, 1);
+    } finally {
+      fs.rmSync(dir, { recursive: true });
+    }
+  });
+});

@@ -63,11 +63,11 @@ export async function releaseOf(user: Shell): Promise<string> {
 }
 
 /** Runs a page of the manual that has its cluster in `dir`, and checks that it removes the cluster. */
-export async function followPage(user: Shell, page: string, dir: string): Promise<void> {
+export async function followPage(user: Shell, page: string, dir: string, commandsMin = 11): Promise<void> {
   // A branch's path may be too long for its sockets, which then go into the temporary directory.
   const env = { ...user.env, TMPDIR: user.cwd };
   try {
-    assert.ok((await runTranscript(page, { ...user, env })) > 10, 'the commands are found');
+    assert.ok((await runTranscript(page, { ...user, env })) >= commandsMin, 'the commands are found');
     assert.ok(!existsSync(path.join(user.cwd, dir)));
   } finally {
     await stopIfRunning(user, dir);

@@ -3,7 +3,7 @@
  * largest table at the same time, with a kill every other minute. After each part the balances must agree, and the disk
  * is watched all the time. Then it does the same in turns with PostgreSQL, which has all of it on its disk and as much
  * memory, as in bench -- cache: once with two synchronous standbys, and once alone. MINUTES (10; of the
- * part with kills), SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown for docs/PERFORMANCE.md.
+ * part with kills), SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown.
  */
 import { numberSetting, onBench, print, say, table } from '../../lab/benchmarks/benchmark.js';
 import { load, pgbench } from '../../lab/servers/pgbench.js';

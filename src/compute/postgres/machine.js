@@ -260,7 +260,7 @@ const FAMILIES = [
 
 /**
  * `addonTools`: the programs with which npm compiles a package's native part.
- * @typedef {{ postgres?: boolean, major?: number, compiler?: boolean, addonTools?: boolean }} Missing
+ * @typedef {{ postgres?: boolean, major?: number, compiler?: boolean, addonTools?: boolean, sysbench?: boolean }} Missing
  */
 
 /**
@@ -270,7 +270,7 @@ const FAMILIES = [
  * @param {System} system
  */
 export function installCommand(
-  { postgres, major = MAJOR, compiler, addonTools },
+  { postgres, major = MAJOR, compiler, addonTools, sysbench },
   { release, arch, sudo, hasBrew, lacks } = thisSystem(),
 ) {
   const ids = `${release['ID']} ${release['ID_LIKE']}`.split(' ');
@@ -282,6 +282,7 @@ export function installCommand(
   const tools = [
     ...(compiler && family ? [family.compiler] : []),
     ...(addonTools && family ? [family.addonTools] : []),
+    ...(sysbench && family ? ['sysbench'] : []),
     ...(postgres && !packages && !usesBrew ? lacks : []),
   ];
   const asRoot = [

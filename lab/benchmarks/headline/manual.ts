@@ -1,0 +1,204 @@
+/**
+ * The parts of the manual that come from the headline benchmark's results. A page holds each between the lines
+ * <!--NAME--> and <!--/NAME-->.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { table } from '../../markdown.js';
+import { drawChart } from '../../report/draw.js';
+import type { Spread } from '../../report/spread.js';
+import {
+  ALONE,
+  OTHERS,
+  OURS,
+  readResults,
+  speedRatio,
+  spreadFor,
+  STANDBYS,
+  STATEMENTS,
+  TRANSACTIONS,
+  WORKLOADS,
+  type Part,
+  type Results,
+  type Workload,
+} from './results.js';
+
+type Block = 'summary' | 'run' | 'elapsed' | 'processors';
+
+const PAGES: Readonly<Record<string, readonly Block[]>> = {
+  'README.md': ['summary'],
+  'docs/PERFORMANCE.md': ['run', 'elapsed', 'processors'],
+};
+const CHART = 'docs/performance.svg';
+const SYSTEMS = [OURS, ...OTHERS];
+const GIB = 1024 ** 3;
+const ROWS_PER_SCALE = 100_000;
+
+const TITLES: Readonly<Record<Workload, string>> = {
+  'read-only': 'sysbench read-only',
+  'write-only': 'sysbench write-only',
+  'read-write': 'sysbench read-write',
+  'one client': "one client's commit",
+  load: 'bulk load',
+  'cold scan': 'cold scan',
+  'warm scan': 'scan after a restart',
+  'cold lookups': 'cold lookups',
+  update: 'bulk update',
+  copy: 'a branch, or a copy of the database',
+  wake: 'wake of a sleeping compute, or a start',
+  failover: 'failover',
+};
+const IN_SUMMARY: readonly Workload[] = [
+  'read-only',
+  'write-only',
+  'read-write',
+  'one client',
+  'load',
+  'cold scan',
+  'copy',
+  'wake',
+  'failover',
+];
+
+/** Two significant digits, or three from 100 on: rounds differ by more. */
+function digits(value: number): string {
+  const count = value >= 100 ? 3 : 2;
+  return value.toLocaleString('en-US', { minimumSignificantDigits: count, maximumSignificantDigits: count });
+}
+
+const isForTransaction = (workload: Workload): boolean => TRANSACTIONS.some((one) => one === workload);
+
+/** Converts milliseconds to the unit in which the manual shows the workload's times. */
+const timeUnit = (workload: Workload): [name: string, convert: (ms: number) => number] =>
+  isForTransaction(workload) ? ['ms', (ms) => ms] : ['s', (ms) => ms / 1000];
+
+/** The median of the elapsed time, or of the rate of several clients, and the range of the rounds. */
+function elapsedText(
+  results: Results,
+  workload: Workload,
+  system: string,
+): [median: string, range: string] | null {
+  const spread = spreadFor(results, workload, 'elapsed', system);
+  if (!spread) return null;
+  const isRate = isForTransaction(workload) && workload !== 'one client';
+  const [unit, convert] = isRate ? ['tps', (ms: number): number => 1000 / ms] : timeUnit(workload);
+  const range = [spread.low, spread.high].map(convert).sort((a, b) => a - b);
+  return [`${digits(convert(spread.median))} ${unit}`, range.map(digits).join('–')];
+}
+
+function elapsedTable(results: Results): string {
+  const row = (workload: Workload): string[] => [
+    TITLES[workload],
+    ...SYSTEMS.map((system) => elapsedText(results, workload, system)).map((text) =>
+      text ? `${text[0]} (${text[1]})` : '',
+    ),
+    ...OTHERS.map((other) => speedRatio(results, workload, OURS, other)).map((ratio) =>
+      ratio ? digits(ratio.median) : '',
+    ),
+  ];
+  return table(['', ...SYSTEMS, 'Speed to standbys', 'Speed to alone'], WORKLOADS.map(row));
+}
+
+function processorTable(results: Results): string {
+  const row = (workload: Workload): string[] => {
+    const [unit, convert] = timeUnit(workload);
+    const cell = (system: string, ...parts: Part[]): string =>
+      parts
+        .flatMap((part) => spreadFor(results, workload, part, system) ?? [])
+        .map(({ median }) => convert(median).toFixed(2))
+        .join(', ');
+    const copies = ['copy 1', 'copy 2', 'copy 3'] as const;
+    return [
+      `${TITLES[workload]}, ${unit}`,
+      ...[OURS, STANDBYS].flatMap((system) => [cell(system, 'compute'), cell(system, ...copies)]),
+      cell(ALONE, 'compute'),
+    ];
+  };
+  return table(
+    ['', 'Compute', 'Each storage node', "PostgreSQL's primary", 'Each standby', ALONE],
+    [...TRANSACTIONS, ...STATEMENTS].map(row),
+  );
+}
+
+function runText({
+  date,
+  release,
+  postgres,
+  sysbench,
+  machine,
+  size,
+  clients,
+  sharedBuffers,
+  tookSeconds,
+}: Results): string {
+  const count = (value: number): string => value.toLocaleString('en-US');
+  return [
+    `- **Run:** ${date}, OpenAurora ${release}, PostgreSQL ${postgres}, Node.js ${machine.node}, ${sysbench}; ${Math.ceil(tookSeconds / 60)} minutes.`,
+    `- **Machine:** ${machine.processors} processors (${machine.processor}), ${Math.round(machine.memoryBytes / GIB)} GiB, ${machine.fileSystem}, on which a sync takes ${digits(machine.syncMs)} ms. ` +
+      `The load average at the start was ${machine.load.toFixed(1)}.`,
+    `- **Size:** sysbench has ${count(size.rows)} rows and ${clients} clients, for ${size.seconds} s at a time. The bulk table has ${count(size.scale * ROWS_PER_SCALE)} rows. ` +
+      `Shared buffers are ${sharedBuffers}. Rounds: ${size.rounds}.`,
+  ].join('\n');
+}
+
+function summary(results: Results): string {
+  const { machine, size } = results;
+  const row = (workload: Workload): string[] => [
+    TITLES[workload],
+    ...SYSTEMS.map((system) => elapsedText(results, workload, system)?.[0] ?? ''),
+  ];
+  const heading = `${machine.processors} processors, load average ${machine.load.toFixed(1)}, ${size.rows.toLocaleString('en-US')} rows for sysbench`;
+  return table([heading, ...SYSTEMS], IN_SUMMARY.map(row));
+}
+
+export const blocksOf = (results: Results): Record<Block, string> => ({
+  summary: summary(results),
+  run: runText(results),
+  elapsed: elapsedTable(results),
+  processors: processorTable(results),
+});
+
+function chart(results: Results): string {
+  const point = (system: string, x: Workload): Spread & { x: string } => ({
+    x,
+    ...speedRatio(results, x, system, ALONE)!,
+  });
+  const svg = drawChart({
+    title: 'Speed beside PostgreSQL alone, whose speed is 1',
+    kind: 'bars',
+    x: { title: 'Workload', isLog: false },
+    y: { title: 'Speed (higher is better)', isLog: false },
+    series: [OURS, STANDBYS].map((name) => ({
+      name,
+      points: [...TRANSACTIONS, ...STATEMENTS].map((workload) => point(name, workload)),
+    })),
+  });
+  // ECharts numbers its names through all charts of a process.
+  const names = [...new Set(svg.match(/\bzr\d+-[a-z-]+\d+/g))];
+  return `${svg.replace(/\bzr\d+-[a-z-]+\d+/g, (name) => `n${names.indexOf(name)}`)}\n`;
+}
+
+/** Returns what the pages and the chart must contain for these results, by their paths from `root`. */
+export function manualFor(root: string, results: Results): Record<string, string> {
+  const blocks = blocksOf(results);
+  const page = (file: string, names: readonly Block[]): string =>
+    names.reduce(
+      (text, name) => {
+        const place = new RegExp(`^<!--${name}-->\\n.*?^<!--/${name}-->$`, 'ms');
+        if (!place.test(text)) throw new Error(`${file} lacks the lines <!--${name}--> and <!--/${name}-->`);
+        return text.replace(place, () => `<!--${name}-->\n\n${blocks[name]}\n\n<!--/${name}-->`);
+      },
+      readFileSync(path.join(root, file), 'utf8'),
+    );
+  return {
+    ...Object.fromEntries(Object.entries(PAGES).map(([file, names]) => [file, page(file, names)])),
+    [CHART]: chart(results),
+  };
+}
+
+/** Writes the pages and the chart from the results' file, and returns their paths. */
+export function publish(root: string): string[] {
+  const files = Object.entries(manualFor(root, readResults(root)));
+  for (const [file, text] of files) writeFileSync(path.join(root, file), text);
+  return files.map(([file]) => file);
+}

@@ -1,0 +1,104 @@
+/** The results of the headline benchmark: their file, and the ratios that the manual shows and the nightly run checks. */
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { areApart, spreadOf, type Spread } from '../../report/spread.js';
+import type { Machine } from '../../results/machine.js';
+
+/** From the package's root. */
+export const RESULTS_FILE = 'docs/performance.json';
+
+export const OURS = 'OpenAurora';
+export const STANDBYS = 'PostgreSQL with two standbys';
+export const ALONE = 'PostgreSQL alone';
+export const OTHERS = [STANDBYS, ALONE] as const;
+
+/** Their figures are for one transaction. */
+export const TRANSACTIONS = ['read-only', 'write-only', 'read-write', 'one client'] as const;
+export const STATEMENTS = ['load', 'cold scan', 'warm scan', 'cold lookups', 'update'] as const;
+/** These have an elapsed time only. */
+export const OPERATIONS = ['copy', 'wake', 'failover'] as const;
+export const WORKLOADS = [...TRANSACTIONS, ...STATEMENTS, ...OPERATIONS];
+export type Workload = (typeof WORKLOADS)[number];
+
+/** Elapsed time, or processor time. In each round, the copies are numbered from the busiest one. */
+export type Part = 'elapsed' | 'compute' | `copy ${number}`;
+export const figureName = (workload: Workload, part: Part): string => `${workload}: ${part}`;
+
+export interface Size {
+  /** Of sysbench's table. */
+  readonly rows: number;
+  /** Of each load of sysbench's. */
+  readonly seconds: number;
+  /** Of pgbench's tables. */
+  readonly scale: number;
+  readonly rounds: number;
+}
+
+export interface Results {
+  readonly date: string;
+  readonly release: string;
+  readonly postgres: string;
+  readonly sysbench: string;
+  readonly machine: Machine;
+  readonly size: Size;
+  readonly clients: number;
+  readonly sharedBuffers: string;
+  readonly tookSeconds: number;
+  /** The milliseconds of each round, by `figureName` and by system. */
+  readonly figures: Readonly<Record<string, Readonly<Record<string, readonly number[]>>>>;
+}
+
+export const readResults = (root: string): Results =>
+  JSON.parse(readFileSync(path.join(root, RESULTS_FILE), 'utf8')) as Results;
+
+/** With four digits of each measurement, and the rounds of a figure on one line. */
+export function resultsText(results: Results): string {
+  const rounded = (_: string, value: unknown): unknown =>
+    typeof value === 'number' && !Number.isInteger(value) ? Number(value.toPrecision(4)) : value;
+  const text = JSON.stringify(results, rounded, 2);
+  return `${text.replace(/\[\n[^\]]*\]/g, (list) => list.replace(/\s+/g, '').replaceAll(',', ', '))}\n`;
+}
+
+/** Null if the system has no such figure. */
+export function spreadFor(results: Results, workload: Workload, part: Part, system: string): Spread | null {
+  const rounds = results.figures[figureName(workload, part)]?.[system];
+  return rounds ? spreadOf(rounds) : null;
+}
+
+/**
+ * The speed of `system` as a multiple of that of `other`: the ratio of their median times, and the range of the
+ * ratios within each round. Null if one of them has no such figure.
+ */
+export function speedRatio(
+  results: Results,
+  workload: Workload,
+  system: string,
+  other: string,
+): Spread | null {
+  const { [system]: own, [other]: theirs } = results.figures[figureName(workload, 'elapsed')] ?? {};
+  if (!own || !theirs) return null;
+  return {
+    ...spreadOf(own.map((ms, round) => theirs[round]! / ms)),
+    median: spreadOf(theirs).median / spreadOf(own).median,
+  };
+}
+
+/** Runs of one build on a shared machine differ by a fifth and more. */
+const KEPT_SHARE = 2 / 3;
+
+/**
+ * Describes each ratio that has clearly fallen: by over a third, and in every round below all published rounds. A
+ * ratio that is no longer measured counts too.
+ */
+export function fallenRatios(published: Results, now: Results): string[] {
+  return WORKLOADS.flatMap((workload) =>
+    OTHERS.flatMap((other) => {
+      const [was, is] = [published, now].map((results) => speedRatio(results, workload, OURS, other));
+      if (!was || (is && !(is.median < KEPT_SHARE * was.median && areApart(was, is)))) return [];
+      const text = is?.median.toPrecision(2) ?? 'not measured';
+      return [
+        `${workload}, against ${other}: ${text}, where the published run has ${was.median.toPrecision(2)}`,
+      ];
+    }),
+  );
+}

@@ -1,0 +1,102 @@
+/** The manual's figures are those of the committed run, and the nightly check tells a fallen ratio from noise. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { blocksOf, manualFor } from '../../lab/benchmarks/headline/manual.js';
+import {
+  ALONE,
+  fallenRatios,
+  OURS,
+  readResults,
+  STANDBYS,
+  type Results,
+} from '../../lab/benchmarks/headline/results.js';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
+
+describe('the headline benchmark', function () {
+  this.timeout(60_000);
+  const committed = readResults(ROOT);
+
+  it('is what the README, PERFORMANCE and the chart show', () => {
+    const files = Object.entries(manualFor(ROOT, committed));
+    assert.equal(files.length, 3);
+    for (const [file, text] of files)
+      assert.ok(read(file) === text, `${file} is out of date: run node bin/make-performance.js`);
+  });
+
+  it('is the only source of times, rates and sizes on those pages', () => {
+    for (const file of ['README.md', 'docs/PERFORMANCE.md']) {
+      const prose = read(file).replace(/^<!--(\w+)-->$.*?^<!--\/\1-->$/gms, '');
+      assert.deepEqual(prose.match(/\d ?(?:[mµ]?s|tps|times|[kMG]i?B|%)(?!\w)/g), null, file);
+    }
+  });
+
+  it('shows rates, times and ratios of speeds from the milliseconds', () => {
+    const figures = {
+      'write-only: elapsed': {
+        [OURS]: [0.5, 1, 0.4],
+        [STANDBYS]: [0.25, 0.25, 0.25],
+        [ALONE]: [0.1, 0.1, 0.1],
+      },
+      'load: elapsed': { [OURS]: [8000], [STANDBYS]: [4000], [ALONE]: [2000] },
+      'load: compute': { [OURS]: [1500], [STANDBYS]: [1200], [ALONE]: [1100] },
+      'load: copy 1': { [OURS]: [3300], [STANDBYS]: [700] },
+      'load: copy 2': { [OURS]: [3200], [STANDBYS]: [600] },
+      'load: copy 3': { [OURS]: [3100] },
+    };
+    const { summary, elapsed, processors } = blocksOf({ ...committed, figures });
+    const row = (table: string, title: string): string[] =>
+      table
+        .split('\n')
+        .find((line) => line.includes(title))!
+        .split('|')
+        .slice(2, -1)
+        .map((cell) => cell.trim());
+    assert.deepEqual(row(summary, 'bulk load'), ['8.0 s', '4.0 s', '2.0 s']);
+    assert.deepEqual(row(elapsed, 'write-only'), [
+      '2,000 tps (1,000–2,500)',
+      '4,000 tps (4,000–4,000)',
+      '10,000 tps (10,000–10,000)',
+      '0.50',
+      '0.20',
+    ]);
+    assert.deepEqual(row(processors, 'bulk load, s'), [
+      '1.50',
+      '3.30, 3.20, 3.10',
+      '1.20',
+      '0.70, 0.60',
+      '1.10',
+    ]);
+  });
+
+  describe('checked against a published run', () => {
+    const run = (ours: number[], theirs = [100, 100, 100]): Results => ({
+      ...committed,
+      figures: { 'load: elapsed': { [OURS]: ours, [ALONE]: theirs } },
+    });
+    const published = run([190, 200, 210]);
+
+    it('fails if a ratio has fallen by over a third in all rounds', () => {
+      assert.deepEqual(fallenRatios(published, run([390, 400, 410])), [
+        'load, against PostgreSQL alone: 0.25, where the published run has 0.50',
+      ]);
+    });
+
+    it('fails if a ratio is no longer measured', () => {
+      assert.match(fallenRatios(published, { ...committed, figures: {} }).join(), /^load.*not measured/);
+    });
+
+    it('passes on a slower machine, with a small loss or a gain, and if the rounds overlap', () => {
+      assert.deepEqual(fallenRatios(committed, committed), []);
+      for (const now of [
+        run([570, 600, 630], [300, 300, 300]),
+        run([270, 280, 290]),
+        run([50, 50, 50]),
+        run([200, 400, 400]),
+      ])
+        assert.deepEqual(fallenRatios(published, now), []);
+    });
+  });
+});
