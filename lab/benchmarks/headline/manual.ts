@@ -41,11 +41,11 @@ const TITLES: Readonly<Record<Workload, string>> = {
   'one client': "one client's commit",
   load: 'bulk load',
   'cold scan': 'cold scan',
-  'warm scan': 'scan after a restart',
+  'warm scan': 'warm scan',
   'cold lookups': 'cold lookups',
   update: 'bulk update',
-  copy: 'a branch, or a copy of the database',
-  wake: 'wake of a sleeping compute, or a start',
+  copy: 'branch, or database copy',
+  wake: 'wake of a sleeping compute, or start',
   failover: 'failover',
 };
 const IN_SUMMARY: readonly Workload[] = [
