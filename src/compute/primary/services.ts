@@ -97,7 +97,7 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     use: new FeatureUse(contents.frame.files, BLOCKS_FEATURE, context.features),
   });
   onFailure(() => blocks.close());
-  await untilStopped(restoreSpaceMaps(context, dirs, beginning, directories, blocks), stop);
+  await untilStopped(restoreSpaceMaps(context, dirs, beginning, directories, blocks, stop), stop);
 
   directories.makeAhead(source.firstFiles);
   return { source, agent, cache, blocks, oldLog };
@@ -173,6 +173,7 @@ async function restoreSpaceMaps(
   { point, contents, freed, freedIsEnough }: Beginning,
   directories: DatabaseDirectories,
   blocks: UnloggedBlocks,
+  stop: AbortSignal | undefined,
 ): Promise<void> {
   freedIsEnough(); // PostgreSQL waits for nothing else now
   try {
@@ -187,6 +188,8 @@ async function restoreSpaceMaps(
     };
     for (const { file, blocks: numbers } of await mapFreedSpace(dir, await freed)) blocks.add(file, numbers);
   } catch (err) {
-    log.warn({ err: errorMessage(err) }, 'free space maps lack the space that was freed before the crash');
+    // A stop does not wait for this, and removes the directory.
+    if (!stop?.aborted)
+      log.warn({ err: errorMessage(err) }, 'free space maps lack the space that was freed before the crash');
   }
 }

@@ -1,7 +1,7 @@
 /** The shipper receives WAL from the primary's PostgreSQL, and reports back how far it is committed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { ReplicationClient, type ReplicationOptions } from '../replication/client.js';
@@ -208,7 +208,9 @@ export class Shipper {
         await sleep(STREAMING_MS);
       }
     } catch (err) {
-      if (isCurrent())
+      if (isDbError(err, 'COMPUTE_STOPPED'))
+        log.debug('no answer in time: the WAL stream counts as caught up');
+      else if (isCurrent())
         log.info({ err: errorMessage(err) }, 'could not ask PostgreSQL whether the WAL stream has caught up');
     }
     if (!isCurrent()) return;
