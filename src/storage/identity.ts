@@ -212,6 +212,22 @@ export class Identity {
     return identity;
   }
 
+  /** Returns the members that a node knows, without opening its identity; undefined if it has none that can be read. */
+  static membershipIn(dir: string): IdentityRecord['membership'] {
+    const file = path.join(dir, IDENTITY_FILE);
+    if (!isCreated(file)) return undefined;
+    let db: Database.Database | undefined;
+    try {
+      db = openDatabase(file);
+      const value = db.prepare<[], string>("SELECT value FROM identity WHERE key = 'record'").pluck().get();
+      return (JSON.parse(value ?? '{}') as Partial<IdentityRecord>).membership;
+    } catch {
+      return undefined; // the node reports the damage when it starts
+    } finally {
+      db?.close();
+    }
+  }
+
   record(): IdentityRecord {
     return this.read<IdentityRecord>('record');
   }

@@ -165,9 +165,9 @@ class Project {
   }
 
   /** Replaces one container after the other, with the manual's command. */
-  roll(): Promise<void> {
+  roll(order = SERVICES.toReversed()): Promise<void> {
     return whileWriting(GATEWAYS, async () => {
-      for (const service of SERVICES.toReversed()) {
+      for (const service of order) {
         await this.compose(`up --detach --force-recreate ${service}`);
         await this.ready(service);
       }
@@ -216,9 +216,9 @@ describe('a Compose file with MEMBER_* variables', function () {
     await project.whole();
   });
 
-  it('is replaced by the shipped one, container by container', async () => {
+  it('is replaced by the shipped one, container by container, beginning with the first', async () => {
     await project.install();
-    await project.roll();
+    await project.roll(SERVICES);
     await project.whole();
   });
 });

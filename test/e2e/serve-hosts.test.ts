@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { PASSWORD } from '../hosts/cluster.js';
@@ -70,6 +71,16 @@ describe('aurora serve on three hosts', function () {
     assert.equal(await served.signal(1, 'SIGTERM'), 0);
     execFileSync('cp', ['-a', directory(1), snapshot()]);
     for (const host of MEMBERS) served.start(host);
+    await served.ready(...MEMBERS);
+    // Its directory has not heard of the others, and they do not answer as peers: so it is when tokens are given up.
+    await served.powerOff(1);
+    assert.equal(
+      Cluster.use(directory(1), ({ manifest }) => manifest.storageNodes.length),
+      1,
+    );
+    served.hosts.export(1, { AURORA_SECRET: `not ${SECRET}` });
+    served.start(1);
+    served.hosts.export(1, { AURORA_SECRET: SECRET });
     await served.ready(...MEMBERS);
     volume = await served.assertOneCluster();
     await write(3);

@@ -9,12 +9,13 @@ import type { Invitation } from '../../cluster/hosts/join/token.js';
 import type { Network } from '../../cluster/network.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
+import { Identity } from '../../storage/identity.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../pause.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
 import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
-import type { Peers } from './peers.js';
+import type { PeerMembers, Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
 import { TokenFiles } from './token-files.js';
 
@@ -51,7 +52,8 @@ export class Forming {
 
   /** Throws the stop's reason, and what createCluster throws. */
   async run(): Promise<void> {
-    const { say, onWait, stop } = this.options;
+    const { settings, peers, hasCluster, say, onWait, stop } = this.options;
+    if (peers && hasCluster) adoptFromOwnNodes(settings.root);
     const sayOnce = withoutRepeats(say);
     for (let outcome = await this.round(); outcome !== 'formed'; outcome = await this.round()) {
       stop.throwIfAborted();
@@ -186,14 +188,31 @@ export class Forming {
     const { settings, say, stop } = this.options;
     const members = await orProblem(peers.askMembers(peer, stop));
     if (typeof members === 'string') return { reason: `${peer} ${members}` };
-    const configuration = parseConfiguration(members.configuration);
-    Cluster.use(settings.root, ({ layout, manifest: { stored } }) => {
-      adoptDocument(layout, stored, { configuration, retired: members.retired, replacing: {}, homes: {} });
-      stored.setSettled(Math.min(members.settled, stored.membership.generation));
-    });
-    say(`${peer} knows newer members: generation ${configuration.generation}`);
+    adopt(settings.root, members);
+    say(`${peer} knows newer members: generation ${members.configuration.generation}`);
     return { reason: null };
   }
+}
+
+/**
+ * Hosts that join change the members on the storage nodes, and this directory learns of it only from a later command.
+ * Until then the host would take itself for the only voter, and wait for peers that may not run `aurora serve` yet.
+ */
+function adoptFromOwnNodes(root: string): void {
+  for (const { dir } of Cluster.use(root, ({ manifest }) => manifest.stored.storageNodes)) {
+    const known = dir === '' ? undefined : Identity.membershipIn(dir);
+    if (known) adopt(root, { ...known, retired: [] });
+  }
+}
+
+function adopt(root: string, { settled, retired, ...members }: PeerMembers): void {
+  const configuration = parseConfiguration(members.configuration);
+  Cluster.use(root, ({ layout, manifest: { stored } }) => {
+    const { generation, replacing = {} } = stored.membership;
+    if (configuration.generation <= generation) return;
+    adoptDocument(layout, stored, { configuration, retired, replacing, homes: {} });
+    stored.setSettled(Math.min(settled, configuration.generation));
+  });
 }
 
 async function orProblem<T extends object>(answer: Promise<T>): Promise<T | string> {
