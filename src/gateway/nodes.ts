@@ -59,7 +59,7 @@ interface Answer {
   readonly via: StorageClient;
   /** Answers on this connection so far. */
   readonly count: number;
-  /** The node is no learner, and neither main nor a branch is being rebuilt. */
+  /** The node is no learner, and neither main, a branch nor its share of the pages is being rebuilt. */
   readonly isWhole: boolean;
   /** The node knows a placement, so it needs no vote to be of use. */
   readonly isSpread: boolean;
@@ -283,11 +283,11 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
       if (count % MEMBERS_EVERY === 0) {
         const committed = Math.max(0, ...[...this.answers.values()].map((answer) => answer.commitLsn));
         const status = await client.status(ANSWER_MS);
-        const { membership, mainBranch, voter, rebuild } = status;
+        const { membership, mainBranch, voter, rebuild, branchesToCopy, lacksVoteIn, moves } = status;
         // At a connection's first status the other nodes may not have answered yet.
         hasCaughtUp = count > 0 && status.scl >= committed;
         commitLsn = status.commitLsn;
-        isWhole = voter && rebuild === null && !status.branchesToCopy;
+        isWhole = voter && rebuild === null && !branchesToCopy && !lacksVoteIn && !moves?.isRefilling;
         isSpread = status.placementVersion !== undefined;
         const { configuration } = membership;
         if (configuration && configuration.generation > (this.configuration?.generation ?? 0)) {

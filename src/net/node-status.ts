@@ -81,6 +81,8 @@ export interface NodeStatus {
   branches?: string;
   /** The number of branches that it is still copying from its peers; absent if there are none. */
   branchesToCopy?: number | undefined;
+  /** The volumes in which it has lost its memory, and does not vote again yet; absent if there are none. */
+  lacksVoteIn?: readonly string[] | undefined;
   /** The groups of pages that it holds of this volume. Absent if it holds every page. */
   holdings?: HeldGroups;
   /** The groups that it copied after `gcLsn`, and lacks the earlier history of. Absent if there are none. */
@@ -140,6 +142,8 @@ export interface MoveStatus {
   bytesPerSecond: number;
   /** Bytes of page images received from peers since the process started. */
   copiedBytes: number;
+  /** Since its start it has lacked groups of its own that have too few copies, as after the loss of its disk. */
+  isRefilling?: true;
   /** What it is waiting for, in words. */
   waitingFor: string | null;
   lastError: string | null;

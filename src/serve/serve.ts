@@ -5,7 +5,6 @@ import { whileServing } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/directory/new-directory.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
-import { awaitsBranchVotes, regainBranchVotes } from './forming/branch-votes.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
 import { Forming } from './forming/form.js';
 import { Peers } from './forming/peers.js';
@@ -172,12 +171,6 @@ export class Host {
           stop,
         }),
       );
-    if (awaitsBranchVotes(root)) {
-      this.obstacle = "this host's copies of the branches do not count yet";
-      this.systemd.started('rebuilding the branches');
-      await regainBranchVotes(root, say, stop);
-      stop.throwIfAborted();
-    }
     this.obstacle = null;
     this.systemd.started('running');
     say('started');

@@ -36,6 +36,8 @@ export interface BranchRow {
    * True while the pages of this node's copy are being rebuilt. The node's next start resumes the rebuild.
    */
   readonly inRepair?: boolean;
+  /** Volume.lacksVote, for use while this node's copy is closed (node/volumes/missing-votes.ts). */
+  readonly lacksVote?: true | undefined;
   /**
    * The groups of pages that this node's copy holds, for use while it is closed (node/placement/inventory.ts).
    * Absent: every page. Null: not known.
@@ -76,7 +78,7 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
-    .map(({ inRepair: _, holdings: __, scrubbedMs: ___, ...row }) => ({
+    .map(({ inRepair: _, holdings: __, scrubbedMs: ___, lacksVote: ____, ...row }) => ({
       ...row,
       shares: false,
       state: isGone(row) ? 'dropped' : 'ready',

@@ -27,7 +27,7 @@ describe("a gateway's own storage node", () => {
     nodes['configuration'] = withOwn({ host: 'here', voter: true });
     let computes: KnownCompute[] = [];
     const ends = { '1': 100, '2': 900, '3': 900 };
-    const known: { placementVersion?: number; branchesToCopy?: number } = {};
+    const known: Record<string, unknown> = {};
     const clients = (['1', '2', '3'] as const).map((nodeId) => {
       const status = async () => ({
         membership: {},
@@ -64,15 +64,18 @@ describe("a gateway's own storage node", () => {
       computes = [...heard];
       assert.deepEqual(await problemsAfter(1), problems);
     }
-    known.branchesToCopy = 1;
-    assert.deepEqual(await problemsAfter(20), ['storage node 1 is being rebuilt from its peers']);
-    known.branchesToCopy = 0;
+    const signs = { branchesToCopy: 1, lacksVoteIn: ['dev'], moves: { isRefilling: true } };
+    for (const [field, value] of Object.entries(signs)) {
+      known[field] = value;
+      assert.deepEqual(await problemsAfter(20), ['storage node 1 is being rebuilt from its peers'], field);
+      known[field] = undefined;
+    }
     nodes['configuration'] = withOwn({ host: 'elsewhere', voter: true });
     assert.deepEqual(await problemsAfter(1), ['no storage node of this host is a member']);
     // Without a vote it is joining, unless it is a page node.
     nodes['configuration'] = withOwn({ host: 'here', voter: false });
     assert.deepEqual(await problemsAfter(20), ['storage node 1 is being rebuilt from its peers']);
-    known.placementVersion = 1;
+    known['placementVersion'] = 1;
     assert.deepEqual(await problemsAfter(20), []);
   });
 });

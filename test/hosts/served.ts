@@ -24,10 +24,17 @@ export class ServedHosts {
 
   /** `others`: further hosts, for clients. */
   static async create(others = 0): Promise<ServedHosts> {
-    const hosts = await Hosts.create(MEMBERS.length + others);
-    for (const host of MEMBERS)
+    const served = new ServedHosts(await Hosts.create(MEMBERS.length + others));
+    served.configure(MEMBERS);
+    return served;
+  }
+
+  /** Gives these hosts the same settings, from their next start on. */
+  configure(members: readonly number[]): void {
+    const { hosts } = this;
+    for (const host of members)
       hosts.export(host, {
-        AURORA_PEERS: MEMBERS.map((peer) => hosts.address(peer)).join(),
+        AURORA_PEERS: members.map((peer) => hosts.address(peer)).join(),
         AURORA_SECRET: SECRET,
         AURORA_DRAIN: '1',
         POSTGRES_PASSWORD: PASSWORD,
@@ -36,7 +43,6 @@ export class ServedHosts {
         // A killed initdb leaves its files there.
         TMPDIR: hosts.root,
       });
-    return new ServedHosts(hosts);
   }
 
   start(host: number, [program, ...args]: readonly string[] = [process.execPath, PROGRAM, 'serve']): void {
@@ -126,7 +132,7 @@ export class ServedHosts {
 
   /** For a test that has failed. */
   async describe(): Promise<string> {
-    const parts = MEMBERS.map(async (host) => {
+    const parts = [...this.processes.keys()].map(async (host) => {
       const lines = this.output(host).split('\n');
       const own = lines.filter((line) => line.startsWith('serve |')).slice(-25);
       const others = lines.filter((line) => !/^serve \||"role":"tool"/.test(line)).slice(-25);
@@ -137,7 +143,7 @@ export class ServedHosts {
   }
 
   async destroy(): Promise<void> {
-    for (const host of MEMBERS) await this.powerOff(host);
+    for (const host of this.processes.keys()) await this.powerOff(host);
     await this.hosts.destroy();
   }
 }

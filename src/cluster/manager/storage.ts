@@ -103,6 +103,12 @@ export class Storage {
     return (await changes()).passMembersVote({ ...this.common(options), from, to });
   }
 
+  /** Lets rebuilt nodes vote again in branches without a writer, and returns their names. What is left is a warning. */
+  async rejoin(options: OperationOptions = {}): Promise<string[]> {
+    const { root, timeoutMs, warn } = begin(this.scope, options);
+    return (await import('../rejoin.js')).rejoinVolumes(root, { timeoutMs, warn });
+  }
+
   /**
    * Sets on how many nodes each page is, and what the balancer does, and returns the result. Settings that are not
    * given stay unchanged. Null: the cluster is not spread.

@@ -1,8 +1,9 @@
 /**
- * Gives a volume a writer while a change of its members waits for one. It wakes a sleeping primary, and stands in for
+ * Gives a volume a writer while a change of members or a rebuilt node waits for one. It wakes a sleeping primary, and stands in for
  * a stopped one (computes/own-writer.ts). It starts no compute, and it never competes with one: while any compute runs, a
  * failover may be under way, and an election would fence its winner.
  */
+import { DEFAULT_FAILOVER_TIMES, isHeard, mergeReports } from '../../engine/computes/policy.js';
 import { computeOfWriter } from '../../engine/computes/types.js';
 import { isDbError } from '../../engine/errors.js';
 import { openStandIn, type OwnWriter } from '../computes/own-writer.js';
@@ -19,6 +20,7 @@ const LOOK_MS = 2000;
 const ELECT_MS = 20_000;
 
 export class AnyWriter {
+  hasWoken = false;
   private own: OwnWriter | null = null;
   private lookedMs = -Infinity;
 
@@ -32,10 +34,10 @@ export class AnyWriter {
     if (this.own && this.own.epoch.core.phase !== 'fenced') return;
     await this.close();
     await Cluster.use(this.root, async (cluster) => {
-      if (await hasServer(cluster)) return;
+      if (await this.hasServer(cluster)) return;
       try {
         await whileStarting(cluster.layout, { timeoutMs: 0 }, async () => {
-          if (!(await hasServer(cluster))) this.own = await standIn(cluster);
+          if (!(await this.hasServer(cluster))) this.own = await standIn(cluster);
         });
       } catch (err) {
         if (!isDbError(err, 'CLUSTER_BUSY')) throw err; // a server is being started
@@ -47,15 +49,22 @@ export class AnyWriter {
     await this.own?.close();
     this.own = null;
   }
-}
 
-/** Wakes the primary if it sleeps. */
-function hasServer(cluster: Cluster): Promise<boolean> {
-  return withComputes(cluster, async (computes, all) => {
-    const primary = all.filter(({ role }) => role === 'primary');
-    if (await wakeComputes(cluster, computes, primary)) return true;
-    return computes.mayHavePrimaryElsewhere || all.some(({ isRunning }) => isRunning);
-  });
+  /** Wakes the primary if it sleeps. */
+  private hasServer(cluster: Cluster): Promise<boolean> {
+    return withComputes(cluster, async (computes, all) => {
+      const primary = all.filter(({ role }) => role === 'primary');
+      if (await wakeComputes(cluster, computes, primary)) return (this.hasWoken = true);
+      if (computes.mayHavePrimaryElsewhere || all.some(({ isRunning }) => isRunning)) return true;
+      // A compute that runs by a configuration file of its own is in no directory.
+      return mergeReports(await computes.reports()).some(
+        (compute) =>
+          compute.state === 'running' &&
+          compute.resigned === 'no' &&
+          isHeard(compute, DEFAULT_FAILOVER_TIMES),
+      );
+    });
+  }
 }
 
 /** Writes under the last writer's name. A primary that found another name at its next start would yield to it. */

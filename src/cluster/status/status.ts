@@ -41,6 +41,7 @@ import {
   computeHint,
   explainWaiting,
   missingCopies,
+  missingVotes,
   nodeHint,
   refusalHint,
   successorOf,
@@ -180,7 +181,7 @@ export interface ClusterReport {
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */
   missingCopies: string[];
-  /** Storage nodes that have not finished joining, and hosts or backups that the settings of `aurora serve` name in vain. */
+  /** Storage nodes that have not finished joining or lack their vote in other branches, and hosts or backups that the settings of `aurora serve` name in vain. */
   shortfalls?: string[];
   /** Only in a spread cluster, while some node answers. */
   placement?: PlacementSummary;
@@ -291,7 +292,8 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
-  const shortfalls = live.length > 0 ? shortfallsOf(readExpected(layout), reports) : [];
+  const shortfalls =
+    live.length > 0 ? [...shortfallsOf(readExpected(layout), reports), ...missingVotes(live)] : [];
   return {
     directory: layout.root,
     running,

@@ -4,6 +4,7 @@
 import { existsSync } from 'node:fs';
 import { isDbError } from '../../engine/errors.js';
 import type { NodeHealth } from '../../net/node-problems.js';
+import type { NodeStatus } from '../../net/node-status.js';
 import { shellWord } from '../shell-word.js';
 
 /** The fields of StorageNodeReport that matter here. */
@@ -52,6 +53,16 @@ export function whyNoCommits(
 /** Lists the voting members that lack a complete, current copy, or cannot be reached. */
 export function missingCopies(nodes: readonly Node[]): string[] {
   return nodes.filter(({ member, health }) => member === 'voter' && health !== 'ok').map(({ id }) => id);
+}
+
+/** Describes the nodes whose copies of other branches than the one that was asked about do not count. */
+export function missingVotes(statuses: readonly NodeStatus[]): string[] {
+  return statuses.flatMap(({ id, volumeId, lacksVoteIn = [] }) => {
+    const { length } = lacksVoteIn.filter((other) => other !== volumeId);
+    if (length === 0) return [];
+    const branches = length === 1 ? '1 other branch' : `${length} other branches`;
+    return `storage node ${id} is being rebuilt, and does not count yet in ${branches}; if that lasts, run: aurora storage rejoin`;
+  });
 }
 
 const checkHostHint = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;

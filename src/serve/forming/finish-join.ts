@@ -70,7 +70,7 @@ export async function finishJoin(joining: Joining, options: JoinOptions): Promis
       stop.throwIfAborted();
     }
   }
-  recordProgress(settings.root, { step: 'member', awaitsBranches: true });
+  recordProgress(settings.root, { step: 'member' });
   say('this host has joined');
   await awaitThirdCopy(options);
 }

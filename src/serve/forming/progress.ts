@@ -24,8 +24,7 @@ export type Progress =
   | { readonly step: 'building' }
   /** The directory is complete, and the host has yet to get these daemons. */
   | { readonly step: 'joining'; readonly parts: readonly HostPart[]; readonly name: string }
-  /** `awaitsBranches`: its storage node may not have a vote in all branches yet. */
-  | { readonly step: 'member'; readonly awaitsBranches?: boolean };
+  | { readonly step: 'member' };
 
 export const ownDirectory = (root: string): string => path.join(root, OWN_DIRECTORY);
 const fileOf = (root: string): string => path.join(ownDirectory(root), 'progress.json');

@@ -36,6 +36,7 @@ import { branchOpener } from './volumes/open-branch.js';
 import { BranchUpkeep } from './volumes/branch-upkeep.js';
 import { Branches } from './volumes/branches.js';
 import { MainBranch } from './volumes/main-branch.js';
+import { MissingVotes } from './volumes/missing-votes.js';
 import { Volumes } from './volumes/volumes.js';
 
 /**
@@ -59,6 +60,7 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly home: Volume;
   readonly balancer: Balancer;
   readonly mover: Mover;
+  readonly missingVotes: MissingVotes;
   private readonly inventory: Inventory;
   private readonly main: MainBranch;
   private readonly upkeep: BranchUpkeep;
@@ -111,12 +113,14 @@ export class StorageNode implements NodeServices, ReportingNode {
     this.mover = new Mover({ ...holder, home, inventory, disk, pace, stop: this.stopping.signal, logger });
     home.peers.on('update', () => this.mover.wake());
     this.placement.on('change', () => this.mover.wake());
+    this.missingVotes = new MissingVotes({ home, volumes, branches, commands }, logger);
     this.upkeep = new BranchUpkeep(
       {
         volumes,
         branches,
         home,
         memory,
+        missingVotes: this.missingVotes,
         pace: this.pace,
         idleMs: config.branches.idleMs,
         scrub: config.scrub,

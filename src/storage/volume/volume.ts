@@ -367,6 +367,11 @@ export class Volume {
     return this.stores.acceptor.learner === null;
   }
 
+  /** True while this copy has lost its memory, although the configuration counts on its vote. */
+  get lacksVote(): boolean {
+    return this.stores.acceptor.learner === 'amnesia' && this.membership.status.state === 'voter';
+  }
+
   /** See QuorumConfig. */
   get rejoinQuorum(): number {
     return this.membership.rejoinQuorum(this.config.quorum);

@@ -48,6 +48,8 @@ export class Mover {
   private error: string | null = null;
   /** What the node knew of the placement and of its peers when it last looked for work. */
   private outlook = '';
+  /** Groups that it takes over later, from a dead node, do not count: all other nodes may be doing so at once. */
+  private isRefilling = true;
 
   constructor(private readonly parts: MoveParts) {
     this.filler = new Filler(parts);
@@ -79,8 +81,10 @@ export class Mover {
     const { filler } = this;
     const state = this.stateOf(placement, survey);
     const errors = [this.error, ...[...this.backoffs.values()].map(({ error }) => error), filler.lastError];
+    this.isRefilling &&= this.owesCopies(placement, survey);
     return {
       state,
+      ...(this.isRefilling && { isRefilling: true }),
       heldInAll: survey.heldInAll,
       heldInAny: survey.heldInAny,
       volumeId: filler.volumeId ?? this.deletion?.volumeId ?? '',
@@ -164,8 +168,17 @@ export class Mover {
   private movesIn(placement: Placement, { volumes, heldInAll }: Survey): Move[] {
     const view = { nodeId: this.parts.nodeId, placement, volumes };
     if (isInLine(view)) return [];
+    return movesOf({ ...view, lacking: this.lacking(placement, heldInAll) });
+  }
+
+  private owesCopies(placement: Placement, { heldInAll }: Survey): boolean {
+    const absent = without(namedMask(placement, this.parts.nodeId), heldInAll);
+    return both(absent, this.lacking(placement, heldInAll)) !== '';
+  }
+
+  private lacking(placement: Placement, heldInAll: GroupMask): GroupMask {
     const holders = livePeers(this.parts).map(({ status }) => status.moves!.heldInAll);
-    return movesOf({ ...view, lacking: lackingGroups(placement, [heldInAll, ...holders]) });
+    return lackingGroups(placement, [heldInAll, ...holders]);
   }
 
   /** The groups of a move that the rules still allow now. */

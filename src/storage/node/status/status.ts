@@ -11,6 +11,7 @@ import type { Volume } from '../../volume/volume.js';
 import type { Balancer } from '../placement/balancer.js';
 import type { Mover } from '../placement/mover.js';
 import { ownRestarts } from '../restart-count.js';
+import type { MissingVotes } from '../volumes/missing-votes.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
 import { ownRelease } from '../../../engine/package-root.js';
 
@@ -22,6 +23,7 @@ export interface ReportingNode extends MeasuredNode {
   readonly balancer: Pick<Balancer, 'status'>;
   readonly mainBranch: MainBranchStatus;
   readonly mover: Pick<Mover, 'status'>;
+  readonly missingVotes: Pick<MissingVotes, 'volumeIds'>;
 }
 
 export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
@@ -29,6 +31,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
   const { acceptor, log, pages, identity } = volume.stores;
   const { state } = acceptor;
   const space = node.placement.current && disk.ofPages;
+  const lacksVoteIn = node.missingVotes.volumeIds;
   return {
     // The node
     id: volume.config.nodeId,
@@ -50,6 +53,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
     branchesToCopy: node.branches.ready.filter(({ row }) => row.inRepair).length || undefined,
+    lacksVoteIn: lacksVoteIn.length > 0 ? lacksVoteIn : undefined,
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,
     // The volume

@@ -1,7 +1,7 @@
 /**
  * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
  * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
- * starts the repair of branches that lack pages, and opens closed branches for their scrub.
+ * starts the repair of branches that lack pages or a vote, and opens closed branches for their scrub.
  */
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
@@ -16,6 +16,7 @@ import type { BranchMemory } from '../../identity.js';
 import type { ConnectedPeer } from '../../volume/members/peers.js';
 import type { Volume } from '../../volume/volume.js';
 import type { Branch, Branches } from './branches.js';
+import type { MissingVotes } from './missing-votes.js';
 import type { Volumes } from './volumes.js';
 
 export interface UpkeepParts {
@@ -24,6 +25,7 @@ export interface UpkeepParts {
   /** Its peers are the cluster's other storage nodes. */
   readonly home: Volume;
   readonly memory: BranchMemory;
+  readonly missingVotes: MissingVotes;
   readonly pace: Pace;
   readonly idleMs: number;
   readonly scrub: ScrubConfig;
@@ -108,7 +110,7 @@ export class BranchUpkeep {
   }
 
   private check(): void {
-    const { volumes, branches, idleMs } = this.parts;
+    const { volumes, branches, missingVotes, idleMs } = this.parts;
     for (const { row } of branches.ready) {
       const configuration = volumes.find(row.volumeId)?.membership.configuration;
       if (configuration && configuration.generation > row.configuration.generation)
@@ -117,6 +119,8 @@ export class BranchUpkeep {
           async () => void branches.save({ ...row, configuration }),
         );
     }
+    void this.watched('recording the votes', async () => missingVotes.record());
+    void this.watched('regaining the votes', () => missingVotes.regain());
     void this.watched('opening the main branch', () => volumes.openMain());
     void this.watched('closing idle branches', () => volumes.closeIdle(idleMs));
     this.repairing ??= this.repair().finally(() => (this.repairing = null));

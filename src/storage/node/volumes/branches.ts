@@ -205,8 +205,8 @@ export class Branches {
     }
     if (this.dropIfOrdered(theirs)) return;
     if (ours && (isGone(ours) || ours.state === 'making')) return;
-    const isMember = configuration.members.some(({ id }) => id === nodeId);
-    if (ours?.state === 'ready' || !isMember) {
+    const member = configuration.members.find(({ id }) => id === nodeId);
+    if (ours?.state === 'ready' || !member) {
       if (!ours || configuration.generation > ours.configuration.generation)
         this.save({ ...ours, ...theirs, state: ours?.state ?? 'elsewhere', shares: ours?.shares ?? false });
       return;
@@ -228,7 +228,7 @@ export class Branches {
     // A directory that is still here counts: it has an identity.db of its own.
     const shares = await isThere(this.directoryOf(volumeId));
     if (this.dropIfOrdered(theirs)) return;
-    this.save({ ...theirs, state: 'ready', shares, inRepair: true });
+    this.save({ ...theirs, state: 'ready', shares, inRepair: true, lacksVote: member.voter || undefined });
     await volumes.open(volumeId); // starts the rebuild
   }
 

@@ -1,0 +1,91 @@
+/** Storage nodes lose their disks one after the other, while main and the branches have no writer. */
+import assert from 'node:assert/strict';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { whileChanging } from '../../src/cluster/directory/lock.js';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { lsn } from '../../src/engine/lsn.js';
+import { aurora, type CliResult } from '../commands/cli.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+
+describe('e2e: a rebuilt storage node', function () {
+  this.timeout(PATIENCE_MS * 10);
+  let cluster: TestCluster;
+
+  const attempt = (...args: string[]): Promise<CliResult> =>
+    aurora(args, { env: { AURORA_HOME: cluster.layout.root, PGUSER: 'postgres' } });
+  async function run(...args: string[]): Promise<string> {
+    const { status, stdout, stderr } = await attempt(...args);
+    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
+    return stdout;
+  }
+  const sql = (branch: string, text: string): Promise<string> =>
+    run('psql', 'postgres', '--branch', branch, '-qXAtc', text);
+
+  async function wipe(id: string): Promise<void> {
+    await cluster.killStorage(id);
+    const { dir } = cluster.storageNodes.find((node) => node.id === id)!;
+    for (const name of await fs.readdir(dir)) await fs.rm(path.join(dir, name), { recursive: true });
+    await cluster.startStorage(id);
+  }
+
+  async function isWhole(): Promise<boolean> {
+    const { missingCopies, shortfalls } = await cluster.status();
+    return missingCopies.length === 0 && !shortfalls;
+  }
+
+  before(async () => {
+    cluster = await TestCluster.start();
+    await cluster.sql(`create table place as select 'main' as name`);
+    for (const branch of ['stopped', 'asleep']) {
+      await run('branch', 'create', branch);
+      await sql(branch, `update place set name = '${branch}'`);
+    }
+    await run('stop', '--branch', 'stopped');
+    await run('compute', 'suspend', 'primary', '--branch', 'asleep');
+  });
+  after(() => cluster?.destroy());
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
+  });
+
+  it('fails "status --check" until it votes in the branches too', async () => {
+    // The node's own command has to wait for this lock.
+    await whileChanging(cluster.layout, async () => {
+      await wipe('1');
+      await eventually('it votes in main', async () => (await cluster.status()).missingCopies.length === 0);
+      const { status, stdout } = await attempt('status', '--check');
+      assert.match(stdout, /storage node 1 is being rebuilt, and does not count yet in 2 other branches/);
+      assert.equal(status, 1);
+    });
+    await eventually('it votes everywhere', isWhole, 3 * PATIENCE_MS);
+    await run('status', '--check');
+  });
+
+  it('votes again in a main that is stopped, and in a volume that has lost its name', async () => {
+    await run('compute', 'stop', 'primary');
+    const configuration = cluster.withManifest((manifest) => manifest.configuration);
+    const made = await withNodes(cluster.layout.root, 'test', async (nodes) => {
+      const statuses = await nodes.ask((node) => node.status());
+      const at = lsn(Math.max(...statuses.map(({ value }) => value!.appliedLsn)));
+      return nodes.ask((node) => node.makeBranch({ volumeId: 'nameless', at, configuration }));
+    });
+    assert.deepEqual(
+      made.map(({ problem }) => problem),
+      [null, null, null],
+    );
+    await wipe('2');
+    await eventually('it votes everywhere', isWhole, 3 * PATIENCE_MS);
+    assert.equal(await run('storage', 'rejoin'), '');
+  });
+
+  it('leaves them stopped or asleep, and has their commits when the last of the old disks is gone', async () => {
+    assert.match(await run('status', '--branch', 'asleep'), /primary.* asleep/);
+    assert.equal((await attempt('status', '--branch', 'stopped')).status, 3);
+    await cluster.killStorage('3');
+    await run('compute', 'start', 'primary');
+    await run('start', '--branch', 'stopped');
+    for (const branch of ['main', 'stopped', 'asleep'])
+      assert.equal(await sql(branch, 'update place set name = name returning name'), `${branch}\n`);
+  });
+});
