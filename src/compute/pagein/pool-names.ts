@@ -39,6 +39,7 @@ const NO_POOL_MS = 60_000;
 const FAILED_MS = 1000;
 /** A region is asked for again after so many misses, in case the pool has been filled or replaced. */
 const GAP_MIN = 4;
+const GAP_NAMED = 64;
 const GAP_MAX = 256;
 /** A scan is quicker with read-ahead unless the pool has this share of a region. */
 const DENSE_SHARE = 0.75;
@@ -293,6 +294,8 @@ export class PoolNames {
     this.hasRecords = true;
     this.keepsHits ||= keeps;
     region.isSparse = isSparse;
+    // With these names the library also finds pages that come into the pool later.
+    if (source === 0) region.left = region.gap = Math.max(region.gap, GAP_NAMED);
     fs.writeSync(this.fd!, record, 0, RECORD_BYTES, recordAt(file, number));
     return answer.isPooled;
   }

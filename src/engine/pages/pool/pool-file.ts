@@ -65,6 +65,7 @@ export class PoolFile {
   private readonly sets = new Uint32Array(POOL_RUN);
   private readonly key = Buffer.alloc(KEY_BYTES);
   private readonly keyWords = new Uint32Array(this.key.buffer, this.key.byteOffset);
+  private keySpace: Buffer | null = null;
 
   private constructor(
     readonly fd: number,
@@ -115,13 +116,17 @@ export class PoolFile {
     return this.pagesAt + this.pages * BLCKSZ;
   }
 
-  /** What the directory says of each block. */
+  /** What the directory says of each block. That is only advice, so no checksum is computed. */
   probe(run: NamedRun): Presence[] {
     this.load(run);
     return run.names.map((name, i) => {
-      const versions = this.versionsOf(run, i);
-      if (versions.some((way) => this.isHit(i, way, name))) return 'present';
-      return versions.length > 0 ? 'stale' : 'absent';
+      let presence: Presence = 'absent';
+      this.setKey(run, i);
+      for (let way = this.nextWithKey(i, 0); way < WAYS; way = this.nextWithKey(i, way + 1)) {
+        if (this.isHit(i, way, name)) return 'present';
+        presence = 'stale';
+      }
+      return presence;
     });
   }
 
@@ -204,8 +209,7 @@ export class PoolFile {
   private setKey({ rel, first, names }: NamedRun, index: number): void {
     const { keyWords } = this;
     const { space } = names[index]!;
-    keyWords[0] = space.readUInt32LE(0);
-    keyWords[1] = space.readUInt32LE(4);
+    if (space !== this.keySpace) (this.keySpace = space).copy(this.key);
     keyWords[2] = rel.spcOid;
     keyWords[3] = rel.dbOid;
     keyWords[4] = rel.relNumber;
@@ -214,17 +218,23 @@ export class PoolFile {
 
   /** The ways with a sound entry for this block. Leaves its key in `key`. */
   private versionsOf(run: NamedRun, index: number): number[] {
-    const { words, keyWords } = this;
     const ways: number[] = [];
     this.setKey(run, index);
-    for (let way = 0; way < WAYS; way++) {
-      const at = (index * SET_BYTES + way * ENTRY_BYTES) / 4;
-      let word = keyWords.length - 1;
-      while (word >= 0 && words[at + word] === keyWords[word]) word--;
-      if (word < 0 && crc32c(this.entry(index, way).subarray(0, AT.crc)) === this.field(index, way, AT.crc))
+    for (let way = this.nextWithKey(index, 0); way < WAYS; way = this.nextWithKey(index, way + 1))
+      if (crc32c(this.entry(index, way).subarray(0, AT.crc)) === this.field(index, way, AT.crc))
         ways.push(way);
-    }
     return ways;
+  }
+
+  /** The first way from `way` on whose entry has `key`; WAYS if there is none. */
+  private nextWithKey(index: number, way: number): number {
+    const { words, keyWords } = this;
+    for (let at = (index * SET_BYTES + way * ENTRY_BYTES) / 4; way < WAYS; way++, at += ENTRY_BYTES / 4) {
+      let word = KEY_BYTES / 4 - 1;
+      while (word >= 0 && words[at + word] === keyWords[word]) word--;
+      if (word < 0) break;
+    }
+    return way;
   }
 
   private isHit(index: number, way: number, { since, at }: PageName): boolean {
