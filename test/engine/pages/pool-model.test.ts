@@ -46,6 +46,13 @@ interface Volume {
   readonly copies: Copy[];
 }
 
+interface Request {
+  readonly rel: RelFileLocator;
+  readonly first: number;
+  readonly count: number;
+  readonly at: Lsn;
+}
+
 /** Names that a compute has been given, and the pages that they must stand for. */
 interface Given {
   readonly run: NamedRun;
@@ -56,7 +63,10 @@ interface Given {
 describe('the page pool, on random histories,', function () {
   this.timeout(IS_LONG ? 3_600_000 : 120_000);
   let directory: StoreDirectory;
+  /** Hits at a first look, those of them with an ancestor's name, and hits with names from an earlier round. */
   const seen = { hits: 0, inherited: 0, later: 0 };
+  /** Pages that a node has served with a large pool, and those of them that were in it afterwards. */
+  const served = { pages: 0, pooled: 0 };
   beforeEach(async () => {
     directory = await StoreDirectory.create();
   });
@@ -100,12 +110,17 @@ describe('the page pool, on random histories,', function () {
       else if (dice < 93) await this.restart();
       else this.damage();
       for (let i = 0; i < 12; i++) this.read(this.one(this.volumes), this.one(NODES));
-      for (let i = 0; i < 12 && this.given.length > 0; i++) seen.later += this.look(this.one(this.given));
+      for (let i = 0; i < 12 && this.given.length > 0; i++)
+        seen.later += this.look(this.one(this.given)).length;
     }
 
     async end(): Promise<void> {
       await this.stop();
       for (const { oracle } of this.volumes) await directory.close(oracle.whole);
+    }
+
+    private get isLarge(): boolean {
+      return this.seed % 2 === 0;
     }
 
     private pick(n: number): number {
@@ -126,7 +141,7 @@ describe('the page pool, on random histories,', function () {
 
     private startPools(): void {
       const root = path.join(directory.root, `host-${this.seed}`);
-      const pool = { bytes: this.seed % 2 === 0 ? 4 << 20 : 256 << 10, directory: path.join(root, 'pool') };
+      const pool = { bytes: this.isLarge ? 4 << 20 : 256 << 10, directory: path.join(root, 'pool') };
       this.pools = NODES.map((node) => {
         const config = { pool, dir: path.join(root, `${node}`), nodeId: `${node}`, volumeId: 'v0' };
         const one = new HostPool(config, Buffer.from('secret'), pino({ level: 'silent' }));
@@ -169,6 +184,12 @@ describe('the page pool, on random histories,', function () {
         volume.copies.push({ ...copy, ingester: new Ingester(copy.store, { secret: null }) });
       }
       this.volumes.push(volume);
+      // The parent's readers fill the pool, and the branch's find those pages although both volumes have moved on.
+      for (const rel of RELATIONS) this.read(parent, 0, { rel, first: 0, count: BLOCKS, at });
+      this.write(parent);
+      this.write(volume);
+      for (const rel of RELATIONS)
+        this.read(volume, 0, { rel, first: 0, count: BLOCKS, at: whole.appliedLsn });
     }
 
     private clean(store: PageStore): void {
@@ -237,16 +258,24 @@ describe('the page pool, on random histories,', function () {
       for (const pool of this.pools) pool.doubt();
     }
 
-    /** Asks a node for names and pages as a compute does, at any LSN of the volume. */
-    private read(volume: Volume, node: number): void {
-      const { store } = volume.copies[node]!;
-      const { whole, records, at: begun } = volume.oracle;
+    /** Any blocks, at any LSN of the volume. */
+    private request({ oracle, copies }: Volume, node: number): Request {
+      const { records, at: begun } = oracle;
       const ends = records.map(({ endLsn }) => endLsn).filter((end) => end >= begun);
-      const at: Lsn = this.one([this.one(ends), this.one(ends.slice(-30)), begun, store.appliedLsn]);
-      const rel = this.one(RELATIONS);
+      const at = this.one([this.one(ends), this.one(ends.slice(-30)), begun, copies[node]!.store.appliedLsn]);
+      return {
+        rel: this.one(RELATIONS),
+        first: this.pick(2) * this.pick(BLOCKS),
+        count: 1 + this.pick(BLOCKS),
+        at,
+      };
+    }
+
+    /** Asks a node for names and pages as a compute does. */
+    private read(volume: Volume, node: number, { rel, first, count, at } = this.request(volume, node)): void {
+      const { store } = volume.copies[node]!;
+      const { whole } = volume.oracle;
       if (whole.relationSize(rel, ForkNumber.main, at) === null) return;
-      const first = this.pick(2) * this.pick(BLOCKS);
-      const count = 1 + this.pick(BLOCKS);
       const pages = whole.getPages(rel, ForkNumber.main, first, count, at);
       const what = `${this.where}: ${volume.id} ${rel.dbOid}/${rel.relNumber} from ${first} at ${formatLsn(at)}`;
       const pooled = new PooledPages(store, store.parts.names!);
@@ -255,28 +284,31 @@ describe('the page pool, on random histories,', function () {
       const given = { run: { rel, first, names }, pages, what };
       this.given.push(given);
       const hits = this.look(given);
-      seen.hits += hits;
-      if (names.every(({ depth }) => depth > 0)) seen.inherited += hits;
+      seen.hits += hits.length;
+      seen.inherited += hits.filter((i) => names[i]!.depth > 0).length;
       try {
         if (this.chance() < 0.2) finish(pooled.regionInSteps(rel, first, at));
         const out = Buffer.alloc(pages.length);
         assert.equal(pooled.readPages(rel, ForkNumber.main, first, count, at, out, null), count);
         assert.ok(out.equals(pages), what);
+        if (!this.isLarge) return;
+        served.pages += count;
+        served.pooled += this.look(given).length;
       } catch (err) {
         const isRefused = at > store.appliedLsn || store.isPast(at);
         if (!isDbError(err) || !isRefused) throw err;
       }
     }
 
-    /** Returns the number of hits, all of which must be right. */
-    private look({ run, pages, what }: Given): number {
+    /** Returns the indexes of the hits, all of which must be right. */
+    private look({ run, pages, what }: Given): number[] {
       const out = Buffer.alloc(pages.length);
       const hits = this.one(this.pools).file()!.read(run, out);
       hits.forEach((isHit, i) => {
         const [found, right] = [out, pages].map((all) => all.subarray(i * BLCKSZ, (i + 1) * BLCKSZ));
         assert.ok(!isHit || found!.equals(right!), `${what}, page ${i}; seen at ${this.where}`);
       });
-      return hits.filter(Boolean).length;
+      return hits.flatMap((isHit, i) => (isHit ? [i] : []));
     }
   }
 
@@ -289,7 +321,11 @@ describe('the page pool, on random histories,', function () {
       await run.end();
     });
 
-  it('has had hits of all kinds', () => {
-    for (const [kind, hits] of Object.entries(seen)) assert.ok(hits > 0, `${hits} ${kind}`);
+  // The counts vary by a tenth around 540, 150 and 3,700, because each pool places its pages differently.
+  it('has had many hits of all kinds', function () {
+    if (process.env['SEED']) this.skip();
+    const counts = JSON.stringify({ ...seen, ...served });
+    assert.ok(seen.hits > 350 && seen.inherited > 80 && seen.later > 2500, counts);
+    assert.ok(served.pages > 1500 && served.pooled > 0.95 * served.pages, counts);
   });
 });
