@@ -89,11 +89,11 @@ const ENVIRONMENT = [
   ],
   [
     ['AURORA_POOL_SIZE', 'AURORA_POOL_DIR'],
-    'For storage nodes that are started now: the size of the [page pool](MEMORY.md), such as `2GB` or `auto` (`0`: none), and its directory.',
+    'For storage nodes that are started now, in place of what `aurora storage pool` has set: the size of the [page pool](MEMORY.md), such as `2GB` or `auto` (`0`: none), and its directory.',
   ],
   [
     ['AURORA_FABRIC'],
-    '`tcp` or `verbs`: storage nodes that are started now serve their pool as [remote memory](MEMORY.md#remote-memory), without encryption.',
+    'Likewise `tcp`, `verbs` or `off`: how they serve their pool as [remote memory](MEMORY.md#remote-memory), without encryption.',
   ],
   [
     ['AURORA_POOL_CHECK'],

@@ -3,7 +3,7 @@
  * and is still writing to. PostgreSQL is restarted, and reads from the kernel's cache. EARLIER (none; another OpenAurora
  * to compare with: a directory with a build, or a commit), ROWS (600000), RATE (20; the writer's transactions a
  * second), SECONDS_EACH (5), SCALE (10; of pgbench), ROUNDS (3; the median counts), STEPS
- * ("branch,tenth,ten,miss,write"). Prints Markdown for docs/PERFORMANCE.md.
+ * ("branch,tenth,ten,miss,write"). Prints Markdown.
  */
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';

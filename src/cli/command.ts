@@ -43,7 +43,7 @@ type Values = Interfaces.OutputFlags<Interfaces.FlagInput>;
 const PRINTS_DATA = /^(inspect:|logs$|top$|config:(get|list)$|createdb$|dropdb$)/;
 
 /** Commands that finish an interrupted change of main in their own way, or must work without that. */
-const LEAVES_CHANGE = /^(start|restart|stop|upgrade|storage:(start|stop))$/;
+const LEAVES_CHANGE = /^(start|restart|stop|upgrade|storage:(start|stop|pool))$/;
 /** Commands that only look, often at a cluster that is too ill to finish it. */
 const REPORTS_CHANGE = /^(status|top|logs|inspect:.*|storage:(status|list))$/;
 

@@ -131,21 +131,18 @@ export interface StorageConfig {
   pool: {
     /**
      * The most that the pool takes; 0 = no pool. null: an eighth of the memory, but at most 4 GiB and a quarter of
-     * its file system. The default is AURORA_POOL_SIZE, if that is set.
+     * its file system.
      */
     bytes: number | null;
     /**
      * A directory of this account, such as one on persistent memory, in which the pool outlasts a clean stop. null: it
-     * is in /dev/shm while the nodes run. The default is AURORA_POOL_DIR, if that is set.
+     * is in /dev/shm while the nodes run.
      */
     directory: string | null;
   };
   /** Remote memory: computes on other hosts read the pool through libfabric. This traffic is not encrypted. */
   fabric: {
-    /**
-     * `verbs` for RDMA hardware, or `tcp`; null = the pool is not served. The default is AURORA_FABRIC, if that is
-     * set.
-     */
+    /** `verbs` for RDMA hardware, or `tcp`; null = the pool is not served. */
     provider: 'tcp' | 'verbs' | null;
     /** Address to listen on, which computes are told; '' = the node's. For `verbs`, that of the RDMA device. */
     host: string;
@@ -306,7 +303,7 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     vacuum: { ...STORAGE_DEFAULTS.vacuum, ...input.vacuum },
     disk: { ...STORAGE_DEFAULTS.disk, ...input.disk },
     pool: { ...STORAGE_DEFAULTS.pool, ...poolEnvironment(), ...input.pool },
-    fabric: { ...STORAGE_DEFAULTS.fabric, provider: fabricEnvironment(), ...input.fabric },
+    fabric: { ...STORAGE_DEFAULTS.fabric, ...fabricEnvironment(), ...input.fabric },
     scrub: { ...STORAGE_DEFAULTS.scrub, ...input.scrub },
     branches: { ...STORAGE_DEFAULTS.branches, ...input.branches },
     switches: storageSwitches(input.switches, input.volumeId),
@@ -392,27 +389,7 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     ['branches.idleMs', config.branches.idleMs],
   ] as const)
     check(typeof value === 'number' && value > 0, key, 'a positive number');
-  const { pool } = config;
-  check(
-    pool.bytes === null ||
-      pool.bytes === 0 ||
-      (Number.isSafeInteger(pool.bytes) && pool.bytes >= POOL_BYTES_MIN),
-    'pool.bytes',
-    'null, 0, or at least 128 kB',
-  );
-  check(
-    pool.directory === null || (typeof pool.directory === 'string' && path.isAbsolute(pool.directory)),
-    'pool.directory',
-    'null or an absolute path',
-  );
-  const { fabric } = config;
-  check([null, 'tcp', 'verbs'].includes(fabric.provider), 'fabric.provider', '"tcp", "verbs" or null');
-  check(
-    typeof fabric.host === 'string' && !['0.0.0.0', '::'].includes(fabric.host),
-    'fabric.host',
-    'one address of this host, or ""',
-  );
-  check(isPort(fabric.port), 'fabric.port', 'an integer from 0 to 65535');
+  checkPoolSettings(config);
   fitTimers(config);
   const { scrub } = config;
   check(scrub.dutyPercent <= 100, 'scrub.dutyPercent', 'more than 0 and at most 100');
@@ -454,8 +431,37 @@ export function endpointOf(address: string): { host: string; port: number } | nu
   return host !== undefined && port >= 1 && port <= 65_535 ? { host, port } : null;
 }
 
-const POOL_BYTES_MIN = 128 * 1024;
+/** The settings that `aurora storage pool` keeps for a host. */
+export interface PoolSettings {
+  pool: StorageConfig['pool'];
+  fabric: StorageConfig['fabric'];
+}
+
+export const POOL_BYTES_MIN = 128 * 1024;
 const SIZE_UNITS = ['', 'kb', 'mb', 'gb', 'tb'];
+
+/** Throws USAGE_CONFIG. */
+export function checkPoolSettings({ pool, fabric }: PoolSettings): void {
+  check(
+    pool.bytes === null ||
+      pool.bytes === 0 ||
+      (Number.isSafeInteger(pool.bytes) && pool.bytes >= POOL_BYTES_MIN),
+    'pool.bytes',
+    'null, 0, or at least 128 kB',
+  );
+  check(
+    pool.directory === null || (typeof pool.directory === 'string' && path.isAbsolute(pool.directory)),
+    'pool.directory',
+    'null or an absolute path',
+  );
+  check([null, 'tcp', 'verbs'].includes(fabric.provider), 'fabric.provider', '"tcp", "verbs" or null');
+  check(
+    typeof fabric.host === 'string' && !['0.0.0.0', '::'].includes(fabric.host),
+    'fabric.host',
+    'one address of this host, or ""',
+  );
+  check(isPort(fabric.port), 'fabric.port', 'an integer from 0 to 65535');
+}
 
 /** The pool's settings that the environment has. Throws USAGE_CONFIG. */
 function poolEnvironment(): Partial<StorageConfig['pool']> {
@@ -475,10 +481,11 @@ function poolEnvironment(): Partial<StorageConfig['pool']> {
 }
 
 /** Throws USAGE_CONFIG. */
-function fabricEnvironment(): StorageConfig['fabric']['provider'] {
-  const said = process.env['AURORA_FABRIC'] || 'off';
-  if (said === 'off') return null;
-  if (said === 'tcp' || said === 'verbs') return said;
+function fabricEnvironment(): Partial<StorageConfig['fabric']> {
+  const said = process.env['AURORA_FABRIC'];
+  if (!said) return {};
+  if (said === 'off') return { provider: null };
+  if (said === 'tcp' || said === 'verbs') return { provider: said };
   throw new DbError(
     'USAGE_CONFIG',
     `environment variable AURORA_FABRIC must be tcp, verbs or off, not "${said}"`,
@@ -497,7 +504,7 @@ export function redoVerifySetting(configured: boolean | undefined): boolean {
 }
 
 /**
- * Reads and checks the file. AURORA_STORAGE_SETTINGS, a JSON object, overrides the file, for experiments.
+ * Reads and checks the file. The pool's variables override it, and AURORA_STORAGE_SETTINGS, a JSON object, both.
  * Throws USAGE_CONFIG with the file's name.
  */
 export function loadStorageConfig(file: string): StorageConfig {
@@ -512,7 +519,12 @@ export function loadStorageConfig(file: string): StorageConfig {
     );
   }
   return storageConfig(
-    { ...input, ...environmentSettings('AURORA_STORAGE_SETTINGS') },
+    {
+      ...input,
+      pool: { ...input.pool, ...poolEnvironment() },
+      fabric: { ...input.fabric, ...fabricEnvironment() },
+      ...environmentSettings('AURORA_STORAGE_SETTINGS'),
+    },
     path.dirname(path.resolve(file)),
   );
 }

@@ -13,6 +13,15 @@ export function defaultPoolDirectory(): string {
   return path.join(SHARED_MEMORY, `openaurora-pools-${process.geteuid?.()}`);
 }
 
+/** The account of PostgreSQL must be able to pass through it, and no other may list it. */
+export function makePoolDirectory(directory: string): void {
+  if (fs.mkdirSync(directory, { recursive: true, mode: 0o711 }) !== undefined) fs.chmodSync(directory, 0o711);
+  // Anybody can create a name in /dev/shm.
+  const found = directory === defaultPoolDirectory() ? fs.lstatSync(directory) : fs.statSync(directory);
+  if (!found.isDirectory() || found.uid !== process.geteuid?.() || (found.mode & 0o066) !== 0)
+    throw new Error(`${directory} must be a directory that this account owns, with mode 0711 or 0700`);
+}
+
 /** The pools in a directory, with their owners. */
 export function poolsIn(directory: string): { file: string; owner: string }[] {
   return fs.readdirSync(directory).flatMap((name) => {

@@ -5,7 +5,9 @@ import os from 'node:os';
 import path from 'node:path';
 import { statusText } from '../../src/cli/output/status-text.js';
 import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
+import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
+import { SmallDisk } from '../helpers/small-disk.js';
 
 const ROWS = 20_000;
 const DIGEST = `select md5(string_agg(id || ':' || n, ',' order by id)) as digest from t`;
@@ -19,20 +21,25 @@ describe('e2e: the page pool', function () {
   let differences: string;
   let blocks = 0;
   let second: TestCluster;
+  let disk: SmallDisk | undefined;
 
   before(async () => {
     scratch = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-pool-'));
     fs.chmodSync(scratch, 0o711);
     differences = path.join(scratch, 'differences');
-    Object.assign(process.env, { AURORA_POOL_SIZE: '64MB', AURORA_POOL_CHECK: differences });
-    cluster = await TestCluster.start({ storageNodes: 1, settings: SETTINGS });
+    Object.assign(process.env, { AURORA_POOL_CHECK: differences });
+    delete process.env['AURORA_POOL_SIZE'];
+    cluster = await TestCluster.create({ storageNodes: 1, settings: SETTINGS });
+    assert.match((await configure('--size', '64MB')).stdout, /^page pool: at most 64 MB, in \/dev\/shm$/m);
+    await cluster.start();
     await cluster.sql(`create table t (id int primary key, n int not null, filler text not null);
       insert into t select g, 0, repeat('x', 300) from generate_series(1, ${ROWS}) g`);
     blocks = Number((await cluster.sql(`select pg_relation_size('t') / 8192 as n`))[0]!['n']);
   });
   after(async () => {
     await cluster?.destroy();
-    for (const name of ['AURORA_POOL_SIZE', 'AURORA_POOL_CHECK', 'AURORA_POOL_DIR']) delete process.env[name];
+    disk?.destroy();
+    delete process.env['AURORA_POOL_CHECK'];
     Object.assign(process.env, environment);
     fs.rmSync(scratch, { recursive: true, force: true });
   });
@@ -41,6 +48,8 @@ describe('e2e: the page pool', function () {
     assert.equal(fs.existsSync(differences) ? fs.readFileSync(differences, 'utf8') : '', '');
   });
 
+  const configure = (...flags: string[]): Promise<CliResult> =>
+    aurora(['storage', 'pool', '-D', cluster.layout.root, ...flags]);
   const digest = async (of: TestCluster): Promise<unknown> => (await of.sql(DIGEST))[0]!['digest'];
   const hits = async (of: TestCluster): Promise<number> => (await of.status()).computes[0]!.pages!.poolHits!;
   const mostAreHits = (of: TestCluster): Promise<unknown> =>
@@ -138,7 +147,8 @@ describe('e2e: the page pool', function () {
   });
 
   it('outlasts a clean stop in a directory of its own, but not storage that was put back', async () => {
-    const directory = (process.env['AURORA_POOL_DIR'] = path.join(scratch, 'pool'));
+    const directory = path.join(scratch, 'pool');
+    assert.equal((await configure('--pool-dir', directory)).status, 0);
     await cluster.stop();
     await startCold();
     const expected = await digest(cluster);
@@ -162,5 +172,42 @@ describe('e2e: the page pool', function () {
     assert.equal(await hits(cluster), 0);
     assert.equal(await digest(cluster), expected);
     assert.ok((await hits(cluster)) < blocks / 2);
+  });
+
+  it('keeps its settings when others are refused', async () => {
+    const open = path.join(scratch, 'open');
+    fs.mkdirSync(open);
+    fs.chmodSync(open, 0o755);
+    assert.match((await configure('--size', '1GB', '--pool-dir', open)).stderr, /with mode 0711/);
+    assert.match((await configure('--size', '1GB', '--fabric-host', '0.0.0.0')).stderr, /one address/);
+    assert.deepEqual(JSON.parse((await configure('--json')).stdout), {
+      pool: { bytes: 64 * 1024 ** 2, directory: path.join(scratch, 'pool') },
+      fabric: { provider: null, host: '', port: 0 },
+    });
+  });
+
+  it('costs only time when its file system is full', async function () {
+    const directory = path.join(scratch, 'small');
+    fs.mkdirSync(directory, { mode: 0o711 });
+    // It holds a third of the table.
+    disk = await SmallDisk.create(directory, scratch, 3);
+    if (!disk.isInMemory) return this.skip();
+    fs.chmodSync(directory, 0o711);
+    await configure('--pool-dir', directory);
+    const expected = await digest(cluster);
+    // The first fills the file system, and the second looks for pages in what has been written.
+    for (let run = 0; run < 2; run++) {
+      await cluster.stop();
+      await startCold();
+      if (run === 0) assert.equal(await digest(cluster), expected);
+      assert.equal(fs.statfsSync(directory).bavail, 0);
+      const backwards = `select sum(id)::int from (select id, n from t order by id desc offset 0) s`;
+      const client = await cluster.client();
+      await client.query('set enable_sort = off');
+      assert.deepEqual((await client.query(backwards)).rows, [{ sum: (ROWS * (ROWS + 1)) / 2 }]);
+      assert.equal(await digest(cluster), expected);
+    }
+    assert.ok((await hits(cluster)) > 0);
+    assert.match(await cluster.logs(200), /ENOSPC.*cannot be used fully/);
   });
 });

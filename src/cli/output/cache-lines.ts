@@ -34,10 +34,10 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
   });
 }
 
-/** None until a page has gone into a pool. The size is that of the fullest pool, since each host has its own. */
+/** The size is that of the fullest pool, since each host has its own. */
 export function poolLines({ storage, computes }: Pick<ClusterReport, 'storage' | 'computes'>): string[] {
   const [pool] = storage.flatMap((node) => node.pool ?? []).sort((a, b) => b.usedBytes - a.usedBytes);
-  if (!pool?.usedBytes) return [];
+  if (!pool) return [];
   const sum = (key: 'poolHits' | 'poolMisses'): number =>
     computes.reduce((total, { pages }) => total + (pages?.[key] ?? 0), 0);
   const size = `${shortBytes(pool.usedBytes)} of ${shortBytes(pool.limitBytes)}`;

@@ -15,6 +15,7 @@ import { clearUpPointInTime } from '../directory/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
 import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
 import { whileStartingHere } from '../directory/new-place.js';
+import { keptPoolSettings } from '../directory/pool-settings.js';
 import { bindHost, listenAddresses, type Network } from '../network.js';
 import { freePort, portIsFree, assertPortFree } from '../ports.js';
 import { lostAddress, moveToNetwork } from './move-to-network.js';
@@ -398,6 +399,7 @@ function storageConfig(
     settled: firstVolume.membership.settled,
     redoVerify: volume.redoVerify ?? false,
     leaveOut: volume.leaveOut ?? [],
+    ...keptPoolSettings(volume.isBranch ? homeOfBranch(layout) : layout.root),
     ...logLevel(),
   };
 }

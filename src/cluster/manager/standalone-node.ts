@@ -4,6 +4,8 @@
  */
 import path from 'node:path';
 import type { NodeStatus } from '../../net/node-status.js';
+import type { PoolSettings } from '../../storage/config.js';
+import type { WantedPool } from '../directory/pool-settings.js';
 import type { LoneNode } from '../hosts/members/standalone-node.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 import type { NodeStartOptions } from './storage.js';
@@ -54,6 +56,11 @@ export class StandaloneNode {
   async stop(options: OperationOptions = {}): Promise<boolean> {
     const { root, timeoutMs } = begin(this.scope, options);
     return (await implementation()).stopLoneNode(root, timeoutMs);
+  }
+
+  /** Sets the page pool for the next start. Throws USAGE_CONFIG. */
+  async configurePool(wanted: WantedPool = {}): Promise<PoolSettings> {
+    return (await import('../directory/pool-settings.js')).changePoolSettings(this.scope.root, wanted);
   }
 
   async status(): Promise<StandaloneReport> {

@@ -3,6 +3,8 @@
  * cancelled or times out, its finished steps stay done, and the same call continues it.
  */
 import { DbError } from '../../engine/errors.js';
+import type { PoolSettings } from '../../storage/config.js';
+import type { WantedPool } from '../directory/pool-settings.js';
 import type { AddOptions, ChangeOptions, ChangeResult } from '../hosts/members/change.js';
 import type { HistorySetting, WantedHistory } from '../hosts/members/history-window.js';
 import type { StorageList } from '../hosts/members/nodes.js';
@@ -67,6 +69,13 @@ export class Storage {
   async stop(id?: string, options: OperationOptions = {}): Promise<string[]> {
     const { root, timeoutMs, progress } = begin(this.scope, options);
     return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress);
+  }
+
+  /** Sets the page pool for the next start of this host's nodes. Throws USAGE_CONFIG. */
+  async configurePool(wanted: WantedPool = {}): Promise<PoolSettings> {
+    const { homeOf } = await import('../branches/registry/branch-directory.js');
+    const { changePoolSettings } = await import('../directory/pool-settings.js');
+    return changePoolSettings(homeOf(this.scope.root), wanted);
   }
 
   /**

@@ -16,6 +16,7 @@ import { PoolFile, setsFor } from '../../engine/pages/pool/pool-file.js';
 import type { StorageConfig } from '../config.js';
 import {
   defaultPoolDirectory,
+  makePoolDirectory,
   openIfExists,
   OWNER_AT,
   poolsIn,
@@ -96,7 +97,7 @@ export class HostPool implements Pool {
     this.attempt(() => {
       const token = this.takeToken();
       if (bytes === 0 || !(this.isKept || fs.existsSync(SHARED_MEMORY))) return;
-      this.makeDirectory();
+      makePoolDirectory(this.directory);
       if (!this.continues(token)) this.remove(this.path);
       this.isOn = true;
       this.removeOrphans();
@@ -172,16 +173,6 @@ export class HostPool implements Pool {
     return Math.floor(Math.min(DEFAULT_BYTES_MAX, memory * MEMORY_SHARE, blocks * bsize * FILE_SYSTEM_SHARE));
   }
 
-  /** Anybody can create a name in /dev/shm. The account of PostgreSQL must be able to pass through. */
-  private makeDirectory(): void {
-    const { directory } = this;
-    if (fs.mkdirSync(directory, { recursive: true, mode: 0o711 }) !== undefined)
-      fs.chmodSync(directory, 0o711);
-    const found = this.isKept ? fs.statSync(directory) : fs.lstatSync(directory);
-    if (!found.isDirectory() || found.uid !== process.geteuid?.() || (found.mode & 0o066) !== 0)
-      throw new Error(`${directory} must be a directory that this account owns, with mode 0711 or 0700`);
-  }
-
   private check(creates: boolean): void {
     const { current } = this;
     const isSound = current && fs.fstatSync(current.fd).nlink > 0 && PoolFile.header(current.fd) !== null;
@@ -195,7 +186,7 @@ export class HostPool implements Pool {
   }
 
   private open(creates: boolean): PoolFile | null {
-    this.makeDirectory();
+    makePoolDirectory(this.directory);
     const found = this.openExisting();
     if (found || !creates) return found;
     const draft = `${this.path}.${process.pid}`;

@@ -21,6 +21,7 @@ import { endDaemon, startDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { moveWal } from '../../directory/move-wal.js';
 import { makeDirectories, removeEmpty } from '../../directory/new-directory.js';
+import { keptPoolSettings } from '../../directory/pool-settings.js';
 import { storageDaemonName, runningPid, isStorageActive } from '../../directory/running.js';
 
 const ASK_MS = 3000;
@@ -147,7 +148,7 @@ export async function startLoneNode(
   const pid = runningPid(runDir, name);
   if (pid !== null)
     throw new DbError('CLUSTER_RUNNING', `storage node ${node.nodeId} is already running (PID: ${pid})`);
-  const config = { ...node, ...nodeAt(dir, node) };
+  const config = { ...node, ...nodeAt(dir, node), ...keptPoolSettings(dir) };
   makeDirectories(config.dir, 0o700);
   if (walDir === undefined) recordWalDirectory(config.dir);
   else await moveWal(config, walDir, isStorageActive({ run: runDir }, node.nodeId));

@@ -1,0 +1,89 @@
+import path from 'node:path';
+import { Flags } from '@oclif/core';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import { bytesOf } from '../../src/cli/flags/flags.js';
+import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
+import { printable } from '../../src/engine/printable.js';
+import { POOL_BYTES_MIN, type PoolSettings } from '../../src/storage/config.js';
+import { shortBytes } from '../../src/terminal/units.js';
+
+export default class StoragePool extends ClusterCommand {
+  static override summary =
+    "Show or set this host's pool of built pages, and whether other hosts can read it.";
+  static override description = `PostgreSQL reads pages from the pool without asking a daemon. See docs/MEMORY.md.
+
+The settings are kept in the directory of the cluster, or of a standalone node. They take effect when this host's storage nodes next start.`;
+  static override examples = [
+    '<%= config.bin %> storage pool --size auto',
+    '<%= config.bin %> storage pool --size 200GB --pool-dir /mnt/pmem/pool',
+    '<%= config.bin %> storage pool --fabric verbs --fabric-host 10.1.0.5 --fabric-port 7480',
+  ];
+  static override enableJsonFlag = true;
+  static override flags = {
+    ...directoryFlag,
+    size: Flags.custom<number | 'auto'>({
+      description: 'most memory that the pool takes, e.g. 16GB, or auto; 0: no pool',
+      helpValue: 'SIZE',
+      parse: async (input) => {
+        if (input === 'auto') return input;
+        const bytes = bytesOf(input);
+        if (bytes === 0 || (bytes >= POOL_BYTES_MIN && Number.isSafeInteger(bytes))) return bytes;
+        throw new Error(`invalid size "${input}": use ${POOL_BYTES_MIN / 1024}kB or more, auto, or 0`);
+      },
+    })(),
+    'pool-dir': Flags.string({
+      description: "directory in which the pool outlasts a clean stop; '': /dev/shm, where it does not",
+      helpValue: 'DIR',
+    }),
+    fabric: Flags.option({
+      description: 'let other hosts read the pool through this provider of libfabric, without encryption',
+      options: ['tcp', 'verbs', 'off'] as const,
+    })(),
+    'fabric-host': Flags.string({
+      description: "address at which they read it, such as the RDMA device's; '': the node's",
+      helpValue: 'ADDRESS',
+    }),
+    'fabric-port': Flags.integer({
+      description: 'port at which they read it, on a host with one node; 0: any that is free',
+      min: 0,
+      max: 65_535,
+      helpValue: 'PORT',
+    }),
+  };
+
+  async run(): Promise<PoolSettings> {
+    const { flags } = await this.parse(StoragePool);
+    const dir = this.requireCluster(flags.pgdata);
+    const { size, 'pool-dir': poolDir } = flags;
+    const wanted = {
+      pool: {
+        bytes: size === 'auto' ? null : size,
+        directory: poolDir === '' ? null : poolDir && path.resolve(poolDir),
+      },
+      fabric: {
+        provider: flags.fabric === 'off' ? null : flags.fabric,
+        host: flags['fabric-host'],
+        port: flags['fabric-port'],
+      },
+    };
+    const standalone = new StandaloneNode(dir);
+    const owner = (await standalone.exists()) ? standalone : this.cluster(dir).storage;
+    const settings = await owner.configurePool(wanted);
+    this.print(settings);
+    if (Object.values({ ...wanted.pool, ...wanted.fabric }).some((value) => value !== undefined))
+      this.log("this takes effect when this host's storage nodes next start");
+    return settings;
+  }
+
+  private print({ pool: { bytes, directory }, fabric: { provider, host, port } }: PoolSettings): void {
+    const size = bytes === null ? 'automatic size' : `at most ${shortBytes(bytes)}`;
+    this.log(`page pool: ${bytes === 0 ? 'off' : `${size}, in ${printable(directory ?? '/dev/shm')}`}`);
+    const address = `${printable(host) || "the node's address"}, ${port ? `port ${port}` : 'any free port'}`;
+    this.log(`remote memory: ${provider ? `${provider}, on ${address}` : 'off'}`);
+    if (bytes === 0 && (provider || directory))
+      this.printNotice('warning: there is no pool until it has a size: aurora storage pool --size auto');
+    else if (provider)
+      this.printNotice('warning: remote memory is not encrypted, even if the cluster uses TLS');
+  }
+}
