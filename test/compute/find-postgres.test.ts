@@ -7,18 +7,16 @@ import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import {
-  findPostgres,
-  firstPostgres,
-  makeEnvironment,
-  whereReachable,
-} from '../../src/compute/postgres/install.js';
+import { whereReachable } from '../../src/compute/postgres/caches.js';
+import { makeEnvironment } from '../../src/compute/postgres/conda.js';
+import { findPostgres } from '../../src/compute/postgres/install.js';
 import { condaTool, environmentIn, systemDirectories } from '../../src/compute/postgres/machine.js';
+import { firstPostgres } from '../../src/compute/postgres/search.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { LOADER } from '../helpers/loader.js';
 
 const run = promisify(execFile);
-const CONDA = fileURLToPath(new URL('../../src/compute/postgres/install.ts', import.meta.url));
+const CONDA = fileURLToPath(new URL('../../src/compute/postgres/conda.ts', import.meta.url));
 const SOMEBODY = { name: 'somebody', uid: 65_533, gid: 65_533 };
 
 describe('PostgreSQL', function () {

@@ -2,7 +2,8 @@
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { giveTo, reachableBy, type PgInstall } from '../../compute/postgres/install.js';
+import { reachableBy } from '../../compute/postgres/account.js';
+import { giveTo, type PgInstall } from '../../compute/postgres/install.js';
 import type { ClusterLayout } from './layout.js';
 import type { ComputeInfo, VolumeInfo } from './manifest.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';

@@ -4,8 +4,8 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import type { RunAs } from '../../compute/postgres/account.js';
 import { slruFiles, unloggedAmong, type FrameInput } from '../../compute/run/data-dir.js';
-import type { RunAs } from '../../compute/postgres/install.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { setChecksum } from '../../engine/page/checksum.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';

@@ -11,7 +11,8 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { isThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError, isAbsent } from '../../engine/errors.js';
-import { credentials, keptDir, type PgInstall } from '../postgres/install.js';
+import { keptDir } from '../postgres/caches.js';
+import { credentials, type PgInstall } from '../postgres/install.js';
 import {
   compilerCommand,
   compilerProblem,

@@ -218,8 +218,6 @@ export class DataDirFiles extends LocalFiles {
   }
 }
 
-// ---- the contents of a volume as of one LSN ----
-
 /** Everything in a data directory except the relations, which are listed per database on its first use. */
 export interface VolumeContents {
   /** `databases` lists each database's directory in every tablespace, and the shared one. */

@@ -18,7 +18,7 @@ import {
   serves,
 } from '../../cluster/tls/certificates.js';
 import { sslFile } from '../../cluster/tls/ssl-file.js';
-import { chooseAccount, reachableBy } from '../../compute/postgres/install.js';
+import { chooseAccount, reachableBy } from '../../compute/postgres/account.js';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
