@@ -7,6 +7,7 @@ import type { Logger } from 'pino';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
+import type { Ingester } from '../../engine/pages/ingest.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { SharedParent } from '../../engine/pages/upkeep/share.js';
 import type { Placement } from '../../engine/placement/placement.js';
@@ -114,6 +115,11 @@ export class Volume {
   /** PageStore.parentOpenings when ingest last started. */
   private parentOpenings: number;
   private fail!: (err: unknown) => void;
+  private readonly isFull = (): boolean => this.node.disk.full;
+  private readonly onPagesDamaged = (why: string): void => {
+    this.node.pace.markActive();
+    this.rebuild.pagesDamaged(why);
+  };
 
   /** Takes over `stores`: close() closes them. */
   constructor(
@@ -122,16 +128,10 @@ export class Volume {
     private readonly node: NodeServices,
     private readonly logger: Logger,
   ) {
-    const { config, turn, sharedParent } = options;
+    const { config } = options;
     const { nodeId, volumeId } = config;
     const { acceptor, log, pages, identity } = stores;
     const { secret, tls, disk, pace } = node;
-    const isFull = (): boolean => disk.full;
-    const onFatal = (err: unknown): void => this.fail(err);
-    const onPagesDamaged = (why: string): void => {
-      pace.markActive();
-      this.rebuild.pagesDamaged(why);
-    };
     const peers = (): Peers => this.peers;
     this.config = config;
     this.parentOpenings = pages.parentOpenings;
@@ -141,7 +141,49 @@ export class Volume {
     this.failure.catch(() => undefined); // the owner awaits it, perhaps later
 
     // WAL
-    this.logService = new LogService(
+    this.logService = this.makeLogService();
+    this.logReader = new CommittedLogReader(log, pages);
+    this.committed = new CommittedLog(log, () => acceptor.readableLsn);
+    this.logUpkeep = this.makeLogUpkeep();
+
+    // Pages
+    const { ingester, verifier } = makeIngester(config, pages, logger);
+    this.verifier = verifier;
+    pages.isDiskFull = this.isFull;
+    this.ingest = this.makeIngestLoop(ingester, options);
+    const { logService, ingest } = this;
+    const stop = this.stopping.signal;
+    this.trouble = new StoreTrouble({ pages, ingest, disk, stop, logger, onDamage: this.onPagesDamaged });
+    this.pageService = new PageService(pages, ingest, config.readWaitMs);
+    this.base = new BaseService(pages, ingest, config.readWaitMs);
+
+    // Members
+    const join = config.join.map((address) => endpointOf(address)!);
+    const access = { ...config, secret, tls, join };
+    this.membership = new MembershipService(acceptor, logService, peers, access, logger);
+    this.document = new DocumentService(acceptor, identity.document, peers, nodeId, this.fail, logger);
+    const pollMs = config.peerPollMs;
+    this.peers = new Peers(this.membership.others, { secret, tls, volumeId, nodeId, pollMs, pace }, logger);
+    this.peers.on('update', () => this.learnFromPeers());
+    this.peers.on('round', () => this.rebuild.checkLag());
+    this.gossip = this.makeGossip(options);
+
+    // Repair
+    const holders = new Holders({ nodeId, acceptor, log, pages, placement: node.placement, peers });
+    this.catchUp = this.makeCatchUp(peers);
+    this.rebuild = this.makeRebuild(peers, holders, options);
+    this.scrub = this.makeScrub(peers, holders);
+
+    this.history = this.makeHistory(peers, holders);
+    this.backup = this.makeBackup(peers);
+    this.sessions = this.makeSessions();
+  }
+
+  private makeLogService(): LogService {
+    const { node, logger } = this;
+    const { acceptor, log, pages, identity } = this.stores;
+    const { disk, pace } = node;
+    return new LogService(
       acceptor,
       log,
       identity,
@@ -149,7 +191,7 @@ export class Volume {
         onReadable: () => this.logAdvanced(),
         onCut: (at) => this.ingest.cut(at),
         onGap: () => this.catchUp.gap(),
-        isFull,
+        isFull: this.isFull,
         isAdding: () => node.placement.current?.adding !== undefined,
         onWrite: (bytes) => disk.countWrite(bytes),
         onWriteFailed: (err) => {
@@ -162,74 +204,45 @@ export class Volume {
         },
         isAwaited: () => this.committed.isAwaited || this.ingest.waiters.size > 0,
         appliedLsn: () => pages.appliedLsn,
-        onFatal,
+        onFatal: this.fail,
       },
       logger,
     );
-    this.logReader = new CommittedLogReader(log, pages);
-    this.committed = new CommittedLog(log, () => acceptor.readableLsn);
-    this.logUpkeep = new LogUpkeep(
+  }
+
+  private makeLogUpkeep(): LogUpkeep {
+    const { config, logger } = this;
+    const { acceptor, log, identity } = this.stores;
+    return new LogUpkeep(
       {
-        nodeId,
+        nodeId: config.nodeId,
         acceptor,
         identity,
         log,
         scrub: config.scrub,
         configuration: () => this.membership.configuration,
         peers: () => this.peers.all,
-        isFull,
+        isFull: this.isFull,
       },
       logger,
     );
+  }
 
-    // Pages
-    const { ingester, verifier } = makeIngester(config, pages, logger);
-    this.verifier = verifier;
-    pages.isDiskFull = isFull;
-    this.ingest = new IngestLoop(
-      log,
-      pages,
-      ingester,
-      {
-        ...config.ingest,
-        turn,
-        isFull,
-        readable: () => this.ingestTarget(),
-        onDamage: () => this.catchUp.wake(),
-      },
-      logger,
-    );
-    const { logService, logReader, ingest } = this;
-    const stop = this.stopping.signal;
-    this.trouble = new StoreTrouble({ pages, ingest, disk, stop, logger, onDamage: onPagesDamaged });
-    this.pageService = new PageService(pages, ingest, config.readWaitMs);
-    this.base = new BaseService(pages, ingest, config.readWaitMs);
+  private makeIngestLoop(ingester: Ingester, { turn }: VolumeOptions): IngestLoop {
+    const { log, pages, config, isFull, logger } = this;
+    const hooks = { turn, isFull, readable: () => this.ingestTarget(), onDamage: () => this.catchUp.wake() };
+    return new IngestLoop(log, pages, ingester, { ...config.ingest, ...hooks }, logger);
+  }
 
-    // Members
-    const join = config.join.map((address) => endpointOf(address)!);
-    this.membership = new MembershipService(
-      acceptor,
-      logService,
-      peers,
-      { ...config, secret, tls, join },
-      logger,
-    );
-    const { membership } = this;
-    this.document = new DocumentService(acceptor, identity.document, peers, nodeId, onFatal, logger);
-    this.peers = new Peers(
-      membership.others,
-      { secret, tls, volumeId, nodeId, pollMs: config.peerPollMs, pace },
-      logger,
-    );
-    this.peers.on('update', () => this.learnFromPeers());
-    this.peers.on('round', () => this.rebuild.checkLag());
-    this.gossip = new GossipService(
+  private makeGossip({ isHome }: VolumeOptions): GossipService {
+    const { config, logger } = this;
+    return new GossipService(
       {
-        nodeId,
-        generation: identity.generation,
+        nodeId: config.nodeId,
+        generation: this.stores.identity.generation,
         intervalMs: config.gossip.intervalMs,
-        idleMs: config.gossip.intervalMs * IDLE_INTERVALS[options.isHome ? 'home' : 'branch'],
-        pace,
+        idleMs: config.gossip.intervalMs * IDLE_INTERVALS[isHome ? 'home' : 'branch'],
+        pace: this.node.pace,
         state: (load) => gossipStateOf(this.status(), load),
         random: Math.random,
         isBusy: () => this.needsPeers || this.isFetching,
@@ -237,22 +250,23 @@ export class Volume {
       this.peers,
       logger,
     );
+  }
 
-    // Repair
-    const holders = new Holders({ nodeId, acceptor, log, pages, placement: node.placement, peers });
-    this.catchUp = new CatchUp(
-      acceptor,
-      log,
-      logService,
-      peers,
-      {
-        segmentSize: () => pages.controlSnapshot(pages.appliedLsn)?.state.segmentSize ?? null,
-        isFull,
-        onHealed: () => ingest.kick(),
-      },
-      logger,
-    );
-    this.rebuild = new Rebuild(
+  private makeCatchUp(peers: () => Peers): CatchUp {
+    const { acceptor, log, pages } = this.stores;
+    const hooks = {
+      segmentSize: () => pages.controlSnapshot(pages.appliedLsn)?.state.segmentSize ?? null,
+      isFull: this.isFull,
+      onHealed: () => this.ingest.kick(),
+    };
+    return new CatchUp(acceptor, log, this.logService, peers, hooks, this.logger);
+  }
+
+  private makeRebuild(peers: () => Peers, holders: Holders, { sharedParent }: VolumeOptions): Rebuild {
+    const { config, logService, ingest, logger } = this;
+    const { nodeId, volumeId } = config;
+    const { acceptor, log, pages, identity } = this.stores;
+    return new Rebuild(
       {
         acceptor,
         log,
@@ -265,38 +279,51 @@ export class Volume {
         recordPagesGivenUp: (givenUp) => identity.recordPagesGivenUp(givenUp),
         sharedParent: () => sharedParent?.() ?? null,
         asideDirectory: path.join(config.dir, DAMAGED_PAGES_DIRECTORY),
-        isFull,
-        isShort: () => disk.short,
+        isFull: this.isFull,
+        isShort: () => this.node.disk.short,
       },
       { ...config.rebuild, nodeId, volumeId, rejoinQuorum: () => this.rejoinQuorum },
       logger,
     );
-    this.scrub = new ScrubService(
+  }
+
+  private makeScrub(peers: () => Peers, holders: Holders): ScrubService {
+    const { config, pages, membership, ingest, logger } = this;
+    return new ScrubService(
       {
-        nodeId,
+        nodeId: config.nodeId,
         pages,
         peers,
         holders,
-        memory: identity.scrub,
+        memory: this.stores.identity.scrub,
         voters: () => membership.voters,
         ready: () => this.rebuild.status === null && pages.appliedLsn > 0,
         hold: (name, at, release) => this.hold(name, release ? null : at),
         onReplaced: () => ingest.reset(),
-        onDamage: onPagesDamaged,
+        onDamage: this.onPagesDamaged,
       },
       config.scrub,
       logger,
     );
+  }
 
-    // History and archive
+  private makeHistory(peers: () => Peers, holders: Holders): History {
+    const { config, stores, logReader, ingest, membership } = this;
+    const { disk, pace } = this.node;
     const archiveNeeds = (): Lsn | null => this.backup.neededLsn();
     const groupsNeed = (): Lsn | null => (this.rebuild.needsOldLog ? INVALID_LSN : holders.walNeed());
-    this.history = new History(
+    return new History(
       { config, stores, logReader, ingest, membership, disk, pace, peers, archiveNeeds, groupsNeed },
-      logger,
+      this.logger,
     );
-    const { history, base } = this;
-    this.backup = new BackupService(
+  }
+
+  private makeBackup(peers: () => Peers): BackupService {
+    const { config, node, history, base, logger } = this;
+    const { nodeId, volumeId } = config;
+    const { acceptor, log, pages } = this.stores;
+    const { disk, pace } = node;
+    return new BackupService(
       {
         dir: config.dir,
         nodeId,
@@ -317,9 +344,12 @@ export class Volume {
       },
       logger,
     );
+  }
 
-    // Requests
-    const { committed, pageService, gossip, scrub, document, backup } = this;
+  private makeSessions(): Sessions {
+    const { log, pages, logService, membership, gossip, node } = this;
+    const { logReader, committed, ingest, pageService, base, history, scrub, document, backup } = this;
+    const saveCommitLsn = (): void => this.saveCommitLsn();
     const served = {
       log,
       pages,
@@ -328,11 +358,11 @@ export class Volume {
       gossip,
       computes: new ComputeRegistry(),
       questions: new Questions(),
-      pace,
+      pace: node.pace,
     };
     const routes = volumeRoutes({
       ...served,
-      saveCommitLsn: () => this.saveCommitLsn(),
+      saveCommitLsn,
       logReader,
       committed,
       ingest,
@@ -343,10 +373,10 @@ export class Volume {
       document,
       backup,
     });
-    this.sessions = new Sessions(
-      { ...served, logThread: node.logThread, onComputeLeft: () => this.saveCommitLsn(), onFatal },
+    return new Sessions(
+      { ...served, logThread: node.logThread, onComputeLeft: saveCommitLsn, onFatal: this.fail },
       [...routes, ...node.routesOf(this)],
-      logger,
+      this.logger,
     );
   }
 
