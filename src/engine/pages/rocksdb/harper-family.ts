@@ -1,6 +1,6 @@
 /** One column family in Harper's add-on: reads, and atomic writes. */
 import { copyBytes } from '../../page/bytes.js';
-import { AFTER_LAST_KEY, FIRST_KEY, type NativeBatch, type ReadMode, type ReadResult } from './binding.js';
+import { AFTER_LAST_KEY, FIRST_KEY, type ReadMode, type ReadResult } from './binding.js';
 import type { Addon, Database, Slice, Transaction } from './harper-addon.js';
 import type { RowMemory } from './row-memory.js';
 
@@ -129,7 +129,7 @@ const DELETED = -1;
  * The add-on has transactions but no batches. Two open transactions with the same key would conflict, so the
  * rows are collected here, and a transaction lasts only for the call of write().
  */
-export class CollectedBatch implements NativeBatch {
+export class CollectedBatch {
   private bytes: Slice = Buffer.allocUnsafeSlow(FIRST_BYTES);
   private used = 0;
   /** For each row, where its key ends in `bytes` and where its value does. */
@@ -150,6 +150,7 @@ export class CollectedBatch implements NativeBatch {
     this.ends.length = 0;
   }
 
+  /** Atomic. Leaves the batch as it is. */
   write(sync: boolean): void {
     this.commit(this, sync);
   }

@@ -10,16 +10,7 @@
 import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
-import {
-  FIRST_KEY,
-  REMOVED,
-  UNLIMITED,
-  type NativeBatch,
-  type NativeStore,
-  type ReadMode,
-  type ReadResult,
-  type StoreOptions,
-} from './binding.js';
+import { FIRST_KEY, REMOVED, UNLIMITED, type ReadMode, type ReadResult } from './binding.js';
 import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
@@ -47,6 +38,18 @@ const stuck = new Map<string, Database>();
 /** A memtable grows in blocks, and an idle store keeps one. */
 const ARENA_BLOCK_MAX = 1024 * 1024;
 const AT_ONCE = { allowWriteStall: true };
+
+interface StoreOptions {
+  readonly blockCacheBytes: number;
+  /** The caller flushes a memtable when it has reached this size at the latest. */
+  readonly memtableBytes: number;
+  /** Receives errors from background work that outlives the call that started it. */
+  onError(err: unknown): void;
+}
+
+/** An open store. It throws RocksDB's errors as they are; the methods of `Rocks` with the same names state the contract. */
+export type NativeStore = Pick<HarperStore, keyof HarperStore>;
+export type NativeBatch = Pick<CollectedBatch, 'put' | 'delete' | 'clear' | 'write' | 'length'>;
 
 /** An object, so that tests can make its calls fail. */
 export const binding = {
@@ -107,7 +110,7 @@ interface Opened {
   readonly rewriter: Rewriter;
 }
 
-class HarperStore implements NativeStore {
+class HarperStore {
   private opened: Opened | null = null;
 
   constructor(

@@ -13,12 +13,10 @@ import {
   FIRST_KEY,
   REMOVED,
   UNLIMITED,
-  type NativeBatch,
-  type NativeStore,
   type ReadMode,
   type ReadResult,
 } from '../rocksdb/binding.js';
-import { binding } from '../rocksdb/harper.js';
+import { binding, type NativeBatch, type NativeStore } from '../rocksdb/harper.js';
 import type { RowMemory } from '../rocksdb/row-memory.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
 import { flushSize, freeBytes, memtableBudget } from './memtables.js';
