@@ -7,6 +7,7 @@ import { Duplex } from 'node:stream';
 import pg from 'pg';
 import { errorMessage } from '../../engine/errors.js';
 import { orAfter } from '../../net/time/waiting.js';
+import { RelayedConnection } from '../../pgwire/client/server-connection.js';
 import { CANCEL_REQUEST, frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { proveAsLibpq } from '../../pgwire/client/password.js';
 import type { Route } from '../route.js';
@@ -71,9 +72,8 @@ export class ServerSession implements Session {
         done();
       },
     });
-    const connect = (): void => queueMicrotask(() => this.stream.emit('connect'));
     this.client = new pg.Client({
-      stream: () => Object.assign(this.stream, { connect, setNoDelay: () => undefined }),
+      ...{ connection: new RelayedConnection(this.stream, () => this.write(packet)) },
       user: role,
       password: () => {
         this.wasAskedForPassword = true;
@@ -83,7 +83,7 @@ export class ServerSession implements Session {
       ...{ ssl: false, sslnegotiation: 'postgres' },
     });
     if (/\P{ASCII}/u.test(password)) proveAsLibpq(this.client, password);
-    Object.assign(this.client.connection, { startup: () => this.write(packet) }).on(
+    this.client.connection.on(
       'readyForQuery',
       ({ status }: { status: string }) => (this.isInTransaction = status !== 'I'),
     );

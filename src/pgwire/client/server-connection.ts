@@ -1,7 +1,4 @@
-/**
- * The pg package's connection, with messages that keep every byte
- * of their text, and a client encoding that is not always UTF-8.
- */
+/** Our subclasses of the pg package's connection. A pg.Client takes one as its option `connection`. */
 import type { Duplex } from 'node:stream';
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import pg from 'pg';
@@ -10,8 +7,20 @@ import { startupMessage } from './message-writer.js';
 import type { Message } from './wire-types.js';
 
 /** Members of pg's connection that its type declarations leave out. */
-const Base = pg.Connection as new (config: { ssl: TlsOptions | false }) => pg.Connection;
+const Base = pg.Connection as new (config: { ssl: TlsOptions | false; stream?: Duplex }) => pg.Connection;
 
+/** Speaks over a stream that the caller supplies, and lets the caller send the start-up packet. */
+export class RelayedConnection extends Base {
+  constructor(
+    stream: Duplex,
+    readonly startup: () => void,
+  ) {
+    const connect = (): void => queueMicrotask(() => stream.emit('connect'));
+    super({ ssl: false, stream: Object.assign(stream, { connect, setNoDelay: () => undefined }) });
+  }
+}
+
+/** Its messages keep every byte of their text, and its client encoding is not always UTF-8. */
 export class ServerConnection extends Base {
   private isHandedOver = false;
 
