@@ -3,23 +3,42 @@ import { DbError } from '../../engine/errors.js';
 import { majorOf, type Major } from '../../engine/majors.js';
 import type { ServerMessage } from '../../pgwire/client/server-message.js';
 import type { Wire } from '../../pgwire/client/wire.js';
-import type { TextRow } from '../../pgwire/client/wire-types.js';
+import type { Field, TextRow } from '../../pgwire/client/wire-types.js';
 
 /** Size of the pieces in which rows are passed on. */
 const PIECE_BYTES = 64 * 1024;
 
+const TYPE_OIDS = { bool: 16, int4: 23, oid: 26 };
+
 /** Returns the rows of the last statement. Throws SQL_FAILED, with PostgreSQL's message. */
 export async function sql(wire: Wire, text: string): Promise<TextRow[]> {
+  return (await resultOf(wire, text)).rows;
+}
+
+/** Like sql(), with rows as the pg package returns them: objects, with booleans and numbers. */
+export async function objectsFrom<Row>(wire: Wire, text: string): Promise<Row[]> {
+  const { fields, rows } = await resultOf(wire, text);
+  const typed = (value: string | null, type: number): unknown => {
+    if (value !== null && type === TYPE_OIDS.bool) return value === 't';
+    return value !== null && (type === TYPE_OIDS.int4 || type === TYPE_OIDS.oid) ? Number(value) : value;
+  };
+  return rows.map(
+    (row) =>
+      Object.fromEntries(fields.map(({ name, dataTypeID }, i) => [name, typed(row[i]!, dataTypeID)])) as Row,
+  );
+}
+
+async function resultOf(wire: Wire, text: string): Promise<{ fields: Field[]; rows: TextRow[] }> {
   wire.query(text);
-  let rows: TextRow[] = [];
+  let result: { fields: Field[]; rows: TextRow[] } = { fields: [], rows: [] };
   let error: DbError | null = null;
   for (let event = await wire.next(); event; event = await wire.next()) {
-    if (event.kind === 'tuples') rows = event.rows;
+    if (event.kind === 'tuples') result = event;
     else if (event.kind === 'error') error ??= failed(event.error);
     else if (event.kind === 'lost') error ??= lost();
   }
   if (error) throw error;
-  return rows;
+  return result;
 }
 
 /** The server's own version: after an upgrade or its undoing, an earlier moment has another one than its branch. */

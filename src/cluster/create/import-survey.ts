@@ -12,17 +12,17 @@ import { namedFiles, type PlacedValue } from '../../compute/files/named-files.js
 import { giveTo, type PgInstall } from '../../compute/postgres/install.js';
 import {
   checkNeeds,
-  collationLocales,
-  databaseLocales,
+  refuseFor,
   roleNeeds,
   type Findings,
   type Need,
   type Query,
+  type UsedLocale,
 } from '../../compute/postgres/needs.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
-import { superuserObstacles, type Role } from '../../engine/copies/superuser.js';
+import { superuserObstacles } from '../../engine/copies/superuser.js';
 import { isDbError } from '../../engine/errors.js';
 import { DEFAULT_MAJOR, MAJORS_TEXT, majorOf, majorWith } from '../../engine/majors.js';
 import {
@@ -32,6 +32,7 @@ import {
   refusal,
   type SourceCluster,
 } from '../../storage/import/import-source.js';
+import { column, readServer, type Database, type Server } from '../survey.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
 import { checkDirectoryNeeds } from './import-needs.js';
 import { extensionsIn, unloggedRelations } from './source-catalogs.js';
@@ -67,8 +68,12 @@ const isServed = (version: string): boolean => majorWith('postgresMajor', Number
 const otherVersion = (version: string): string =>
   `import takes PostgreSQL ${MAJORS_TEXT}, not ${version}: run pg_upgrade first, or move by pg_dump or logical replication (docs/MOVING.md)`;
 
-const SUPERUSER = `select rolname::text as name, rolsuper as "isSuperuser", rolcanlogin as "canLogIn", version()
-  from pg_roles where oid = 10`;
+const SETTINGS = `select name, current_setting(name) as value from pg_settings where source = 'configuration file' order by 1`;
+const SLOTS = 'select slot_name from pg_replication_slots where not temporary order by 1';
+const TABLESPACES = `select pg_tablespace_location(oid) from pg_tablespace where pg_tablespace_location(oid) like '/%' order by 1`;
+const UNLOGGED = `select format('%I.%I.%I', current_database(), nspname, relname) from pg_class c join pg_namespace n on n.oid = relnamespace
+  where relpersistence = 'u' and relkind in ('r', 'S') and pg_relation_size(c.oid) > 0 order by 1`;
+const FOREIGN_SERVERS = "select format('%I.%I', current_database(), srvname) from pg_foreign_server";
 const TRIGRAM_INDEXES = `select distinct format('%I.%s', current_database(), indexrelid::regclass) as name
   from pg_index join pg_opclass on pg_opclass.oid = any (indclass) where opcname in ('gin_trgm_ops', 'gist_trgm_ops')`;
 
@@ -86,12 +91,8 @@ export async function assertImportable(
   superuser: string,
 ): Promise<string[]> {
   const { obstacles, orders, warnings } = await checkDirectoryNeeds(install, source.dataDir, superuser);
-  if (obstacles.length > 0)
-    throw refusal(
-      'IMPORT_OBSTACLE',
-      `cannot import ${source.dataDir}:${obstacles.map((line) => `\n  - ${line}`).join('')}`,
-      'Correct it on this host or in the original, and import again.',
-    );
+  const hint = 'Correct it on this host or in the original, and import again.';
+  refuseFor(obstacles, 'IMPORT_OBSTACLE', `cannot import ${source.dataDir}`, hint);
   const names = await extensionsIn(source);
   const { missing } = await checkExtensions(install, names);
   return [...missing, ...orders.map(reindexNote), ...warnings, ...trigramNotes(source, names)];
@@ -189,93 +190,67 @@ export async function examineServer(
   find: FindInstall,
   own: { needs: readonly Need[]; searchPath?: string | undefined } = { needs: [] },
 ): Promise<ServerFindings> {
-  const inDatabase = async <T>(
-    database: string | undefined,
-    ask: (query: Query) => Promise<T>,
-  ): Promise<T> => {
-    const client = await connect(database);
-    return ask(async <Row>(sql: string) => (await client.query(sql)).rows as Row[]).finally(() =>
-      client.end(),
-    );
-  };
-  const column = async (query: Query, sql: string): Promise<string[]> =>
-    (await query<Record<string, string>>(sql)).map((row) => Object.values(row)[0]!);
-  const needs = [...own.needs];
-  const { found, databases, superuser } = await inDatabase(undefined, async (query) => {
-    const [version = ''] = await column(
-      query,
-      "select (current_setting('server_version_num')::int / 10000)::text",
-    );
-    // Other versions have other catalogs.
-    if (isServed(version)) {
-      // What counts is the version that the server sorts by, whichever it has recorded.
-      for (const used of await databaseLocales(query)) needs.push({ ...used, version: used.actual });
-      needs.push(...(await roleNeeds(query)));
-    }
-    const settings = await query<{ name: string; value: string }>(
-      "select name, current_setting(name) as value from pg_settings where source = 'configuration file' order by 1",
-    );
-    return {
-      superuser: (await query<Role & { name: string; version: string }>(SUPERUSER))[0]!,
-      databases: await column(query, 'select datname from pg_database where datallowconn order by 1'),
-      found: {
-        version,
-        slots: await column(
-          query,
-          'select slot_name from pg_replication_slots where not temporary order by 1',
-        ),
-        tablespaces: await column(
-          query,
-          "select pg_tablespace_location(oid) from pg_tablespace where pg_tablespace_location(oid) like '/%' order by 1",
-        ),
-        checksums: (await column(query, 'show data_checksums'))[0] === 'on',
-        settings: settings.map(({ name, value }) => [name, { value, where: 'configuration file' }] as const),
-      },
-    };
-  });
-  const major = majorWith('postgresMajor', Number(found.version));
-  const install = await find((major ?? DEFAULT_MAJOR).postgresMajor);
-  // pg_trgm sorts by the C type char, and only PostgreSQL 18 records whether that was signed.
-  const hasOtherChar =
-    !major?.hasCharSignedness && hasSignedChar(superuser.version) !== hasSignedChar(process.arch);
-  const unlogged: string[] = [];
-  const extensions: string[] = [];
-  const foreignServers: string[] = [];
-  const trigrams: string[] = [];
   const unchecked: string[] = [];
-  for (const database of databases)
-    await inDatabase(database, async (query) => {
-      unlogged.push(
-        ...(await column(
-          query,
-          `select format('%I.%I.%I', current_database(), nspname, relname) from pg_class c join pg_namespace n on n.oid = relnamespace
-           where relpersistence = 'u' and relkind in ('r', 'S') and pg_relation_size(c.oid) > 0 order by 1`,
-        )),
-      );
-      extensions.push(...(await column(query, 'select extname from pg_extension')));
-      foreignServers.push(
-        ...(await column(
-          query,
-          "select format('%I.%I', current_database(), srvname) from pg_foreign_server",
-        )),
-      );
-      if (!major) return;
-      for (const used of await collationLocales(query))
-        needs.push({ ...used, version: used.isUnsorted ? null : used.actual });
-      if (hasOtherChar) trigrams.push(...(await column(query, TRIGRAM_INDEXES)));
-    }).catch((err: unknown) => {
-      // Managed services have internal databases that customers cannot connect to.
-      if (!isDbError(err, 'PSQL_CONNECT')) throw err;
-      unchecked.push(`database "${database}" was not checked: ${err.message}`);
-    });
+  const found = await readServer({
+    async inSession<T>(database: Database | null, work: (session: { query: Query }) => Promise<T>) {
+      const client = await connect(database?.name);
+      const query: Query = async <Row>(sql: string) => (await client.query(sql)).rows as Row[];
+      return work({ query }).finally(() => client.end());
+    },
+    ofServer: async ({ query }, { major }) => ({
+      ofRoles: major ? await roleNeeds(query) : [],
+      values: await query<{ name: string; value: string }>(SETTINGS),
+      slots: await column(query, SLOTS),
+      tablespaces: await column(query, TABLESPACES),
+      checksums: (await column(query, 'show data_checksums'))[0] === 'on',
+    }),
+    ofDatabase: async ({ query }, _, server) => ({
+      unlogged: await column(query, UNLOGGED),
+      foreignServers: await column(query, FOREIGN_SERVERS),
+      trigrams: hasOtherChar(server) ? await column(query, TRIGRAM_INDEXES) : [],
+    }),
+    // Managed services have internal databases that customers cannot connect to.
+    onRefused: ({ name }, err) => unchecked.push(`database "${name}" was not checked: ${err.message}`),
+  });
+  const { major, superuser, databases, slots, tablespaces, checksums } = found;
+  const inAll = (list: 'extensions' | 'unlogged' | 'foreignServers' | 'trigrams'): string[] =>
+    databases.flatMap((database) => database[list]);
+  // What counts is the version that the server sorts by, whichever it has recorded.
+  const needOf = (used: UsedLocale): Need => ({ ...used, version: used.isUnsorted ? null : used.actual });
+  const ofCollations = databases.flatMap(({ locales }) => locales.map(needOf));
+  const needs = [...own.needs, ...found.locales.map(needOf), ...found.ofRoles, ...ofCollations];
+  const install = await find((major ?? DEFAULT_MAJOR).postgresMajor);
   const { obstacles, orders, warnings } = await checkNeeds(install, needs, own.searchPath);
-  obstacles.unshift(
-    ...(major ? superuserObstacles(superuser.name, superuser) : [otherVersion(found.version)]),
+  const version = String(found.version);
+  obstacles.unshift(...(major ? superuserObstacles(superuser.name, superuser) : [otherVersion(version)]));
+  const trigrams = inAll('trigrams').join(', ');
+  if (trigrams !== '') orders.push(`this kind of processor sorts trigrams differently, for ${trigrams}`);
+  return {
+    survey: await surveyOf(install, {
+      version,
+      slots,
+      tablespaces,
+      checksums,
+      settings: found.values.map(
+        ({ name, value }) => [name, { value, where: 'configuration file' }] as const,
+      ),
+      obstacles,
+      unlogged: inAll('unlogged'),
+      extensions: inAll('extensions'),
+      notes: [],
+    }),
+    superuser: superuser.name,
+    foreignServers: inAll('foreignServers'),
+    orders,
+    warnings: [...warnings, ...unchecked],
+  };
+}
+
+/** pg_trgm sorts by the C type char, and only PostgreSQL 18 records whether that was signed. */
+function hasOtherChar({ major, superuser }: Server): boolean {
+  return (
+    major?.hasCharSignedness === false && hasSignedChar(superuser.platform) !== hasSignedChar(process.arch)
   );
-  if (trigrams.length > 0)
-    orders.push(`this kind of processor sorts trigrams differently, for ${trigrams.join(', ')}`);
-  const survey = await surveyOf(install, { ...found, obstacles, unlogged, extensions, notes: [] });
-  return { survey, superuser: superuser.name, foreignServers, orders, warnings: [...warnings, ...unchecked] };
 }
 
 async function surveyOf(install: PgInstall, { settings, ...found }: Found): Promise<ImportSurvey> {

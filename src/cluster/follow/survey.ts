@@ -1,11 +1,10 @@
 /** The checks of a source before its first copy. They only read, in ordinary sessions of the replication role. */
 import type pg from 'pg';
 import { findPostgres, type FindOptions } from '../../compute/postgres/install.js';
-import { needsOfSetting } from '../../compute/postgres/needs.js';
+import { needsOfSetting, refuseFor } from '../../compute/postgres/needs.js';
 import { openSession } from '../../compute/settings/source-session.js';
 import { runningSettings, type RunningSettings } from '../../compute/settings/source-settings.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';
-import { DbError } from '../../engine/errors.js';
 import { MAJORS_TEXT, majorWith, type Major } from '../../engine/majors.js';
 import { examineServer } from '../create/import-survey.js';
 
@@ -101,11 +100,5 @@ export function synchronousObstacles(standbyNames: string): string[] {
 
 /** Throws FOLLOW_OBSTACLE unless the list is empty. */
 export function assertNoObstacles(obstacles: readonly string[]): void {
-  if (obstacles.length === 0) return;
-  const lines = obstacles.map((line) => `\n  - ${line}`).join('');
-  throw new DbError('FOLLOW_OBSTACLE', `cannot follow the source:${lines}`, {
-    reaction: 'usage',
-    hint: 'Nothing was changed.',
-    details: { obstacles },
-  });
+  refuseFor(obstacles, 'FOLLOW_OBSTACLE', 'cannot follow the source');
 }

@@ -1,7 +1,7 @@
 /** The reasons for which a database cannot be upgraded, each with what to do about it. Pure. */
 import { isUtf8 } from 'node:buffer';
 import type { Inventory } from '../../compute/postgres/inventory.js';
-import { DbError } from '../../engine/errors.js';
+import { refuseFor } from '../../compute/postgres/needs.js';
 import { bytesOf } from '../../pgwire/text/text.js';
 import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';
@@ -102,10 +102,5 @@ export function icuLocales({ databases }: Survey): string[] {
 
 /** Throws UPGRADE_OBSTACLE unless the list is empty. */
 export function assertNoObstacles(obstacles: readonly string[], major: number): void {
-  if (obstacles.length === 0) return;
-  const lines = obstacles.map((line) => `\n  - ${line}`).join('');
-  throw new DbError('UPGRADE_OBSTACLE', `cannot upgrade to PostgreSQL ${major}:${lines}`, {
-    hint: 'Nothing was changed.',
-    details: { obstacles },
-  });
+  refuseFor(obstacles, 'UPGRADE_OBSTACLE', `cannot upgrade to PostgreSQL ${major}`);
 }

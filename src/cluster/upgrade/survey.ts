@@ -1,10 +1,12 @@
 /** What an upgrade must know of the old database. It asks a private server on a copy, so main need not be awake. */
-import { libraryName } from '../../compute/postgres/inventory.js';
+import { LIBC_LOCALE, libraryName } from '../../compute/postgres/inventory.js';
+import type { Query, UsedLocale } from '../../compute/postgres/needs.js';
 import type { Major } from '../../engine/majors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { inSession } from '../computes/own-session.js';
-import { sql, stopConverting } from '../computes/wire-sql.js';
+import { objectsFrom, sql, stopConverting } from '../computes/wire-sql.js';
+import { column, readServer, type Database, type SurveyedDatabase } from '../survey.js';
 import { clusterCautions, databaseCautions, ICU_INDEXES, type UpgradeCaution } from './cautions.js';
 import { readLeftOut, type LeftOut } from './left-out.js';
 
@@ -21,12 +23,7 @@ export interface Survey {
   readonly cautions: readonly UpgradeCaution[];
 }
 
-export interface DatabaseSurvey {
-  readonly oid: number;
-  /** As it is stored, which need not be UTF-8. */
-  readonly name: string;
-  readonly encoding: string;
-  readonly extensions: readonly string[];
+export interface DatabaseSurvey extends Omit<SurveyedDatabase, 'locales'> {
   /** The modules of C functions that belong to no extension. */
   readonly libraries: readonly string[];
   /** The version of each ICU locale that is in use. */
@@ -38,19 +35,10 @@ export interface DatabaseSurvey {
   readonly dataFiles: readonly string[];
 }
 
-/** A connection limit of -2 marks a database whose DROP was interrupted. */
-const DATABASES =
-  'select oid, datname, pg_encoding_to_char(encoding) from pg_database where datallowconn and datconnlimit <> -2 order by datname';
 const PRELOADED = `select btrim(library, ' "') from pg_settings, string_to_table(reset_val, ',') library
   where name in ('shared_preload_libraries', 'session_preload_libraries')`;
 const LIBRARIES = `select distinct probin from pg_proc p where oid >= 16384 and probin is not null
   and not exists (select from pg_depend where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e')`;
-const COLLATIONS = `select colllocale, pg_collation_actual_version(oid) from pg_collation where collprovider = 'i' and oid in (
-    select attcollation from pg_attribute union select unnest(indcollation::oid[]) from pg_index
-    union select rngcollation from pg_range union select unnest(partcollation::oid[]) from pg_partitioned_table
-    union select refobjid from pg_depend where refclassid = 'pg_collation'::regclass)
-  union select datlocale, pg_database_collation_actual_version(oid) from pg_database
-    where datname = current_database() and datlocprovider = 'i'`;
 
 /** The relations whose files pg_upgrade links: users' tables, the large objects, their TOAST tables and valid indexes. */
 const FILES = `with own as (
@@ -61,46 +49,51 @@ const FILES = `with own as (
   from pg_class c left join pg_index on indexrelid = c.oid
   where relkind in ('r', 'm', 't', 'i', 'S') and relpersistence <> 't'`;
 
-/** Throws SQL_FAILED, PSQL_CONNECT. */
-export function surveyOf(server: DefaultServer, from: Major, to: Major): Promise<Survey> {
-  return inSession(server, null, async (wire) => {
-    await stopConverting(wire);
-    const majors = { from: from.postgresMajor, to: to.postgresMajor };
-    const databases: DatabaseSurvey[] = [];
-    const cautions = await clusterCautions(wire);
-    for (const [oid, name, encoding] of await sql(wire, DATABASES))
-      await inSession(server, name!, async (own) => {
-        // Its names may be any bytes, which the server would refuse to send as UTF-8.
-        if (encoding === 'SQL_ASCII') await stopConverting(own);
-        databases.push({ oid: Number(oid), name: name!, encoding: encoding!, ...(await ofDatabase(own)) });
-        cautions.push(...(await databaseCautions(own, name!, majors)));
-      });
-    return {
-      installUser: (await column(wire, 'select rolname from pg_authid where oid = 10'))[0]!,
-      prepared: await column(wire, 'select gid from pg_prepared_xacts order by 1'),
-      subscriptions: await column(wire, 'select subname from pg_subscription order by 1'),
-      preloaded: (await column(wire, PRELOADED)).map(libraryName),
-      databases,
-      leftOut: await readLeftOut(wire, from),
-      cautions,
-    };
-  });
+interface Session {
+  readonly wire: Wire;
+  readonly query: Query;
 }
 
-async function ofDatabase(wire: Wire): Promise<Omit<DatabaseSurvey, 'oid' | 'name' | 'encoding'>> {
-  const files = await sql(wire, FILES);
+/** Throws SQL_FAILED, PSQL_CONNECT. */
+export async function surveyOf(server: DefaultServer, from: Major, to: Major): Promise<Survey> {
+  const majors = { from: from.postgresMajor, to: to.postgresMajor };
+  const found = await readServer({
+    inSession: <T>(database: Database | null, work: (session: Session) => Promise<T>) =>
+      inSession(server, database?.name ?? null, async (wire) => {
+        // Such names may be any bytes, which the server would refuse to send as UTF-8.
+        if (database === null || database.encoding === 'SQL_ASCII') await stopConverting(wire);
+        return work({ wire, query: (text) => objectsFrom(wire, text) });
+      }),
+    ofServer: async ({ wire, query }) => ({
+      prepared: await column(query, 'select gid from pg_prepared_xacts order by 1'),
+      subscriptions: await column(query, 'select subname from pg_subscription order by 1'),
+      preloaded: (await column(query, PRELOADED)).map(libraryName),
+      leftOut: await readLeftOut(wire, from),
+      cautions: await clusterCautions(wire),
+    }),
+    async ofDatabase({ wire, query }, { name }) {
+      const files = await sql(wire, FILES);
+      return {
+        libraries: (await column(query, LIBRARIES)).map(libraryName),
+        icuIndexes: await query<DatabaseSurvey['icuIndexes'][number]>(ICU_INDEXES),
+        catalogFiles: files.flatMap(([file, , isData]) => (isData === 'f' ? file! : [])),
+        dataFiles: files.flatMap(([file, isValid, isData]) =>
+          isData === 't' && isValid === 't' ? file! : [],
+        ),
+        cautions: await databaseCautions(wire, name, majors),
+      };
+    },
+    inExpressions: true,
+  });
   return {
-    extensions: await column(wire, 'select extname from pg_extension order by 1'),
-    libraries: (await column(wire, LIBRARIES)).map(libraryName),
-    collations: Object.fromEntries(
-      (await sql(wire, COLLATIONS)).map(([locale, version]) => [locale!, version!]),
-    ),
-    icuIndexes: (await sql(wire, ICU_INDEXES)).map(([name, locale]) => ({ name: name!, locale: locale! })),
-    catalogFiles: files.flatMap(([file, , isData]) => (isData === 'f' ? file! : [])),
-    dataFiles: files.flatMap(([file, isValid, isData]) => (isData === 't' && isValid === 't' ? file! : [])),
+    ...found,
+    installUser: found.superuser.name,
+    databases: found.databases.map((one) => ({ ...one, collations: icuVersions(one.locales) })),
+    cautions: [found, ...found.databases].flatMap(({ cautions }) => cautions),
   };
 }
 
-async function column(wire: Wire, text: string): Promise<string[]> {
-  return (await sql(wire, text)).map(([value]) => value!);
+function icuVersions(locales: readonly UsedLocale[]): Record<string, string> {
+  const ofIcu = locales.filter(({ name }) => !name.startsWith(LIBC_LOCALE));
+  return Object.fromEntries(ofIcu.map(({ name, actual }) => [name, actual!]));
 }

@@ -18,6 +18,7 @@ import {
   librarySearch,
   localesAmong,
   needsOfSetting,
+  refuseFor,
   roleNeeds,
   unmetNeeds,
   type Findings,
@@ -105,13 +106,12 @@ export async function checkPromotion(
 }
 
 function assertNone(obstacles: readonly string[], advice: string): void {
-  if (obstacles.length === 0) return;
-  const lines = obstacles.map((line) => `\n  - ${line}`).join('');
-  throw new DbError('FOLLOW_OBSTACLE', `main would not work after a promotion:${lines}`, {
-    reaction: 'usage',
-    hint: `Main still follows. ${advice}`,
-    details: { obstacles },
-  });
+  refuseFor(
+    obstacles,
+    'FOLLOW_OBSTACLE',
+    'main would not work after a promotion',
+    `Main still follows. ${advice}`,
+  );
 }
 
 function stillLeftOut(files: Copy['files'], values: Values): string[] {
@@ -184,7 +184,7 @@ async function askStandby({ config, install, log }: RunContext, values: Values):
     const visitNext = async (): Promise<void> => {
       for (let database; (database = databases.shift()) !== undefined;)
         try {
-          used.push(...(await collationLocales(inDatabase(database))));
+          used.push(...(await collationLocales(inDatabase(database), database)));
           for (const name of await names(inDatabase(database), 'select extname as name from pg_extension'))
             if (!available.includes(name))
               obstacles.push(`this host lacks extension ${name}, for database "${database}": install it`);

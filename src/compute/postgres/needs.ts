@@ -4,6 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
+import { DbError, type ErrorCode } from '../../engine/errors.js';
 import type { PgInstall } from './install.js';
 import { inventoryOf, LIBC_LOCALE, libraryDirectory } from './inventory.js';
 
@@ -33,6 +34,10 @@ export interface Need {
 export interface UsedLocale extends Need {
   /** The version that this server's host has. `version` is the one that the catalog has recorded. */
   readonly actual: string | null;
+  /** The database whose default it is. */
+  readonly oid?: number;
+  /** No index, range type or partition key uses its collation. */
+  readonly isUnsorted?: boolean;
 }
 
 export interface Host {
@@ -52,20 +57,21 @@ export interface Findings {
 export type Query = <Row>(sql: string) => Promise<Row[]>;
 
 /** A login sets both locales of the C library, whatever the provider. The builtin provider needs nothing else. */
-const DATABASES = `select 'locale' as kind, name, format('database "%s"', datname) as user,
+const DATABASES = `select 'locale' as kind, oid, name, format('database "%s"', datname) as user,
     case when sorts and datname <> 'template0' then datcollversion end as version,
     case when sorts then pg_database_collation_actual_version(oid) end as actual
   from pg_database, lateral (values ('${LIBC_LOCALE}' || datcollate, datlocprovider = 'c'), ('${LIBC_LOCALE}' || datctype, false),
     (case when datlocprovider = 'i' then datlocale end, true)) as used (name, sorts)
   where name is not null and datconnlimit <> -2 order by datname`;
 
-const COLLATIONS = `select 'locale' as kind, name, format('collation "%s" in database "%s"', collname, current_database()) as user,
+const IN_EXPRESSIONS = `union select refobjid, false from pg_depend where refclassid = 'pg_collation'::regclass`;
+const collationsQuery = (more: string): string => `select 'locale' as kind, name, collname as user,
     case when sorts and is_stored then collversion end as version,
     case when sorts then pg_collation_actual_version(oid) end as actual, not is_stored as "isUnsorted"
   from (select oid, bool_or(is_stored) from (
       select unnest(indcollation::oid[]), true from pg_index union select rngcollation, true from pg_range
       union select unnest(partcollation::oid[]), true from pg_partitioned_table
-      union select attcollation, false from pg_attribute union select typcollation, false from pg_type
+      union select attcollation, false from pg_attribute union select typcollation, false from pg_type ${more}
     ) as uses (oid, is_stored) group by oid) as used (oid, is_stored)
     join pg_collation using (oid),
     lateral (values (case collprovider when 'c' then '${LIBC_LOCALE}' || collcollate when 'i' then colllocale end, true),
@@ -80,9 +86,17 @@ export function databaseLocales(query: Query): Promise<UsedLocale[]> {
   return query<UsedLocale>(DATABASES);
 }
 
-/** The locales of the collations that the session's database uses. */
-export function collationLocales(query: Query): Promise<(UsedLocale & { isUnsorted: boolean })[]> {
-  return query(COLLATIONS);
+/**
+ * The locales of the collations that the session's database uses. `inExpressions`: also in views, checks and the like.
+ * The server is not asked for the name of the `database`, which it may be unable to convert.
+ */
+export async function collationLocales(
+  query: Query,
+  database: string,
+  inExpressions = false,
+): Promise<UsedLocale[]> {
+  const rows = await query<UsedLocale>(collationsQuery(inExpressions ? IN_EXPRESSIONS : ''));
+  return rows.map((row) => ({ ...row, user: `collation "${row.user}" in database "${database}"` }));
 }
 
 /** A value from ALTER ROLE or ALTER DATABASE ... SET, as NAME=VALUE. */
@@ -176,6 +190,18 @@ export function unmetNeeds(needs: readonly Need[], host: Host): Findings {
       lacks,
     ).map((text) => `${text}: that setting will not apply`),
   };
+}
+
+/** Throws an error that lists the obstacles after `what`, unless there are none. */
+export function refuseFor(
+  obstacles: readonly string[],
+  code: ErrorCode,
+  what: string,
+  hint = 'Nothing was changed.',
+): void {
+  if (obstacles.length === 0) return;
+  const lines = obstacles.map((line) => `\n  - ${line}`).join('');
+  throw new DbError(code, `${what}:${lines}`, { reaction: 'usage', hint, details: { obstacles } });
 }
 
 /** One line for each distinct text. */
