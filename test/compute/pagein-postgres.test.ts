@@ -410,16 +410,18 @@ describe('PostgreSQL on demand-paged files', function () {
         const logged = await loggedBy(load);
         assert.ok(logged < 1024 ** 2, `${load}: ${logged} bytes`);
       }
-      // These write to no file, so only the timers see them. A busy machine may deliver several signals late.
+      // These write to no file, so only the timers see them. A busy machine may deliver a signal late, so the
+      // limit is for the median of 15 runs, which is known as soon as eight are on one side of it.
       for (const load of [
         'delete from accounts',
         `select count(pg_logical_emit_message(true, 'test', 'x'))
           from (select pg_sleep(0.02)) pause, (select generate_series(1, 100000)) rows`,
       ]) {
         const logged: number[] = [];
-        while (logged.filter((bytes) => bytes < 160 * 1024).length < 2) {
-          assert.ok(logged.length < 12, `${load}: ${logged.join(', ')}`);
+        const within = (): number => logged.filter((bytes) => bytes < 160 * 1024).length;
+        while (within() < 8) {
           logged.push(await loggedBy(load));
+          assert.ok(logged.length - within() < 8, `${load}: ${logged.join(', ')}`);
         }
       }
       const session = await server.client();

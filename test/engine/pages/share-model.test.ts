@@ -60,12 +60,16 @@ describe('stores that share pages, compared with full copies,', function () {
     private readonly options: PageStoreOptions;
     /** Pages of rebuilt stores: those shared with their parents, and all. */
     readonly again = { shared: 0, all: 0 };
+    /** Every third history has no restart before its last check. */
+    private readonly mayRestart: boolean;
+    private hasRestarted = false;
     private count = 0;
     private where = '';
 
     constructor(readonly seed: number) {
       this.chance = random(seed);
       this.options = optionsOf(seed);
+      this.mayRestart = seed % 3 !== 0;
     }
 
     pick(n: number): number {
@@ -87,7 +91,7 @@ describe('stores that share pages, compared with full copies,', function () {
       else if (dice < 80) this.clean(volume);
       else if (dice < 86) await this.drop(volume);
       else if (dice < 92) await this.renew(volume, this.chance() < 0.5 ? volume.store : volume.oracle.whole);
-      else if (dice < 96) await this.reopen();
+      else if (dice < 96) await this.restart();
       else volume.ingester.coalesce(this.pick(20));
       this.compare(this.volumes[this.pick(this.volumes.length)]!);
     }
@@ -108,7 +112,8 @@ describe('stores that share pages, compared with full copies,', function () {
       batch.write(true);
       await this.reopen();
       const left = this.clean(first, first.store.appliedLsn);
-      // A chain whose length was guessed after a restart may still get an image.
+      // A full sweep finds nothing, except that a chain whose length was guessed after a restart may get an image.
+      if (!this.hasRestarted) assert.equal(left.imagesWritten, 0, this.where);
       assert.ok(left.versionsRemoved <= left.imagesWritten * COLD_PAGE_DELTAS, this.where);
       assert.equal(left.forksRemoved, 0, this.where);
       await directory.close(first.store);
@@ -158,7 +163,7 @@ describe('stores that share pages, compared with full copies,', function () {
         if (this.chance() < 0.3) this.write(parent);
       if (store.appliedLsn === 0) {
         await directory.close(store);
-        await this.reopen();
+        await this.restart();
         store = await this.open(name, parent);
         finish(shareFrom(store, parent.store, name, at));
       }
@@ -233,6 +238,12 @@ describe('stores that share pages, compared with full copies,', function () {
       await fs.rm(lost.dir, { recursive: true });
       if (parent) releasePoint(parent.store, point);
       this.compare(volume);
+    }
+
+    private async restart(): Promise<void> {
+      if (!this.mayRestart) return;
+      this.hasRestarted = true;
+      await this.reopen();
     }
 
     /** As after a crash: parents come before their children. */
