@@ -28,6 +28,7 @@ const LONG = [
   'e2e/custom-rmgr', // compute/custom-rmgr
   'e2e/failover-blackout', // sim/failover, e2e/failover, e2e/faults
   'e2e/point-in-time-lsn', // e2e/point-in-time-computes
+  'e2e/previous-release', // cluster/stored, cluster/stored-upgraded
   'e2e/rebuild', // storage/rebuild, e2e/membership
   'e2e/replicas-load', // e2e/replicas
   'e2e/garbage-collection', // storage/gc
