@@ -35,6 +35,10 @@ interface BackupsJson extends BasesJson {
 }
 
 export default class Restore extends ClusterCommand {
+  static override usage = [
+    'restore [--to MOMENT|NAME | --give-up NAME] [OPTION]...',
+    'restore URL [OPTION]...',
+  ];
   static override summary = 'Restore a cluster to a point in time, or create one from backups.';
   static override description = `With --to, the cluster returns to its state at that time, which takes seconds at any size. The previous state is kept as a branch, so a wrong restore can be undone with --to NAME. Any other branch can replace the main branch in the same way. --give-up NAME deletes a state that an earlier restore has kept. Without --to or a backup URL, the command lists these states, and main's history.
 

@@ -8,7 +8,9 @@ import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';
 import { DbError } from '../src/engine/errors.js';
 
 export default class Upgrade extends ClusterCommand {
-  static override summary = 'Upgrade main to a later major version of PostgreSQL, in seconds at any size.';
+  static override usage = ['upgrade --to MAJOR [OPTION]...', 'upgrade --undo [OPTION]...'];
+  static override summary =
+    'Upgrade main to a later major version of PostgreSQL, without copying its tables.';
   static override description = `The command first rehearses the upgrade on a branch while main runs, and names every obstacle, all that will not be kept, and the indexes that must be rebuilt. It then stops the server, has PostgreSQL's pg_upgrade convert the catalogs, and starts the server again. No table is copied. Ports, replicas, gateways, settings, backups and planner statistics stay; other branches keep their version.
 
 The previous state is kept as a branch, to which --undo returns. Whatever was written since the upgrade then stays in another branch.

@@ -27,7 +27,8 @@ interface CreatedBranchReport extends ShownBranch, Access {
 }
 
 export default class BranchCreate extends BranchCommand {
-  static override summary = 'Make a writable copy of the whole database, within a second.';
+  static override usage = ['branch create NAME [OPTION]...'];
+  static override summary = 'Make a writable copy of the whole database, which shares its pages.';
   static override description =
     'Nothing is copied: the branch shares pages with its parent on the storage nodes, and uses disk space only for pages that either of them changes later. It has its own server, history, replicas and backups; every command takes it with --branch NAME. It inherits the settings of the point in time that it is created from, and the passwords too unless it gets one of its own. The command prints a URL for libpq, pg and postgres.js, and one for JDBC.';
   static override examples = [

@@ -6,6 +6,7 @@ import { openWalInput, rmgrList, walFilter, type WalInput } from '../../src/insp
 import type { WalSummary } from '../../src/inspect/wal/summary.js';
 
 export default class InspectWal extends AuroraCommand {
+  static override usage = ['inspect wal [PATH] [OPTION]...'];
   static override summary = 'Print WAL, one line per record, as pg_waldump does.';
   static override description = `Without PATH, prints the committed WAL of the running volume that -D or AURORA_HOME names. PATH may be the directory of a storage node or its "log" subdirectory (the node may be running; nothing is changed), or a pg_wal directory, data directory or segment file of any PostgreSQL 18.
 

@@ -7,6 +7,7 @@ import { printable } from '../../src/engine/printable.js';
 import { longAge, shortBytes } from '../../src/terminal/units.js';
 
 export default class StorageConfigure extends ClusterCommand {
+  static override usage = ['storage configure [OPTION]...'];
   static override summary =
     'Show or set how much history the storage nodes keep, and how pages are spread over them.';
   static override description = `A compute can start as of any time within the history window. The window counts only the time that a node is running; "aurora status" shows how far back history reaches.

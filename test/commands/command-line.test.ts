@@ -4,6 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import path from 'node:path';
+import { CommandHelp, Config } from '@oclif/core';
 import { asOclif } from '../../src/cli/run-command.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
 import { aurora, PROGRAM } from './cli.js';
@@ -22,6 +24,17 @@ describe('the command line', function () {
       ['storage', 'add', '-?'],
     ])
       assert.equal((await aurora(args)).stdout, add);
+  });
+
+  it('describes each topic, and has no usage line with an empty alternative', async () => {
+    const config = await Config.load(path.resolve(import.meta.dirname, '../..'));
+    const described = [...config.commandIDs, ...Object.keys(config.pjson.oclif.topics ?? {})];
+    for (const command of config.commands) {
+      assert.ok(described.includes(command.id.replace(/:[^:]*$/, '')), `the topic of ${command.id}`);
+      // oclif writes one when several flags exclude the same one. Such a command needs a `usage` of its own.
+      const help = new CommandHelp(command, config, { maxWidth: 1000, stripAnsi: true, sections: ['usage'] });
+      assert.doesNotMatch(help.generate(), /\| +[\]|)]/);
+    }
   });
 
   it('accepts -V and --version, also after a command', async () => {
