@@ -59,16 +59,25 @@ function quote(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Generates the script for bash. If no word matches, readline completes file names. */
-function bash(commands: readonly CompletedCommand[]): string {
-  const values = commands.flatMap(({ words, flags }) =>
+/** The branches of a shell's `case` for the flags that take a value. `reply`: the commands that complete it. */
+function valueCases(
+  commands: readonly CompletedCommand[],
+  reply: (options: readonly string[]) => string,
+): string[] {
+  return commands.flatMap(({ words, flags }) =>
     flags
       .filter(({ takesValue }) => takesValue)
       .map((flag) => {
         const patterns = spellings(flag).map((text) => quote(`${words}|${text}`));
-        const reply = flag.options.length > 0 ? `_aurora_reply ${quote(flag.options.join(' '))}; ` : '';
-        return `    ${patterns.join(' | ')}) ${reply}return ;;`;
+        return `    ${patterns.join(' | ')}) ${reply(flag.options)}return ;;`;
       }),
+  );
+}
+
+/** Generates the script for bash. If no word matches, readline completes file names. */
+function bash(commands: readonly CompletedCommand[]): string {
+  const values = valueCases(commands, (options) =>
+    options.length > 0 ? `_aurora_reply ${quote(options.join(' '))}; ` : '',
   );
   return `# bash completion for aurora: aurora completion bash
 _aurora_reply() { COMPREPLY=($(compgen -W "$1" -- "\${COMP_WORDS[COMP_CWORD]}")); }
@@ -105,14 +114,9 @@ complete -o default -F _aurora aurora
 
 function zsh(commands: readonly CompletedCommand[]): string {
   const item = (word: string, summary: string): string => quote(`${word.replaceAll(':', '\\:')}:${summary}`);
-  const values = commands.flatMap(({ words, flags }) =>
-    flags
-      .filter(({ takesValue }) => takesValue)
-      .map((flag) => {
-        const patterns = spellings(flag).map((text) => quote(`${words}|${text}`));
-        const reply = flag.options.length > 0 ? `compadd -- ${flag.options.map(quote).join(' ')}` : '_files';
-        return `    ${patterns.join(' | ')}) ${reply}; return ;;`;
-      }),
+  const values = valueCases(
+    commands,
+    (options) => `${options.length > 0 ? `compadd -- ${options.map(quote).join(' ')}` : '_files'}; `,
   );
   const flagItems = ({ flags }: CompletedCommand): string =>
     [

@@ -66,6 +66,8 @@ export const ERRNO_WORDS: Readonly<Record<string, string>> = {
   ENOENT: 'No such file or directory',
   ENOTDIR: 'Not a directory',
   EISDIR: 'Is a directory',
+  EEXIST: 'File exists',
+  EMFILE: 'Too many open files',
   EROFS: 'Read-only file system',
   ENOSPC: 'No space left on device',
 };

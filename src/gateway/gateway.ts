@@ -6,6 +6,7 @@ import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { listenOn } from '../net/listen.js';
 import { within } from '../net/time/waiting.js';
 import { announce, type Announcement } from './announcement.js';
 import { namingsInHost, namingsInStartup, type KnownBranch } from './branch-choice.js';
@@ -455,20 +456,15 @@ async function next(emitter: Gateway | Route, event: 'left' | 'routing', signal:
  * GATEWAY_LISTEN.
  */
 export async function listen(server: Server, host: string, port: number, flag: string): Promise<void> {
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', (cause: NodeJS.ErrnoException) => {
-      reject(
-        cause.code === 'EADDRINUSE'
-          ? new DbError('CLUSTER_PORT_IN_USE', `port ${port} on ${host} is already in use`, {
-              hint: `Choose another port with ${flag}.`,
-              cause,
-            })
-          : new DbError('GATEWAY_LISTEN', `could not listen on ${host} port ${port}: ${cause.message}`, {
-              reaction: 'usage',
-              cause,
-            }),
-      );
-    });
-    server.listen(port, host, () => resolve());
-  });
+  await listenOn(server, { port, host }, (cause) =>
+    cause.code === 'EADDRINUSE'
+      ? new DbError('CLUSTER_PORT_IN_USE', `port ${port} on ${host} is already in use`, {
+          hint: `Choose another port with ${flag}.`,
+          cause,
+        })
+      : new DbError('GATEWAY_LISTEN', `could not listen on ${host} port ${port}: ${cause.message}`, {
+          reaction: 'usage',
+          cause,
+        }),
+  );
 }

@@ -15,6 +15,7 @@ import { DbError, errorMessage } from '../engine/errors.js';
 import { NONCE_BYTES, handshakeMac, isName, isRole, newNonce, sameMac, type Handshake } from './auth.js';
 import { Connection, type KeepAlive } from './connection.js';
 import { CHANNEL_MAGIC, TICKET_ID_BYTES } from './append-channel.js';
+import { listenOn } from './listen.js';
 import * as m from './messages.js';
 import type { Role } from './node-status.js';
 import { UnauthenticatedConnections, remoteOf, type Stranger } from './unauthenticated.js';
@@ -62,12 +63,11 @@ export interface FrameServerOptions {
   /** From the first packet to the end of the handshake. */
   handshakeTimeoutMs?: number;
   keepAlive?: KeepAlive;
-  /** Maximum number of unauthenticated connections. The oldest is closed to admit a new one. */
-  unauthenticatedMax?: number;
 }
 
 const DEFAULT_KEEP_ALIVE: KeepAlive = { pingMs: 2000, deadMs: 15_000 };
 const HANDSHAKE_TIMEOUT_MS = 5000;
+/** The oldest unauthenticated connection is closed to admit a new one. */
 const UNAUTHENTICATED_MAX = 256;
 /** First byte of every TLS connection: a handshake record. No HTTP request begins with it. */
 const TLS_HANDSHAKE = 0x16;
@@ -97,7 +97,7 @@ export class FrameServer {
 
   constructor(private readonly options: FrameServerOptions) {
     const limits = {
-      max: options.unauthenticatedMax ?? UNAUTHENTICATED_MAX,
+      max: UNAUTHENTICATED_MAX,
       timeoutMs: options.handshakeTimeoutMs ?? HANDSHAKE_TIMEOUT_MS,
     };
     this.unauthenticated = new UnauthenticatedConnections(limits, (remote, err) =>
@@ -127,24 +127,20 @@ export class FrameServer {
   }
 
   /** Resolves with the port. Throws NET_PORT_IN_USE, NET_LISTEN. */
-  listen(): Promise<number> {
+  async listen(): Promise<number> {
     const { host, port } = this.options;
-    return new Promise((resolve, reject) => {
-      this.listener.once('error', (err: NodeJS.ErrnoException) => {
-        reject(
-          err.code === 'EADDRINUSE'
-            ? new DbError('NET_PORT_IN_USE', `port ${port} on ${host} is already in use`, {
-                reaction: 'usage',
-                hint: 'Stop the program that holds it or choose another port.',
-              })
-            : new DbError('NET_LISTEN', `cannot listen on ${host}:${port}: ${err.message}`, {
-                reaction: 'usage',
-                cause: err,
-              }),
-        );
-      });
-      this.listener.listen(port, host, () => resolve((this.listener.address() as AddressInfo).port));
-    });
+    await listenOn(this.listener, { port, host }, (err) =>
+      err.code === 'EADDRINUSE'
+        ? new DbError('NET_PORT_IN_USE', `port ${port} on ${host} is already in use`, {
+            reaction: 'usage',
+            hint: 'Stop the program that holds it or choose another port.',
+          })
+        : new DbError('NET_LISTEN', `cannot listen on ${host}:${port}: ${err.message}`, {
+            reaction: 'usage',
+            cause: err,
+          }),
+    );
+    return (this.listener.address() as AddressInfo).port;
   }
 
   /** Stops accepting; connections stay until closeAll(). */

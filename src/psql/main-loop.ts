@@ -1,5 +1,5 @@
 /** Reads a script or a terminal line by line, collects statements, sends them, runs backslash commands. */
-import { systemReason } from '../pgwire/text/system-reason.js';
+import { errnoWords } from '../engine/errors.js';
 import { ConditionalStack } from './conditional.js';
 import { INTERRUPT, type Answer } from './editor/interrupt.js';
 import { canonicalPath } from './io.js';
@@ -251,7 +251,7 @@ export async function runFile(session: Session, name: string | null, isRelative:
     try {
       source = new FileLines(file);
     } catch (err) {
-      session.error(`${file}: ${systemReason(err)}`);
+      session.error(`${file}: ${errnoWords(err)}`);
       return EXIT_FAILURE;
     }
     shownName = file;
@@ -263,7 +263,7 @@ export async function runFile(session: Session, name: string | null, isRelative:
     return await new MainLoop(session, scriptLines(source, session), source).run(false);
   } catch (err) {
     if (!(err instanceof Error && 'syscall' in err)) throw err;
-    session.error(`could not read from input file: ${systemReason(err)}`); // a directory, for one
+    session.error(`could not read from input file: ${errnoWords(err)}`); // a directory, for one
     return EXIT_FAILURE;
   } finally {
     if (source !== session.stdin) source.close();

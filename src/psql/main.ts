@@ -4,7 +4,6 @@
  */
 import fs from 'node:fs';
 import os from 'node:os';
-import { systemReason } from '../pgwire/text/system-reason.js';
 import {
   assertNoServer,
   connectToPointInTime,
@@ -15,7 +14,7 @@ import {
 } from './as-of.js';
 import { ConditionalStack } from './conditional.js';
 import { resolveConnection, type DefaultServer } from '../pgwire/client/options.js';
-import { errorMessage, isDbError } from '../engine/errors.js';
+import { errnoWords, errorMessage, isDbError } from '../engine/errors.js';
 import { expandTilde, FileSink, type PsqlIo, type Sink } from './io.js';
 import { runFile } from './main-loop.js';
 import { parseCommandLine } from './options.js';
@@ -313,7 +312,7 @@ function openLog(session: Session, file: string): Sink | null {
   try {
     return new FileSink(file, 'a');
   } catch (err) {
-    session.error(`could not open log file "${file}": ${systemReason(err)}`);
+    session.error(`could not open log file "${file}": ${errnoWords(err)}`);
     return null;
   }
 }

@@ -1,6 +1,6 @@
 /** The state of one psql: connection, variables, print options, where output goes. */
 import type pg from 'pg';
-import { systemReason } from '../pgwire/text/system-reason.js';
+import { errnoWords } from '../engine/errors.js';
 import { StreamSink, expandTilde, openSink, runShell, type PsqlIo, type Sink } from './io.js';
 import { StreamLines, type LineSource } from './line-source.js';
 import { screenColumns, showText } from './print/pager.js';
@@ -259,7 +259,7 @@ export class Session {
     try {
       return openSink(expandTilde(target, this.io.env), this.io);
     } catch (err) {
-      this.error(`${target}: ${systemReason(err)}`);
+      this.error(`${target}: ${errnoWords(err)}`);
       return null;
     }
   }

@@ -45,11 +45,11 @@ export interface NodeBirth {
   importLsn: Lsn;
 }
 
-/** The stored history window; see history/gc-service.ts. */
-export interface WindowMemory {
-  load(): HistoryWindow | null;
+/** One value in the node's database. */
+export interface Memory<T, Absent = null> {
+  load(): T | Absent;
   /** Durable on return. */
-  save(window: HistoryWindow): void;
+  save(value: T): void;
 }
 
 export interface LastScrub {
@@ -57,19 +57,6 @@ export interface LastScrub {
   readonly atMs: number;
   /** The applied LSN when the last complete comparison with the peers began; 0: there was none. */
   readonly comparedLsn: Lsn;
-}
-
-export interface ScrubMemory {
-  load(): LastScrub;
-  /** Durable on return. */
-  save(last: LastScrub): void;
-}
-
-/** The stored placement; see node/placement/known-placement.ts. */
-export interface PlacementMemory {
-  load(): Placement | null;
-  /** Durable on return. */
-  save(placement: Placement): void;
 }
 
 /** The stored list of branches; see branch-row.ts. */
@@ -328,7 +315,7 @@ export class Identity {
   }
 
   /** The history window that a command has set for all nodes. */
-  get window(): WindowMemory {
+  get window(): Memory<HistoryWindow> {
     return {
       load: () => (this.get.get('historyWindow') ? this.read<HistoryWindow>('historyWindow') : null),
       save: (window) => this.write('historyWindow', window),
@@ -336,7 +323,7 @@ export class Identity {
   }
 
   /** The last scrub of this volume's pages. */
-  get scrub(): ScrubMemory {
+  get scrub(): Memory<LastScrub, never> {
     return {
       // An earlier release has kept no record, so a scrub is due.
       load: () =>
@@ -346,7 +333,7 @@ export class Identity {
   }
 
   /** The newest placement that this node knows. It is kept in the home volume only. */
-  get placement(): PlacementMemory {
+  get placement(): Memory<Placement> {
     return {
       load: () => (this.get.get('placement') ? this.read<Placement>('placement') : null),
       save: (placement) =>

@@ -126,25 +126,27 @@ export interface Settlement extends Pick<VolumeInfo, 'socketDir' | 'pgBindir' | 
   readonly renumber: boolean;
 }
 
+/** The fields that go with a volume when another takes its place. The others stay with the cluster. */
+export const KEPT_FIELDS = [
+  'volumeId',
+  'systemId',
+  'superuser',
+  'copies',
+  'writeQuorum',
+  'readQuorum',
+  'membership',
+  'leaveOut',
+  'storageFolder',
+  'mainId',
+  'isSpread',
+] as const;
+
 /** A volume that a restore has replaced and kept, with its own storage nodes. */
 export interface KeptVolume {
   readonly name: string;
   /** When it was replaced. */
   readonly keptAt: string;
-  readonly volume: Pick<
-    VolumeInfo,
-    | 'volumeId'
-    | 'systemId'
-    | 'superuser'
-    | 'copies'
-    | 'writeQuorum'
-    | 'readQuorum'
-    | 'membership'
-    | 'leaveOut'
-    | 'storageFolder'
-    | 'mainId'
-    | 'isSpread'
-  >;
+  readonly volume: Pick<VolumeInfo, (typeof KEPT_FIELDS)[number]>;
   readonly nodes: readonly Omit<StorageNodeInfo, 'dir'>[];
   /** The branches that its storage nodes hold, as rows of the table in branches/registry/registry.ts. */
   readonly branches?: readonly { readonly volume_id: string; readonly name: string; readonly info: string }[];

@@ -6,7 +6,7 @@
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
-import type { KeptVolume, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
+import { KEPT_FIELDS, type KeptVolume, type StorageNodeInfo, type VolumeInfo } from './cluster-info.js';
 import { clusterLayout, storageDir, type ClusterLayout } from './layout.js';
 
 export class KeptVolumes {
@@ -46,35 +46,10 @@ export class KeptVolumes {
           throw new DbError('CLUSTER_CHANGED', `something is kept under the name "${name}" already`);
         const { info } = this.db.prepare('select info from volume').get() as { info: string };
         const now = JSON.parse(info) as VolumeInfo;
-        const {
-          volumeId,
-          systemId,
-          superuser,
-          copies,
-          writeQuorum,
-          readQuorum,
-          membership,
-          leaveOut,
-          storageFolder,
-          mainId,
-          isSpread,
-        } = now;
         const before: KeptVolume = {
           name,
           keptAt: new Date().toISOString(),
-          volume: {
-            volumeId,
-            systemId,
-            superuser,
-            copies,
-            writeQuorum,
-            readQuorum,
-            membership,
-            leaveOut,
-            storageFolder,
-            mainId,
-            isSpread,
-          },
+          volume: Object.fromEntries(KEPT_FIELDS.map((field) => [field, now[field]])) as KeptVolume['volume'],
           nodes: (this.db.prepare('select * from storage_node').all() as StorageNodeInfo[]).map(
             ({ id, host, port }) => ({ id, host, port }),
           ),
@@ -83,13 +58,7 @@ export class KeptVolumes {
         this.db.prepare('insert into kept_volume values (?, ?)').run(name, JSON.stringify(before));
         this.forget(next.name);
         // Fields that the next volume lacks must not keep the values of the present one.
-        const unsaid = {
-          membership: undefined,
-          leaveOut: undefined,
-          storageFolder: undefined,
-          mainId: undefined,
-          isSpread: undefined,
-        };
+        const unsaid = Object.fromEntries(KEPT_FIELDS.map((field) => [field, undefined]));
         const { volume } = next;
         this.db.prepare('update volume set info = ?').run(JSON.stringify({ ...now, ...unsaid, ...volume }));
         this.db.exec('delete from storage_node');

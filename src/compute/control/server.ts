@@ -6,6 +6,7 @@ import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { HOSTS_FEATURE } from '../../net/features.js';
+import { listenOn } from '../../net/listen.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
@@ -134,12 +135,11 @@ export class ControlServer {
     server.on('drop', () =>
       this.onRefused(name, new DbError('NET_BUSY', `more than ${CONNECTIONS_MAX} connections`)),
     );
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', (cause) =>
-        reject(new DbError('COMPUTE_LISTEN', `could not listen on ${name}: ${cause.message}`, { cause })),
-      );
-      server.listen(where, () => resolve());
-    });
+    await listenOn(
+      server,
+      where,
+      (cause) => new DbError('COMPUTE_LISTEN', `could not listen on ${name}: ${cause.message}`, { cause }),
+    );
     this.servers.push(server);
   }
 

@@ -16,6 +16,7 @@ const STATUS_MS = 10_000;
 const REGULATE_MS = 10;
 const REGULATE_BYTES = 64 * 1024;
 const RETRY_MS = 100;
+/** How long a running PostgreSQL may refuse the stream. */
 const RECONNECT_TIMEOUT_MS = 10_000;
 /** PostgreSQL may answer before it has checked whether there is more to send. */
 const QUIET_ANSWERS = 2;
@@ -37,8 +38,6 @@ export interface ShipperOptions extends Omit<ReplicationOptions, 'applicationNam
   gate?: WalGate;
   /** For asking the same PostgreSQL whether the stream has caught up. Closed with the shipper. */
   sessions?: Pick<VolumeSessions, 'run' | 'close'>;
-  /** How long a running PostgreSQL may refuse the stream. */
-  reconnectTimeoutMs?: number;
 }
 
 /**
@@ -287,7 +286,7 @@ export class Shipper {
    */
   private async reconnect(systemId: string): Promise<void> {
     let last: unknown;
-    const deadline = performance.now() + (this.options.reconnectTimeoutMs ?? RECONNECT_TIMEOUT_MS);
+    const deadline = performance.now() + RECONNECT_TIMEOUT_MS;
     while (performance.now() < deadline && !this.closed) {
       try {
         await this.start(systemId);

@@ -15,6 +15,7 @@ import {
 import { validateMessage } from './validate.js';
 import {
   COUNTER_MAX,
+  NO_COUNTERS,
   type DigestEntry,
   type GossipCounters,
   type GossipEvent,
@@ -64,16 +65,7 @@ interface Relay {
  * likes with skipAhead().
  */
 export class Gossip {
-  readonly counters: GossipCounters = {
-    rounds: 0,
-    probes: 0,
-    probesFailed: 0,
-    indirectProbes: 0,
-    suspicions: 0,
-    deaths: 0,
-    refutations: 0,
-    membersRefused: 0,
-  };
+  readonly counters: GossipCounters = { ...NO_COUNTERS };
   private readonly updateQueue = new UpdateQueue();
   private readonly members: Members;
   private self: MemberUpdate;

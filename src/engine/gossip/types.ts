@@ -116,21 +116,12 @@ export interface GossipEvent {
   readonly incarnation: number;
 }
 
-export interface MemberView {
+export interface MemberView extends Omit<StateVector, 'details'> {
   readonly id: string;
   readonly self: boolean;
   /** `unknown`: configured, and not heard from yet. */
   readonly state: MemberStatus | 'unknown';
   readonly incarnation: number;
-  readonly version: number;
-  readonly epoch: number;
-  readonly scl: Lsn;
-  readonly commitLsn: Lsn;
-  readonly appliedLsn: Lsn;
-  readonly gcLsn: Lsn;
-  readonly load: number;
-  readonly condition: NodeCondition;
-  readonly address: string;
   /** Null if its vector has no details. Nodes of older releases leave it out. */
   readonly freeBytes?: number | null;
   /** Time since a newer version of its vector last arrived; 0 for the node itself, null for never. */
@@ -193,3 +184,14 @@ export const LOAD_MAX = 1000;
 export const HASH_LENGTH = 16;
 /** The maximum size of the updates in one message, as computed by updateBytes(). */
 export const UPDATE_BYTES_MAX = 64 * 1024;
+
+export const NO_COUNTERS: Readonly<GossipCounters> = {
+  rounds: 0,
+  probes: 0,
+  probesFailed: 0,
+  indirectProbes: 0,
+  suspicions: 0,
+  deaths: 0,
+  refutations: 0,
+  membersRefused: 0,
+};

@@ -2,8 +2,7 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
-import { systemReason } from '../text/system-reason.js';
+import { DbError, errnoWords, errorMessage, isAbsent } from '../../engine/errors.js';
 import { setParameter, type ConnectionParameters } from './connection-string.js';
 
 /**
@@ -39,7 +38,7 @@ function read(file: string, isWanted: boolean): string | null {
     return fs.readFileSync(file, 'utf8');
   } catch (err) {
     if (!isAbsent(err))
-      throw new DbError('USAGE_CONNECTION', `could not read service file "${file}": ${systemReason(err)}`);
+      throw new DbError('USAGE_CONNECTION', `could not read service file "${file}": ${errnoWords(err)}`);
     if (isWanted) throw new DbError('USAGE_CONNECTION', `service file "${file}" not found`);
     return null;
   }

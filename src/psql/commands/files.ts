@@ -1,5 +1,5 @@
 /** Files, the shell and quitting: \i, \o, \copy, \cd, \!, \s, \q, \restrict. */
-import { systemReason } from '../../pgwire/text/system-reason.js';
+import { errnoWords } from '../../engine/errors.js';
 import { expandTilde } from '../io.js';
 import { EXIT_SUCCESS } from '../session.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
@@ -31,7 +31,7 @@ function runCd(context: SlashContext): SlashResult {
     process.chdir(directory);
     return 'done';
   } catch (err) {
-    session.error(`\\${name}: could not change directory to "${directory}": ${systemReason(err)}`);
+    session.error(`\\${name}: could not change directory to "${directory}": ${errnoWords(err)}`);
     return 'error';
   }
 }
@@ -57,7 +57,7 @@ async function runHistory(context: SlashContext): Promise<SlashResult> {
   try {
     fs.writeFileSync(expandTilde(file, session.io.env), text, { mode: 0o600 });
   } catch (err) {
-    session.error(`could not save history to file "${file}": ${systemReason(err)}`);
+    session.error(`could not save history to file "${file}": ${errnoWords(err)}`);
     return 'error';
   }
   if (!session.settings.quiet) session.say(`Wrote history to file "${file}".\n`);

@@ -1,7 +1,7 @@
 /** \lo_import, \lo_export, \lo_unlink, \lo_list: large objects from and to files on this side. */
 import fs from 'node:fs';
 import pg from 'pg';
-import { systemReason } from '../../pgwire/text/system-reason.js';
+import { errnoWords } from '../../engine/errors.js';
 import { expandTilde } from '../io.js';
 import { htmlEscape } from '../print/markup.js';
 import { execute, lookUp } from '../queries/run.js';
@@ -68,7 +68,7 @@ async function importFile(session: Session, file: string): Promise<string | null
   try {
     fd = fs.openSync(encodeText(file), 'r');
   } catch (err) {
-    session.info(`could not open file "${file}": ${systemReason(err)}`);
+    session.info(`could not open file "${file}": ${errnoWords(err)}`);
     return null;
   }
   try {
@@ -84,7 +84,7 @@ async function importFile(session: Session, file: string): Promise<string | null
       at += count;
     }
   } catch (err) {
-    session.info(`could not read from file "${file}": ${systemReason(err)}`);
+    session.info(`could not read from file "${file}": ${errnoWords(err)}`);
     return null;
   } finally {
     fs.closeSync(fd);
@@ -123,7 +123,7 @@ async function exportFile(session: Session, oid: number, file: string): Promise<
     }
     return true;
   } catch (err) {
-    session.info(`could not ${fd === null ? 'open' : 'write to'} file "${file}": ${systemReason(err)}`);
+    session.info(`could not ${fd === null ? 'open' : 'write to'} file "${file}": ${errnoWords(err)}`);
     return false;
   } finally {
     if (fd !== null) fs.closeSync(fd);

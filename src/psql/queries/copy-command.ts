@@ -1,6 +1,6 @@
 /** \copy: COPY with the file, program or stream on this side. */
 import fs from 'node:fs';
-import { systemReason } from '../../pgwire/text/system-reason.js';
+import { errnoWords } from '../../engine/errors.js';
 import { canonicalPath, captureShell, describeStatus, expandTilde, FileSink, PipeSink } from '../io.js';
 import { BufferLines, FileLines } from '../line-source.js';
 import type { SendOptions } from './execution.js';
@@ -165,7 +165,7 @@ async function copyFrom(session: Session, args: CopyArguments, sql: string): Pro
     }
     source = new FileLines(args.file);
   } catch (err) {
-    session.error(`${args.file}: ${systemReason(err)}`);
+    session.error(`${args.file}: ${errnoWords(err)}`);
     return false;
   }
   try {
@@ -187,7 +187,7 @@ async function copyTo(session: Session, args: CopyArguments, sql: string): Promi
   try {
     sink = new FileSink(args.file);
   } catch (err) {
-    session.error(`${args.file}: ${systemReason(err)}`);
+    session.error(`${args.file}: ${errnoWords(err)}`);
     return false;
   }
   try {

@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { systemReason } from '../../pgwire/text/system-reason.js';
+import { errnoWords } from '../../engine/errors.js';
 import { canonicalPath, expandTilde, runShell } from '../io.js';
 import type { Session } from '../session.js';
 import { bytesOf } from '../../pgwire/text/text.js';
@@ -39,7 +39,7 @@ export async function editText(
     const isChanged = modified(file) !== before;
     return { text: isChanged ? session.decode(fs.readFileSync(file)) : text, isChanged };
   } catch (err) {
-    session.error(`${file}: ${systemReason(err)}`);
+    session.error(`${file}: ${errnoWords(err)}`);
     return null;
   } finally {
     if (directory !== null) fs.rmSync(directory, { recursive: true, force: true });

@@ -12,6 +12,7 @@ import {
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { listenOn } from '../../net/listen.js';
 import { metricsPage } from '../../net/metrics.js';
 import { nodeHealth, nodeProblems } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
@@ -151,12 +152,9 @@ class HttpPort {
 
   /** Throws NET_PORT_IN_USE, NET_LISTEN. */
   async listen(port: number, host: string): Promise<void> {
-    await new Promise<void>((resolve, reject) => {
-      this.server.once('error', (cause: NodeJS.ErrnoException) => {
-        const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
-        reject(new DbError(code, `metrics port ${port}: ${cause.message}`, { reaction: 'usage', cause }));
-      });
-      this.server.listen(port, host, () => resolve());
+    await listenOn(this.server, { port, host }, (cause) => {
+      const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
+      return new DbError(code, `metrics port ${port}: ${cause.message}`, { reaction: 'usage', cause });
     });
   }
 

@@ -8,7 +8,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import type { Placement } from '../../../engine/placement/placement.js';
 import { sameStriping } from '../../../engine/placement/striping.js';
-import type { PlacementMemory } from '../../identity.js';
+import type { Memory } from '../../identity.js';
 import type { ConnectedPeer } from '../../volume/members/peers.js';
 
 const ASK_MS = 5000;
@@ -18,7 +18,7 @@ export class KnownPlacement extends EventEmitter<{ change: [] }> {
   private isLearning = false;
 
   constructor(
-    private readonly memory: PlacementMemory,
+    private readonly memory: Memory<Placement>,
     private readonly logger: Logger,
   ) {
     super();

@@ -2,7 +2,7 @@
  * Reads a volume's pages as of one LSN for a base backup, at a pace that leaves time for other work. In a spread
  * cluster, the stripes that this node cannot read come from their holders (holder-pages.ts).
  */
-import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { BaseSource } from '../../../archive/base/base-writer.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
@@ -13,6 +13,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import { isStriped, stripesOf } from '../../../engine/placement/striping.js';
 import type { PageRun } from '../../../net/storage-client.js';
 import type { BaseService } from '../pages/page-service.js';
+import { takeSteps } from '../take-steps.js';
 import type { HolderPages } from './holder-pages.js';
 
 /**
@@ -100,13 +101,8 @@ export class NodeState implements BaseSource {
     }
   }
 
-  private async inSteps<T>(steps: Generator<void, T>): Promise<T> {
-    for (;;) {
-      const step = steps.next();
-      if (step.done) return step.value;
-      this.options.onStep();
-      await turn();
-    }
+  private inSteps<T>(steps: Generator<void, T>): Promise<T> {
+    return takeSteps(steps, () => this.options.onStep());
   }
 
   /** Pauses for as long as the work took, so the pauses grow on a busy machine. */

@@ -16,7 +16,7 @@ import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
 import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
-import type { WindowMemory } from '../../identity.js';
+import type { Memory } from '../../identity.js';
 import type { ConnectedPeer, Peer } from '../members/peers.js';
 import { Leases, type Lease } from './leases.js';
 import type { LogTimes } from './moments.js';
@@ -505,7 +505,7 @@ export class WindowSetting {
 
   /** `retention`: the garbage collection's settings, which this object changes. */
   constructor(
-    private readonly memory: WindowMemory,
+    private readonly memory: Memory<HistoryWindow>,
     private readonly retention: RetentionConfig,
     private readonly logger: Logger,
   ) {

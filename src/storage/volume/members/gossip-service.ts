@@ -6,11 +6,12 @@ import { performance } from 'node:perf_hooks';
 import type { Logger } from 'pino';
 import { isDbError } from '../../../engine/errors.js';
 import {
+  firstIncarnation,
   Gossip,
   LOAD_MAX,
   MESSAGE_KINDS,
+  NO_COUNTERS,
   STATUSES,
-  firstIncarnation,
   suspicionRounds,
   type GossipCounters,
   type GossipMessage,
@@ -273,17 +274,6 @@ export class GossipService {
     }
   }
 }
-
-const NO_COUNTERS: GossipCounters = {
-  rounds: 0,
-  probes: 0,
-  probesFailed: 0,
-  indirectProbes: 0,
-  suspicions: 0,
-  deaths: 0,
-  refutations: 0,
-  membersRefused: 0,
-};
 
 function perKind(): Record<MessageKind, number> {
   return Object.fromEntries(MESSAGE_KINDS.map((kind) => [kind, 0])) as Record<MessageKind, number>;

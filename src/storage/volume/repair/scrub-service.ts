@@ -18,11 +18,11 @@ import type { ScrubFinding, ScrubStatus } from '../../../net/node-status.js';
 import { ScrubScope, type Comparison, type ReadyPeer, type ScrubScopeParts } from './scrub-scope.js';
 import { takeSteps } from '../take-steps.js';
 import type { ScrubConfig } from '../../config.js';
-import type { LastScrub, ScrubMemory } from '../../identity.js';
+import type { LastScrub, Memory } from '../../identity.js';
 import { pause } from '../../../engine/timers.js';
 
 export interface ScrubParts extends ScrubScopeParts {
-  readonly memory: ScrubMemory;
+  readonly memory: Memory<LastScrub, never>;
   /** Whether the pages are intact and may be read. */
   ready(): boolean;
   /** Takes a lease of our own on history. */
