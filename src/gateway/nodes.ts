@@ -48,7 +48,7 @@ export interface VolumeAccess {
    * not known.
    */
   readonly branchVolume?: ((isUrgent: boolean) => Promise<string | null>) | undefined;
-  /** Clients want this volume as a branch other than main. It is not followed to any other volume. */
+  /** Clients want this volume as a branch other than main. The gateway never switches to another volume. */
   readonly isFixed?: boolean;
 }
 
@@ -81,7 +81,7 @@ interface NodesEvents {
 const keyOf = ({ host, port }: Endpoint): string => `${host}:${port}`;
 
 /**
- * The storage nodes as a gateway knows them; follows the volume's members, and the main branch, as they
+ * The storage nodes as a gateway knows them; tracks the volume's members, and the main branch, as they
  * change.
  */
 export class StorageNodes extends EventEmitter<NodesEvents> {

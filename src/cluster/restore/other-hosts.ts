@@ -35,7 +35,7 @@ export class OtherHosts {
     private readonly primary: AnyCompute | null,
   ) {}
 
-  /** Null for a cluster on one host. Throws RESTORE_HOSTS when a daemon would not follow, INSPECT_NO_NODE. */
+  /** Null for a cluster on one host. Throws RESTORE_HOSTS when a daemon would not switch, INSPECT_NO_NODE. */
   static async find(cluster: Cluster): Promise<OtherHosts | null> {
     if (!cluster.manifest.volume.network) return null;
     return withNodes(cluster.layout.root, 'restore', async (nodes) => {

@@ -1,7 +1,7 @@
 /**
  * `aurora storage vote`: passes a vote to a page node. The page node gets a vote first, and the former voter then gives
  * its own up, so the other voters never have to do without a third. Between these steps the document says whose vote
- * is on its way, and the branches follow. So if the command dies, a dead voter still has its vote in the first volume,
+ * is on its way, and the branches are changed. So if the command dies, a dead voter still has its vote in the first volume,
  * where the storage nodes see it and run the command again.
  */
 import { DbError } from '../../engine/errors.js';
@@ -47,7 +47,7 @@ export async function passVote(
   checksZones: boolean,
 ): Promise<ChangeResult> {
   await session.withHome((steps, state) => begin(steps, state, vote, checksZones));
-  // A branch that cannot follow now must not leave the first volume with a dead voter.
+  // A branch that cannot be changed now must not leave the first volume with a dead voter.
   await syncBranchMembers(session, { isFirstTry: true });
   const result = await session.withHome(async (steps, { passing }) => {
     if (passing?.from === vote.from && passing.to === vote.to) {

@@ -3,7 +3,7 @@ import type { StorageLinks } from './links.js';
 import { ReadRouter, type ReadRouterOptions } from './read-router.js';
 import { isVoter } from './voters.js';
 
-/** The router follows the connections and the votes. Call it before the links are opened. */
+/** The router tracks the connections and the votes. Call it before the links are opened. */
 export function linkedRouter(links: StorageLinks, options: ReadRouterOptions = {}): ReadRouter {
   const router = new ReadRouter({ ...options, holders: links.holders });
   links.on('up', (client) => router.add(client, isVoter(links, client.nodeId)));

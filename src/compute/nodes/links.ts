@@ -1,4 +1,4 @@
-/** The compute's connections to its storage nodes, which follow the volume's configuration. */
+/** The compute's connections to its storage nodes, which match the volume's configuration. */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
 import type { DbError } from '../../engine/errors.js';

@@ -34,7 +34,7 @@ const GRACE_MS = 200;
 
 /**
  * Claims a new epoch and finds where it starts. After it, no older writer can commit anything. `initial` is the
- * configuration that the compute knows; a newer one that a node reports is followed. Throws QUORUM_LOST when
+ * configuration that the compute knows; a newer one that a node reports is adopted. Throws QUORUM_LOST when
  * not enough nodes answer in time, EPOCH_CONTENDED when other writers keep taking newer epochs,
  * VOLUME_OTHER_POSTGRES, and VOLUME_FOLLOWING or VOLUME_NOT_FOLLOWING when the volume's mode does not admit this
  * kind of writer. A promotion or demotion takes effect only when a VolumeWriter begins the epoch.

@@ -43,7 +43,7 @@ export function planVote(input: VoteInput): VotePlan {
   const { placement, members, passing, branches } = input;
   const dead = members.filter((member) => isOverdue(member, placement));
   const deadVoters = dead.filter(({ voter }) => voter);
-  // The branches follow after the first volume has changed, so a command that died may have left some behind.
+  // The branches change after the first volume, so a command that died may have left some behind.
   const inBranch = dead.find(({ id }) => branches.some((voters) => voters.includes(id)));
   const from = passing?.from ?? (deadVoters[0] ?? inBranch)?.id;
   if (from === undefined) return null;

@@ -75,7 +75,7 @@ async function withWriter<T>(root: string, timeoutMs: number, work: () => Promis
 }
 
 /**
- * Checks that this host knows all branches on the nodes. An unknown branch cannot follow, and would lose its
+ * Checks that this host knows all branches on the nodes. An unknown branch cannot be changed, and would lose its
  * copy with the node. Throws MEMBER_BRANCHES.
  */
 export async function assertAllKnown(home: string, node: string): Promise<void> {

@@ -164,7 +164,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
     } as WithBranches;
   });
   if (!isKept) {
-    // Computes follow the storage nodes, which would keep naming the former main.
+    // Computes trust the storage nodes, which would keep naming the former main.
     if (changed.some(({ name }) => name === MAIN))
       throw new DbError(
         'RESTORE_TOO_FEW',

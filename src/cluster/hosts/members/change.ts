@@ -101,7 +101,7 @@ async function add(steps: Steps, options: AddOptions, replaces?: string): Promis
   if (found?.voter) {
     await steps.settled();
     steps.waiter.say(`storage node ${id} is a member already`);
-    // An earlier run may have ended before the branches had followed.
+    // An earlier run may have ended before the branches were changed.
     await options.others?.();
     return id;
   }

@@ -1,4 +1,4 @@
-/** Orders to a compute: stop, sleep, promote, switch over, leave a full disk, change the mode, follow a new main. */
+/** Orders to a compute: stop, sleep, promote, switch over, leave a full disk, change the mode, switch to a new main. */
 import { DbError } from '../../errors.js';
 import type { Draft } from './draft.js';
 import { endStandby, SWITCHOVER_STOP_MS } from './replica.js';
