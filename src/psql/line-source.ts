@@ -4,7 +4,6 @@
  */
 import fs from 'node:fs';
 import type { Readable } from 'node:stream';
-import { orAfter } from '../net/time/waiting.js';
 import { encodeText } from '../pgwire/text/text.js';
 
 const CHUNK = 65536;
@@ -122,7 +121,13 @@ export class StreamLines extends BufferedLines {
 
   /** Waits up to `ms` for more bytes; false when none came. Bytes that come later are not lost. */
   async fillWithin(ms: number): Promise<boolean> {
-    return orAfter(this.fill(), ms, false);
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<false>((resolve) => (timer = setTimeout(() => resolve(false), ms)));
+    try {
+      return await Promise.race([this.fill(), late]);
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   /** Ends a pending read: the next bytes are for a child process, or for a later read. */
