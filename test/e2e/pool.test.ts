@@ -8,6 +8,7 @@ import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
+import { withEnvironment } from '../helpers/storage-settings.js';
 
 const ROWS = 20_000;
 const DIGEST = `select md5(string_agg(id || ':' || n, ',' order by id)) as digest from t`;
@@ -106,6 +107,15 @@ describe('e2e: the page pool', function () {
     const client = await second.client('postgres', 'preview');
     for (const name of [file, '/proc/self/fd/3', '../maps/pool'])
       await assert.rejects(client.query('select pg_read_binary_file($1)', [name]), { code: '42501' });
+    await second.stop();
+  });
+
+  it("is not read by a compute with the laboratory's switch", async () => {
+    await second.eraseCompute();
+    const settings = JSON.stringify({ switches: { pagePool: false } });
+    await withEnvironment({ AURORA_COMPUTE_SETTINGS: settings }, () => second.start());
+    assert.deepEqual(await second.sql('select count(n)::int from t'), [{ count: ROWS }]);
+    assert.equal(await hits(second), 0);
     await second.stop();
   });
 
