@@ -111,12 +111,13 @@ describe('e2e: the page pool', function () {
   });
 
   it("is not read by a compute with the laboratory's switch", async () => {
-    await second.eraseCompute();
     const settings = JSON.stringify({ switches: { pagePool: false } });
-    await withEnvironment({ AURORA_COMPUTE_SETTINGS: settings }, () => second.start());
-    assert.deepEqual(await second.sql('select count(n)::int from t'), [{ count: ROWS }]);
-    assert.equal(await hits(second), 0);
-    await second.stop();
+    const branch = await withEnvironment({ AURORA_COMPUTE_SETTINGS: settings }, () =>
+      cluster.branch('unpooled'),
+    );
+    assert.equal(await digest(branch), await digest(cluster));
+    assert.equal(await hits(branch), 0);
+    await branch.stop();
   });
 
   it('costs only time when it is overwritten, truncated or deleted under a running compute', async () => {
