@@ -1,5 +1,6 @@
 import { AuroraCommand } from '../src/cli/command.js';
 import {
+  dropServiceLinks,
   prepareEnvironment,
   servedDirectory,
   serveFlags,
@@ -27,6 +28,7 @@ A new cluster takes POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB and POSTGRES_I
   protected override syncsMain = false;
 
   async run(): Promise<void> {
+    dropServiceLinks();
     const { flags } = await this.parse(Serve);
     const output = new Output((text) => process.stdout.write(text));
     const settings = serveSettings(this.requireCluster(servedDirectory(flags)), flags, output.say);

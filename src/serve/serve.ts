@@ -8,7 +8,7 @@ import { isRestartOn } from '../net/daemon/restart-policy.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
 import { Forming } from './forming/form.js';
 import { Peers } from './forming/peers.js';
-import { assertUsable, clearUnfinished, ownDirectory } from './forming/progress.js';
+import { assertUsable, clearUnfinished, leaveIfEmpty, ownDirectory } from './forming/progress.js';
 import { runApi } from './host/api.js';
 import { GatewayProcess } from './host/gateway.js';
 import { LogCopier } from './host/logs.js';
@@ -63,6 +63,7 @@ export class Host {
         for (const close of closers) close();
       }
     });
+    leaveIfEmpty(root);
     if (this.failure) throw this.failure.error;
     this.output.say('stopped');
   }
@@ -92,6 +93,8 @@ export class Host {
     const { say } = this.output;
     await restoreModes(root, say);
     const hasCluster = clearUnfinished(root, settings.tokens !== null);
+    if (hasCluster && settings.creation.password !== null)
+      say('note: the cluster exists, so POSTGRES_PASSWORD changes no role; use ALTER ROLE for that');
     if (hasCluster) await settleDirectory(settings, say);
     const peers = settings.peers && new Peers(root, settings.peers, hasCluster ? 'cluster' : 'nothing');
     this.peers = peers;

@@ -1,16 +1,17 @@
 /** `aurora serve` on one host, with the variables of PostgreSQL's container image. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { neon, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { isAlive } from '../../src/net/daemon/pid-file.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 
-const [USER, PASSWORD, DATABASE] = ['Ünal', 'pass-of-the-job', 'my "shop"'];
+const [USER, PASSWORD, DATABASE] = ['Ünal', 'voilà, the job', 'my "shop"'];
 
 describe('aurora serve on one host', function () {
   this.timeout(PATIENCE_MS * 5);
@@ -55,9 +56,13 @@ describe('aurora serve on one host', function () {
   before(async () => {
     temp = await tempDirectory();
     root = path.join(temp.dir, 'cluster');
+    mkdirSync(path.join(temp.dir, 'backups'));
     env = {
       AURORA_HOME: root,
       AURORA_CACHE_DIR: path.join(temp.dir, 'cache'),
+      // As Kubernetes sets it for a service of that name.
+      AURORA_PEER_PORT: 'tcp://192.0.2.1:5439',
+      AURORA_BACKUP_TO: `file://${temp.dir}/backups`,
       POSTGRES_USER: USER,
       POSTGRES_PASSWORD: PASSWORD,
       POSTGRES_DB: DATABASE,
@@ -83,6 +88,7 @@ describe('aurora serve on one host', function () {
       [{ AURORA_PEERS: 'localhost', AURORA_SECRET: 'short' }, /a secret of at least 16 characters/],
       [{ AURORA_LISTEN: '0.0.0.0' }, /--api-port needs .*--plain-http/],
       [{ AURORA_BRANCHES: 'perhaps' }, /AURORA_BRANCHES must be on or off/],
+      [{ POSTGRES_HOST_AUTH_METHOD: 'trust' }, /POSTGRES_HOST_AUTH_METHOD=trust is not supported/],
     ] as const) {
       const { status, stderr } = await aurora(['serve'], { env: { ...env, ...extra } });
       assert.match(stderr, message);
@@ -100,14 +106,22 @@ describe('aurora serve on one host', function () {
       (await aurora(['branch', 'list', ...api], { env: { AURORA_API_KEY: 'guess' } })).stderr,
       /no valid API key/,
     );
-    const made = await aurora(['branch', 'create', 'dev', ...api], { env: { AURORA_API_KEY: PASSWORD } });
+    const authorization = Buffer.from(`Bearer ${PASSWORD}`).toString('latin1'); // as curl sends it
+    const projects = await fetch(url('AURORA_API_PORT', '/api/v2/projects'), { headers: { authorization } });
+    assert.equal(projects.status, 200);
+    const { key } = JSON.parse(
+      (await aurora(['api', 'key', 'create', 'job', '-D', root, '--json'])).stdout,
+    ) as { key: string };
+    const made = await aurora(['branch', 'create', 'dev', ...api], { env: { AURORA_API_KEY: key } });
     assert.match(made.stdout, new RegExp(`@127.0.0.1:${env['AURORA_GATEWAY_PORT']}/.*options=`), made.stderr);
     await query(`update t set place = 'dev'`, 'branch=dev');
     const { fetchEndpoint } = neonConfig;
     neonConfig.fetchEndpoint = url('AURORA_SQL_PORT', '/sql');
     try {
       await query('create database plain');
-      const sql = neon(`postgresql://${encodeURIComponent(USER)}:${PASSWORD}@localhost/plain`);
+      const sql = neon(
+        `postgresql://${encodeURIComponent(USER)}:${encodeURIComponent(PASSWORD)}@localhost/plain`,
+      );
       assert.deepEqual(await sql`select current_user::text as name`, [{ name: USER }]);
     } finally {
       neonConfig.fetchEndpoint = fetchEndpoint;
@@ -128,7 +142,7 @@ describe('aurora serve on one host', function () {
     ])
       await says(line);
     assert.ok(!output.includes(PASSWORD));
-    assert.ok(!readFileSync(`/proc/${pidOf('compute-compute1')}/environ`, 'latin1').includes(PASSWORD));
+    assert.ok(!readFileSync(`/proc/${pidOf('compute-compute1')}/environ`, 'utf8').includes(PASSWORD));
     assert.match((await aurora(['serve'], { env })).stderr, /served by another "aurora serve"/);
   });
 
@@ -165,10 +179,27 @@ describe('aurora serve on one host', function () {
     );
     await start();
     assert.ok(isAlive(compute));
+    await says(/POSTGRES_PASSWORD changes no role/);
+    await eventually(
+      'a base backup is complete',
+      async () => (await new ClusterManager(root).status()).backup?.base,
+    );
     assert.deepEqual(await query('table t', 'branch=dev'), [{ place: 'dev' }]);
     child!.kill('SIGTERM');
     assert.equal((await ended!).status, 0);
     assert.match(output, /^postgres-compute1 \| .*database system is shut down$/m);
     assert.deepEqual(await processesWith(temp.dir), []);
+  });
+
+  it('makes no new cluster on an empty volume if there are backups, and serves them once restored', async () => {
+    rmSync(root, { recursive: true });
+    mkdirSync(path.join(root, 'lost+found'), { recursive: true });
+    const refused = await aurora(['serve'], { env });
+    assert.equal(refused.status, 1);
+    const [, advice] = /has backups of one\n.*or run: aurora (.*)\. A new/.exec(refused.stderr) ?? [];
+    const restored = await aurora(advice?.split(' ') ?? assert.fail(refused.stderr));
+    assert.equal(restored.status, 0, restored.stderr);
+    await start();
+    assert.deepEqual(await query('table t'), [{ place: 'main' }]);
   });
 });

@@ -44,6 +44,7 @@ export async function admitByKey(app: FastifyInstance, keys: ApiKeys, rate: numb
 }
 
 function keyOf({ headers }: FastifyRequest, keys: ApiKeys): ApiKey | undefined {
-  const [, key] = /^Bearer +(\S+)$/i.exec(headers.authorization ?? '') ?? [];
-  return key === undefined ? undefined : keys.find(key);
+  const [, key] = /^Bearer +([^ ].*)$/is.exec(headers.authorization ?? '') ?? [];
+  // Node.js reads a header as Latin-1, and curl sends a password in UTF-8.
+  return key === undefined ? undefined : (keys.find(key) ?? keys.find(Buffer.from(key, 'latin1').toString()));
 }

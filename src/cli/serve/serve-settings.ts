@@ -155,6 +155,12 @@ export const serveFlags = {
 
 export type ServeFlags = Interfaces.InferredFlags<typeof serveFlags>;
 
+/** Kubernetes gives every pod AURORA_PORT=tcp://... for a service "aurora", and so on. Call it before parsing. */
+export function dropServiceLinks(): void {
+  for (const [name, value] of Object.entries(process.env))
+    if (/^AURORA_\w*PORT$/.test(name) && value?.startsWith('tcp://')) delete process.env[name];
+}
+
 /** Returns the cluster's directory, which the variables of member.sh may name too. */
 export function servedDirectory(flags: ServeFlags): string | undefined {
   return memberVariables(flags)?.flags.pgdata ?? flags.pgdata;
@@ -265,6 +271,11 @@ function creationOf(flags: ServeFlags): CreationSettings {
     throw new DbError('USAGE_PASSWORD', 'both POSTGRES_PASSWORD and a file with the password are given');
   if (/[\r\n]/.test(variable ?? ''))
     throw new DbError('USAGE_PASSWORD', 'POSTGRES_PASSWORD has a line break');
+  const method = process.env['POSTGRES_HOST_AUTH_METHOD'];
+  if (method && !['scram-sha-256', 'md5'].includes(method))
+    throw new DbError('USAGE_CONFIG', `POSTGRES_HOST_AUTH_METHOD=${method} is not supported`, {
+      hint: 'Remove it, and set POSTGRES_PASSWORD.',
+    });
   const { username: superuser, database = superuser } = flags;
   for (const name of [superuser, database])
     if (name === '' || /\p{Cc}/u.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX)

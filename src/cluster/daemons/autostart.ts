@@ -43,8 +43,9 @@ export async function autostartBranches(
         hasStarted = true;
         if (wait && autostart.isAsleep) await suspendIfIdle(branch.root);
       } catch (err) {
+        if (isDbError(err, 'CLUSTER_TIMEOUT')) progress?.(`branch "${branch.name}" is still starting`);
         // Another command may have started it meanwhile.
-        if (!isDbError(err, 'CLUSTER_RUNNING'))
+        else if (!isDbError(err, 'CLUSTER_RUNNING'))
           progress?.(`warning: branch "${branch.name}": ${errorMessage(err)}`);
       }
   };

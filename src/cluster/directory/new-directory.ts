@@ -81,8 +81,8 @@ export function removeEmpty(made: readonly string[]): void {
 }
 
 /**
- * `beside`: entries that do not count. Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY when another process is creating a cluster
- * there, CLUSTER_DIR.
+ * `beside`: entries that do not count, like the lost+found of a file system's root. Throws CLUSTER_NOT_EMPTY,
+ * CLUSTER_BUSY when another process is creating a cluster there, CLUSTER_DIR.
  */
 export function assertEmpty(root: string, beside: readonly string[] = []): void {
   let names: string[];
@@ -96,7 +96,7 @@ export function assertEmpty(root: string, beside: readonly string[] = []): void 
       { cause },
     );
   }
-  if (names.every((name) => beside.includes(name))) return;
+  if (names.every((name) => name === 'lost+found' || beside.includes(name))) return;
   const maker = makerOf(root);
   if (maker !== null) throw busy(root, maker);
   throw new DbError('CLUSTER_NOT_EMPTY', `directory "${root}" exists but is not empty`, {

@@ -9,12 +9,15 @@ import type { Invitation } from '../../cluster/hosts/join/token.js';
 import type { Network } from '../../cluster/network.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
+import { untilStopped } from '../../net/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../pause.js';
+import { assertNoBackups } from '../upkeep/backups.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
 import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
+import { OTHER_SECRET } from './peer-link.js';
 import type { PeerMembers, Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
 import { TokenFiles } from './token-files.js';
@@ -105,7 +108,8 @@ export class Forming {
   }
 
   private async mayStart(own: PeerReport, answers: readonly PeerAnswer[]): Promise<Outcome> {
-    const { root } = this.options.settings;
+    const { settings, say } = this.options;
+    const { root } = settings;
     const absent = isMarkedCopy(root) ? await absentVoters(root) : null;
     const reason = absent && obstacleOfCopy(own, answers, absent);
     if (reason !== null) {
@@ -114,6 +118,9 @@ export class Forming {
     }
     if (absent?.length === 0 && performance.now() - (this.allPresentMs ??= performance.now()) < ELECTION_MS)
       return { reason: 'this directory is a copy, so the other hosts may elect a primary first' };
+    // A member needs no secret to start, so the mistake would show only when a volume is replaced.
+    for (const one of answers)
+      if (!one.report && one.problem.includes(OTHER_SECRET)) say(`warning: ${one.peer} ${one.problem}`);
     forgetCopy(root);
     return 'formed';
   }
@@ -131,6 +138,9 @@ export class Forming {
     const { root, creation } = settings;
     const network = ownNetwork(settings, this.self);
     const isAmongOthers = this.self !== null || settings.advertise !== undefined;
+    if (settings.backups) await untilStopped(assertNoBackups(root, settings.backups.to, say), stop);
+    if (creation.password === null)
+      say(`warning: without POSTGRES_PASSWORD, "${creation.superuser}" can log in only by the unix socket`);
     recordProgress(root, { step: 'building' });
     await createCluster({
       ...creation,

@@ -14,6 +14,7 @@ import type { Endpoint } from '../../net/storage-client.js';
 
 /** The only suite, so that no certificate can stand in for the key. TLS 1.3 would allow that. */
 const TLS = { ciphers: 'ECDHE-PSK-CHACHA20-POLY1305', minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' } as const;
+export const OTHER_SECRET = 'has another secret';
 const IDENTITY = 'openaurora-peer';
 const KEY_BYTES = 32;
 const BODY_BYTES_MAX = 1024 * 1024;
@@ -118,7 +119,7 @@ async function textOf(response: IncomingMessage): Promise<string> {
 function problemOf(err: unknown): string {
   const { code } = err as NodeJS.ErrnoException;
   const message = errorMessage(err);
-  if (/bad record mac|decrypt error/i.test(message)) return 'has another secret';
+  if (/bad record mac|decrypt error/i.test(message)) return OTHER_SECRET;
   if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return 'has no address';
   if (code === 'EPROTO') return 'is not the peer port of "aurora serve"';
   return code === undefined ? `answers: ${message}` : 'does not answer';

@@ -2,7 +2,7 @@
  * How far this host has come in making or joining a cluster. Each step is recorded durably before it begins, so that
  * the next start can undo or finish it.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import {
@@ -41,6 +41,12 @@ export function readProgress(root: string): Progress | null {
 
 export function recordProgress(root: string, progress: Progress): void {
   replaceFileNow(fileOf(root), `${JSON.stringify(progress)}\n`);
+}
+
+/** Leaves a directory without a cluster as it was found, so that `aurora restore` can use it. */
+export function leaveIfEmpty(root: string): void {
+  if (readdirSync(root).every((name) => BESIDE_CLUSTER.includes(name)))
+    rmSync(ownDirectory(root), { recursive: true, force: true });
 }
 
 /** Checks that the directory is empty or a cluster's, before anything is put there. Throws CLUSTER_NOT_EMPTY. */

@@ -1,11 +1,26 @@
 /** Applies the backup settings of `aurora serve`, which all hosts do at each start. */
 import { openStore, storePlace } from '../../archive/stores/open.js';
+import { volumesIn } from '../../archive/volumes.js';
+import { shellWord } from '../../cluster/shell-word.js';
 import { withComputes } from '../../cluster/status/all-computes.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
-import { DbError } from '../../engine/errors.js';
-import type { Say } from '../output.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { withHint, type Say } from '../output.js';
 import type { BackupWish } from '../settings.js';
+
+/** Backups show that there was a cluster, whose volume is lost or not mounted. Throws CLUSTER_MISSING. */
+export async function assertNoBackups(root: string, to: string, say: Say): Promise<void> {
+  const found = await volumesIn(openStore(storePlace(to))).catch((err: unknown) => {
+    if (!isDbError(err)) throw err;
+    say(`warning: could not look for backups of an earlier cluster: ${withHint(err)}`);
+    return [];
+  });
+  if (found.length > 0)
+    throw new DbError('CLUSTER_MISSING', `directory "${root}" has no cluster, but ${to} has backups of one`, {
+      hint: `Mount its volume, or run: aurora restore ${shellWord(to)} -D ${shellWord(root)} --storage-nodes 1. A new cluster needs another destination.`,
+    });
+}
 
 /** Throws BACKUP_*, USAGE_*, INSPECT_NO_NODE. */
 export async function applyBackups(root: string, wish: BackupWish, say: Say): Promise<void> {
