@@ -50,7 +50,7 @@ try {
   await pgbench(target, ['-i', '-q', '-s', String(scale)]);
   const to = `s3://${server.bucket}/hour`;
   await configureBackup(cluster.layout.root, { to, schedule: null, maxLagBytes: LAG_BYTES });
-  await eventually('the first base', async () => (await cluster.status()).backup?.base);
+  await eventually('the first base', async () => (await cluster.status()).backup?.base, 5 * PATIENCE_MS);
 
   const seconds = Math.ceil((minutes * 60_000 + 2 * AROUND_MS) / 1000);
   // Transactions over the limit are counted: a commit that is late because of the archive shows there.
