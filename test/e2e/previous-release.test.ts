@@ -34,7 +34,7 @@ describe(`e2e: a cluster of release ${PREVIOUS_RELEASE.version}`, function () {
   const write = (program: string): Promise<string> =>
     run(program, 'psql', '-c', `insert into numbers values (${++rows})`);
 
-  /** Restarts each daemon with `to`, while `from` goes on writing. */
+  /** Restarts each daemon with `to`, while `from` keeps writing. */
   async function roll(from: string, to: string): Promise<void> {
     for (const id of ['1', '2', '3']) {
       await run(to, 'storage', 'stop', id);

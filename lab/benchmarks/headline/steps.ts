@@ -89,7 +89,7 @@ async function warmUp(one: Measured): Promise<void> {
   await one.rest();
 }
 
-/** Each round loads the table anew, so that its pages are built for the first time. */
+/** Each round loads the table again, so that its pages are built for the first time. */
 function statements(bench: LabBench, { scale }: Size): Step<Measured> {
   const { load, coldScan, restart, lookups, update } = pageSteps(scale);
   const steps: Record<(typeof STATEMENTS)[number], PageStep> = {

@@ -17,7 +17,7 @@ import { withComputes } from '../../cluster/status/all-computes.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { DEATHS_MAX, pauseSeconds } from '../../net/daemon/restart-policy.js';
 import { withHint, withoutRepeats, type Say } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 import { computeName, DEFAULT_PORT, type ServeSettings } from '../settings.js';
 import { stillJoining } from './decide.js';
 import type { Peers } from './peers.js';

@@ -12,7 +12,7 @@ import { parseConfiguration } from '../../engine/quorum/index.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
 import { withoutRepeats, type Say } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 import { assertNoBackups } from '../upkeep/backups.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
 import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';

@@ -13,7 +13,7 @@ import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
 import { isDbError } from '../../engine/errors.js';
 import { listen } from '../../gateway/gateway.js';
 import { withHint, type Say } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 import type { TokenSettings } from '../settings.js';
 
 /** Storage nodes and gateways try to reach a lost node every few seconds. */

@@ -23,7 +23,7 @@ import { addressText } from '../../net/routes.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { Output } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 import { isEverywhere, LOOPBACK, type GatewaySettings, type ServeSettings } from '../settings.js';
 
 export class GatewayProcess {

@@ -4,7 +4,7 @@ import { Cluster } from '../../cluster/directory/cluster.js';
 import { LogFileTail, logFiles, type LogFile } from '../../cluster/status/log-files.js';
 import { isDbError } from '../../engine/errors.js';
 import { withHint, withoutRepeats, type Output } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 
 const ROUND_MS = 250;
 /** New logs are looked for less often, and so are the lines of branches, of which there may be hundreds. */

@@ -21,7 +21,7 @@ import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
 import { withHint, type Say } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 import { START_MS } from './start.js';
 
 const ROUND_MS = 1000;

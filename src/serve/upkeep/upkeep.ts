@@ -6,7 +6,7 @@ import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
 import { isDue, renewalCheckMs } from '../../net/renewal.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { withHint, withoutRepeats, type Say } from '../output.js';
-import { pause } from '../pause.js';
+import { pause } from '../../engine/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
 import { ClientCertificate } from './client-certificate.js';
