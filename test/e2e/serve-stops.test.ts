@@ -242,7 +242,8 @@ thoroughSuite('a host that stops while it follows another server', function () {
     );
     assert.equal(admitted.status, 0, admitted.output);
     const follow = ['follow', 'start', `postgresql://postgres@${hosts.address(SOURCE)}/postgres`];
-    await hosts.aurora(1, ...follow, '--checkpoint', 'fast');
+    const secret = path.join(hosts.directory(SOURCE), 'secret');
+    await hosts.aurora(1, ...follow, '-c', 'fast', '--source-secret', secret, '--storage-nodes', '1');
     await hosts.aurora(1, 'stop');
     for (const host of MEMBERS) served.start(host);
     await served.ready(...MEMBERS);
@@ -259,6 +260,8 @@ thoroughSuite('a host that stops while it follows another server', function () {
     assert.match(served.output(1), /no compute of another host can take over/);
     served.start(1);
     await served.ready(1);
+    // A standby starts from a checkpoint, and the nodes that have joined lack the history of the first.
+    await onSource('checkpoint');
     await arrives(1, 2);
     await hosts.aurora(3, ...follow);
     await served.ready(...MEMBERS);
