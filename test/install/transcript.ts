@@ -42,8 +42,8 @@ const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`;
 
 function scriptOf({ command, typed }: Step): string {
   if (typed.length > 0) assert.equal(typed.at(-1), '\\q', `the reader is left inside "${command}"`);
-  // A live view needs a terminal, and its comment names the key that ends it. Keys typed before it starts are lost.
-  const key = /# .*\b(\w) quits$/.exec(command)?.[1];
+  // A live view needs a terminal, and its comment may name the key that ends it. Keys typed before it starts are lost.
+  const key = command === 'aurora top' ? 'q' : /# .*\b(\w) quits$/.exec(command)?.[1];
   const program =
     key === undefined
       ? command
