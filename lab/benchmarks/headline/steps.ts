@@ -185,5 +185,13 @@ export const headlineSteps = (bench: LabBench, size: Size): Step<Measured>[] => 
   statements(bench, size),
   operation('copy', (server) => (server instanceof BuildCluster ? branchMs(server) : templateCopyMs(server))),
   operation('wake', wakeMs),
-  operation('failover', (server) => (server instanceof BuildCluster ? failoverMs(bench, server) : null)),
+  {
+    ...operation('failover', (server) => (server instanceof BuildCluster ? failoverMs(bench, server) : null)),
+    // A primary that has slept has a door, which would restart it before a replica takes over.
+    async prepare({ server }) {
+      if (!(server instanceof BuildCluster)) return;
+      await server.stopPrimary();
+      await server.startPrimary();
+    },
+  },
 ];
