@@ -277,11 +277,11 @@ describe('net: connections', () => {
 
   it('wait for a long list for as long as its sender is not silent', async () => {
     const { port, sessions } = await serve();
-    const client = await connect(port, { requestTimeoutMs: 100, keepAlive: { pingMs: 10, deadMs: 2000 } });
+    const client = await connect(port, { requestTimeoutMs: 600, keepAlive: { pingMs: 10, deadMs: 2000 } });
     const asked = once(sessions[0]!.connection, 'frame') as Promise<[m.Frame]>;
     const answered = assert.rejects(client.manifest({ lsn: 1 as Lsn }), code('PAGE_GONE_BY_GC'));
     const begun = performance.now();
-    while (performance.now() - begun < 350) await client.status();
+    while (performance.now() - begun < 2100) await client.status();
     const [{ requestId }] = await asked;
     sessions[0]!.connection.fail(new DbError('PAGE_GONE_BY_GC', 'at last'), requestId);
     await answered;
