@@ -150,8 +150,8 @@ export class PooledPages {
   }
 
   /**
-   * For a new branch: does the same for the relations that its siblings have read, while its compute starts. Throws
-   * what the store throws.
+   * For a new branch: does the same for the relations that its siblings have read, while its compute starts. The
+   * pages that are there already are made to stay hits if the parent changes them. Throws what the store throws.
    */
   *prepareInSteps(): Generator<void, void> {
     const { store } = this;
@@ -164,14 +164,15 @@ export class PooledPages {
       const blocks = store.relationSize(rel, ForkNumber.main, at) ?? 0;
       for (let first = 0; first < blocks; first += REGION_BLOCKS) {
         yield;
-        const region = performance.now() < endMs ? this.survey(rel, first, at) : null;
+        const region = performance.now() < endMs ? this.survey(rel, first, at, true) : null;
         if (region === null) return;
         yield* this.refreshInSteps(rel, first, region, at, endMs);
       }
     }
   }
 
-  private survey(rel: RelFileLocator, first: number, at: Lsn): Survey | null {
+  /** See PoolFile.probe(). */
+  private survey(rel: RelFileLocator, first: number, at: Lsn, prolongs = false): Survey | null {
     this.store.partsAsOf(at, null);
     const file = this.pool.file();
     if (file === null) return null;
@@ -179,7 +180,7 @@ export class PooledPages {
     const presence: Presence[] = [];
     for (let i = 0; i < REGION_BLOCKS; i += POOL_RUN) {
       const run: NamedRun = { rel, first: first + i, names: names.slice(i, i + POOL_RUN) };
-      const found = this.attempt(() => file.probe(run));
+      const found = this.attempt(() => file.probe(run, prolongs));
       if (found === null) return null;
       presence.push(...found);
     }

@@ -60,6 +60,11 @@ export function crc32c(data: Uint8Array, previous = 0): number {
   return ~update(~previous, data, 0, data.length) >>> 0;
 }
 
+/** Like crc32c() of a few bytes within `bytes`, without making a view of them. */
+export function crc32cAt(bytes: Uint8Array, at: number, length: number): number {
+  return ~update(-1, bytes, at, at + length) >>> 0;
+}
+
 /**
  * Computes xl_crc of a whole record: the CRC of bytes [24, end), continued over [0, 20). `raw` has 24 bytes
  * or more.

@@ -286,6 +286,7 @@ describe('the page pool, on random histories,', function () {
       const hits = this.look(given);
       seen.hits += hits.length;
       seen.inherited += hits.filter((i) => names[i]!.depth > 0).length;
+      if (this.given.length % 3 === 0) this.pools[node]!.file()!.probe(given.run, true);
       try {
         if (this.chance() < 0.2) finish(pooled.regionInSteps(rel, first, at));
         const out = Buffer.alloc(pages.length);

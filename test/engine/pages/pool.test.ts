@@ -10,9 +10,11 @@ import { LP_DEAD, setItemId } from '../../../src/engine/page/itemid.js';
 import { pageInit } from '../../../src/engine/page/items.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import { PooledPages } from '../../../src/engine/pages/pooled-pages.js';
+import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import { basePages } from '../../../src/engine/pages/upkeep/base.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
+import { retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { ForkNumber } from '../../../src/engine/wal/types.js';
 import { HostPool } from '../../../src/storage/node/host-pool.js';
 import { StoreDirectory } from './recorded-log.js';
@@ -109,6 +111,40 @@ describe('the page pool', () => {
       await storeWith('b', copy, unmarkDeadEntries(leaf(2))),
     ];
     for (const store of stores) assert.deepEqual(served(store), stored(store));
+  });
+
+  it("keeps a page for a new branch when the parent changes it after the branch's point", async () => {
+    const pool = startPool('one', '1');
+    const parent = await directory.store('parent', {}, null, { pool, volumeId: 'volume' });
+    importNothing(parent);
+    const log = new WrittenLog(new Ingester(parent, { secret: null }));
+    log.create(rel);
+    const change = (block: number, key: number): void => {
+      log.image(rel, ForkNumber.main, block, unmarkDeadEntries(leaf(key)));
+      log.flush();
+    };
+    async function branch(volumeId: string): Promise<{ store: PageStore; pooled: PooledPages }> {
+      const at = parent.appliedLsn;
+      retainPoint(parent, volumeId, at, parent.controlSnapshot(at)!.state);
+      const store = await directory.store(volumeId, {}, parent, { pool, volumeId });
+      finish(shareFrom(store, parent, volumeId, at));
+      const pooled = new PooledPages(store, store.parts.names!);
+      finish(pooled.prepareInSteps());
+      return { store, pooled };
+    }
+
+    change(0, 1);
+    const first = await branch('first');
+    finish(first.pooled.regionInSteps(rel, 0, first.store.appliedLsn));
+    const page = served(first.store);
+    change(1, 2);
+    const { store, pooled } = await branch('second');
+    change(0, 3);
+    assert.equal(finish(pooled.regionInSteps(rel, 0, store.appliedLsn))!.isPooled, true);
+    assert.deepEqual(served(store), page);
+    assert.equal(store.parts.counters.pagesRead, 0, 'pages that were built for the second branch');
+    assert.deepEqual(served(parent), stored(parent));
+    assert.notDeepEqual(stored(parent), page);
   });
 
   it('is not used in a directory that other accounts can list', () => {

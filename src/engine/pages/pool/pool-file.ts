@@ -4,9 +4,9 @@
  */
 import { randomBytes } from 'node:crypto';
 import { ftruncateSync, readSync, writeSync, writevSync } from 'node:fs';
-import { readLsn, writeLsn, type Lsn } from '../../lsn.js';
+import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
-import { crc32c } from '../../wal/crc32c.js';
+import { crc32c, crc32cAt } from '../../wal/crc32c.js';
 import type { RelFileLocator } from '../../wal/types.js';
 
 /** The most blocks that are handled at once. As many, from a multiple of this on, lie in consecutive sets. */
@@ -20,7 +20,11 @@ const WAYS = 8;
 const ENTRY_BYTES = 64;
 const SET_BYTES = WAYS * ENTRY_BYTES;
 const KEY_BYTES = 24;
-const AT = { block: 20, from: 24, to: 32, pageCrc: 40, flags: 44, written: 48, crc: 60 } as const;
+const ENTRY_WORDS = ENTRY_BYTES / 4;
+const KEY_WORDS = KEY_BYTES / 4;
+/** The places of an entry's fields, in words of four bytes. */
+const AT = { block: 5, from: 6, to: 8, pageCrc: 10, flags: 11, written: 12, crc: 15 } as const;
+const NONE = -1;
 /** A flag: the page is storage's with its dead entries unmarked, and so is for PostgreSQL only. */
 const UNMARKED = 1;
 /** More would let the versions of a few busy pages push out all others. */
@@ -57,7 +61,10 @@ export function setsFor(bytes: number): number {
   return Math.max(1, Math.floor((bytes - 2 * BLCKSZ) / (WAYS * BLCKSZ + SET_BYTES)));
 }
 
-/** All methods throw the errors of the file system. */
+/**
+ * All methods throw the errors of the file system. An `entry` is the index of its first word in `words`: a view of
+ * each would cost a page that misses more than the system calls do.
+ */
 export class PoolFile {
   private readonly pagesAt: number;
   private readonly entries = Buffer.alloc(POOL_RUN * SET_BYTES);
@@ -116,18 +123,23 @@ export class PoolFile {
     return this.pagesAt + this.pages * BLCKSZ;
   }
 
-  /** What the directory says of each block. That is only advice, so no checksum is computed. */
-  probe(run: NamedRun): Presence[] {
-    this.load(run);
-    return run.names.map((name, i) => {
-      let presence: Presence = 'absent';
+  /**
+   * What the directory says of each block. `prolongs`: entries that are hits also take over their names' `at`, so that
+   * they stay hits as of that LSN when the blocks change later.
+   */
+  probe(run: NamedRun, prolongs = false): Presence[] {
+    const offsets = this.load(run);
+    const presence = run.names.map((name, i): Presence => {
       this.setKey(run, i);
-      for (let way = this.nextWithKey(i, 0); way < WAYS; way = this.nextWithKey(i, way + 1)) {
-        if (this.isHit(i, way, name)) return 'present';
-        presence = 'stale';
-      }
-      return presence;
+      let entry = this.nextVersion(i, NONE);
+      const isStale = entry !== NONE;
+      while (entry !== NONE && !this.isHit(entry, name)) entry = this.nextVersion(i, entry);
+      if (prolongs && entry !== NONE && this.lsn(entry + AT.to) < name.at) this.seal(entry, name.at);
+      else offsets[i] = NaN;
+      return entry !== NONE ? 'present' : isStale ? 'stale' : 'absent';
     });
+    this.store(offsets);
+    return presence;
   }
 
   /**
@@ -135,17 +147,18 @@ export class PoolFile {
    * places in `out` are undefined afterwards.
    */
   read(run: NamedRun, out: Buffer): boolean[] {
-    this.load(run);
-    const ways = run.names.map((name, i) =>
-      this.versionsOf(run, i).find((way) => this.isHit(i, way, name) && this.field(i, way, AT.flags) === 0),
-    );
-    const offsets = ways.map((way, i) => (way === undefined ? NaN : this.pageAt(i, way)));
+    const { words } = this;
+    const offsets = this.load(run);
+    const crcs = run.names.map((name, i) => {
+      this.setKey(run, i);
+      let entry = this.nextVersion(i, NONE);
+      while (entry !== NONE && !(this.isHit(entry, name) && words[entry + AT.flags] === 0))
+        entry = this.nextVersion(i, entry);
+      offsets[i] = entry === NONE ? NaN : this.pageAt(entry);
+      return entry === NONE ? NONE : words[entry + AT.pageCrc]!;
+    });
     eachExtent(offsets, BLCKSZ, (i, count) => this.readFully(out, i * BLCKSZ, count * BLCKSZ, offsets[i]!));
-    return ways.map(
-      (way, i) =>
-        way !== undefined &&
-        crc32c(out.subarray(i * BLCKSZ, (i + 1) * BLCKSZ)) === this.field(i, way, AT.pageCrc),
-    );
+    return crcs.map((crc, i) => crc !== NONE && crc === crc32c(out.subarray(i * BLCKSZ, (i + 1) * BLCKSZ)));
   }
 
   /**
@@ -154,55 +167,67 @@ export class PoolFile {
    */
   write(run: NamedRun, pages: readonly PageToPool[], evicts: boolean): number {
     const written = Math.floor(Date.now() / 1000) >>> 0;
-    const placed: { index: number; way: number; page: Buffer }[] = [];
-    for (const { index, page, from, isUnmarked } of pages) {
-      const name = run.names[index]!;
-      const pageCrc = crc32c(page);
-      const versions = this.versionsOf(run, index);
-      const same = versions.find(
-        (way) => this.lsn(index, way, AT.from) === from && this.field(index, way, AT.pageCrc) === pageCrc,
-      );
-      const way = same ?? this.victim(index, versions, evicts);
-      if (way === undefined) continue;
-      const to = same === undefined ? name.at : (Math.max(name.at, this.lsn(index, way, AT.to)) as Lsn);
-      const entry = this.entry(index, way).fill(0);
-      this.key.copy(entry);
-      writeLsn(entry, from, AT.from);
-      writeLsn(entry, to, AT.to);
-      entry.writeUInt32LE(pageCrc, AT.pageCrc);
-      entry.writeUInt32LE(isUnmarked ? UNMARKED : 0, AT.flags);
-      entry.writeUInt32LE(written, AT.written);
-      entry.writeUInt32LE(crc32c(entry.subarray(0, AT.crc)), AT.crc);
-      placed.push({ index, way, page });
+    const sets = run.names.map(() => NaN);
+    const offsets: number[] = [];
+    const placed: Buffer[] = [];
+    for (const one of pages) {
+      const entry = this.place(run, one, evicts, written);
+      if (entry === NONE) continue;
+      sets[one.index] = this.setAt(one.index);
+      offsets.push(this.pageAt(entry));
+      placed.push(one.page);
     }
-    const offsets = placed.map(({ index, way }) => this.pageAt(index, way));
-    eachExtent(offsets, BLCKSZ, (i, count) => {
-      const buffers = placed.slice(i, i + count).map(({ page }) => page);
-      writevSync(this.fd, buffers, offsets[i]!);
-    });
-    // Whole sets would undo what other writers have added since they were read.
-    for (const { index, way } of placed)
-      writeSync(this.fd, this.entry(index, way), 0, ENTRY_BYTES, this.setAt(index) + way * ENTRY_BYTES);
+    eachExtent(offsets, BLCKSZ, (i, count) => writevSync(this.fd, placed.slice(i, i + count), offsets[i]!));
+    this.store(sets);
     return placed.length;
   }
 
-  /** Reads the set of each block. */
-  private load(run: NamedRun): void {
-    const { key, sets } = this;
+  /** Makes the page's entry in memory. NONE if it gets no place. */
+  private place(run: NamedRun, one: PageToPool, evicts: boolean, written: number): number {
+    const { words } = this;
+    const { index, from } = one;
+    const pageCrc = crc32c(one.page);
+    let to = run.names[index]!.at;
+    this.setKey(run, index);
+    let entry = this.nextVersion(index, NONE);
+    while (entry !== NONE && !(this.lsn(entry + AT.from) === from && words[entry + AT.pageCrc] === pageCrc))
+      entry = this.nextVersion(index, entry);
+    if (entry !== NONE) to = Math.max(to, this.lsn(entry + AT.to)) as Lsn;
+    else entry = this.victim(index, evicts);
+    if (entry === NONE) return NONE;
+    words.fill(0, entry, entry + ENTRY_WORDS).set(this.keyWords, entry);
+    this.setLsn(entry + AT.from, from);
+    words[entry + AT.pageCrc] = pageCrc;
+    words[entry + AT.flags] = one.isUnmarked ? UNMARKED : 0;
+    words[entry + AT.written] = written;
+    this.seal(entry, to);
+    return entry;
+  }
+
+  /** Reads the set of each block, and returns their offsets in the file. */
+  private load(run: NamedRun): number[] {
     let hash = 0;
     const offsets = run.names.map(({ space }, i) => {
       const block = run.first + i;
       if (i === 0 || block % POOL_RUN === 0 || space !== run.names[i - 1]!.space) {
         this.setKey(run, i);
-        key.writeUInt32LE(Math.floor(block / POOL_RUN), AT.block);
-        const product = Math.imul(crc32c(key), 0x9e3779b1);
+        this.keyWords[AT.block] = Math.floor(block / POOL_RUN);
+        const product = Math.imul(crc32c(this.key), 0x9e3779b1);
         hash = (product ^ (product >>> 15)) >>> 0;
       }
-      sets[i] = (hash + (block % POOL_RUN)) % this.setCount;
+      this.sets[i] = (hash + (block % POOL_RUN)) % this.setCount;
       return this.setAt(i);
     });
     eachExtent(offsets, SET_BYTES, (i, count) =>
       this.readFully(this.entries, i * SET_BYTES, count * SET_BYTES, offsets[i]!),
+    );
+    return offsets;
+  }
+
+  /** Writes the sets back whose offset is not NaN. That may undo what another writer has added, which costs a miss. */
+  private store(offsets: readonly number[]): void {
+    eachExtent(offsets, SET_BYTES, (i, count) =>
+      writeSync(this.fd, this.entries, i * SET_BYTES, count * SET_BYTES, offsets[i]!),
     );
   }
 
@@ -213,62 +238,64 @@ export class PoolFile {
     keyWords[2] = rel.spcOid;
     keyWords[3] = rel.dbOid;
     keyWords[4] = rel.relNumber;
-    keyWords[5] = first + index;
+    keyWords[AT.block] = first + index;
   }
 
-  /** The ways with a sound entry for this block. Leaves its key in `key`. */
-  private versionsOf(run: NamedRun, index: number): number[] {
-    const ways: number[] = [];
-    this.setKey(run, index);
-    for (let way = this.nextWithKey(index, 0); way < WAYS; way = this.nextWithKey(index, way + 1))
-      if (crc32c(this.entry(index, way).subarray(0, AT.crc)) === this.field(index, way, AT.crc))
-        ways.push(way);
-    return ways;
-  }
-
-  /** The first way from `way` on whose entry has `key`; WAYS if there is none. */
-  private nextWithKey(index: number, way: number): number {
+  /** The next sound entry with `key` in the set of this block; the first if `after` is NONE. */
+  private nextVersion(index: number, after: number): number {
     const { words, keyWords } = this;
-    for (let at = (index * SET_BYTES + way * ENTRY_BYTES) / 4; way < WAYS; way++, at += ENTRY_BYTES / 4) {
-      let word = KEY_BYTES / 4 - 1;
-      while (word >= 0 && words[at + word] === keyWords[word]) word--;
-      if (word < 0) break;
+    const end = (index + 1) * WAYS * ENTRY_WORDS;
+    let entry = after === NONE ? index * WAYS * ENTRY_WORDS : after + ENTRY_WORDS;
+    for (; entry < end; entry += ENTRY_WORDS) {
+      let word = KEY_WORDS - 1;
+      while (word >= 0 && words[entry + word] === keyWords[word]) word--;
+      if (word < 0 && words[entry + AT.crc] === this.checksum(entry)) return entry;
     }
-    return way;
+    return NONE;
   }
 
-  private isHit(index: number, way: number, { since, at }: PageName): boolean {
-    return this.lsn(index, way, AT.from) <= at && this.lsn(index, way, AT.to) >= since;
+  private isHit(entry: number, { since, at }: PageName): boolean {
+    return this.lsn(entry + AT.from) <= at && this.lsn(entry + AT.to) >= since;
   }
 
   /** Readers cannot write, so the entry that was written first goes first. An unused one has the time 0. */
-  private victim(index: number, versions: readonly number[], evicts: boolean): number | undefined {
-    const age = (way: number): number => this.field(index, way, AT.written);
-    if (versions.length >= VERSIONS_MAX) return versions.reduce((a, b) => (age(b) < age(a) ? b : a));
-    let oldest = 0;
-    for (let way = 1; way < WAYS; way++) if (age(way) < age(oldest)) oldest = way;
-    return evicts || age(oldest) === 0 ? oldest : versions[0];
+  private victim(index: number, evicts: boolean): number {
+    const { words } = this;
+    let [own, versions] = [NONE, 0];
+    for (let entry = this.nextVersion(index, NONE); entry !== NONE; entry = this.nextVersion(index, entry))
+      if (versions++ === 0 || words[entry + AT.written]! < words[own + AT.written]!) own = entry;
+    if (versions >= VERSIONS_MAX) return own;
+    let oldest = index * WAYS * ENTRY_WORDS;
+    for (let entry = oldest, end = oldest + WAYS * ENTRY_WORDS; entry < end; entry += ENTRY_WORDS)
+      if (words[entry + AT.written]! < words[oldest + AT.written]!) oldest = entry;
+    return evicts || words[oldest + AT.written] === 0 ? oldest : own;
   }
 
-  private entry(index: number, way: number): Buffer {
-    const at = index * SET_BYTES + way * ENTRY_BYTES;
-    return this.entries.subarray(at, at + ENTRY_BYTES);
+  private seal(entry: number, to: Lsn): void {
+    this.setLsn(entry + AT.to, to);
+    this.words[entry + AT.crc] = this.checksum(entry);
   }
 
-  private field(index: number, way: number, at: number): number {
-    return this.words[(index * SET_BYTES + way * ENTRY_BYTES + at) / 4]!;
+  private checksum(entry: number): number {
+    return crc32cAt(this.entries, 4 * entry, 4 * AT.crc);
   }
 
-  private lsn(index: number, way: number, at: number): Lsn {
-    return readLsn(this.entries, index * SET_BYTES + way * ENTRY_BYTES + at);
+  private lsn(word: number): Lsn {
+    return (this.words[word]! + this.words[word + 1]! * 2 ** 32) as Lsn;
+  }
+
+  private setLsn(word: number, value: Lsn): void {
+    this.words[word] = value % 2 ** 32;
+    this.words[word + 1] = Math.floor(value / 2 ** 32);
   }
 
   private setAt(index: number): number {
     return BLCKSZ + this.sets[index]! * SET_BYTES;
   }
 
-  private pageAt(index: number, way: number): number {
-    return this.pagesAt + (way * this.setCount + this.sets[index]!) * BLCKSZ;
+  private pageAt(entry: number): number {
+    const slot = entry / ENTRY_WORDS;
+    return this.pagesAt + ((slot % WAYS) * this.setCount + this.sets[Math.floor(slot / WAYS)]!) * BLCKSZ;
   }
 
   /** A file that was truncated reads as zeros. */
