@@ -127,8 +127,10 @@ describe('aurora storage', function () {
     );
     assert.equal((await loneStatus()).membership.state, 'outside');
     // The node starts again without arguments.
+    await ok('storage', 'pool', '-D', lone, '--size', '4MB');
     await ok('storage', 'stop', '-D', lone);
     await ok('storage', 'start', '-D', lone);
+    assert.equal(Math.round((await loneStatus()).metrics.poolLimitBytes! / 1024 ** 2), 4);
     assert.match(
       await ok('storage', 'replace', '3', 'far', '--at', address),
       /storage node 3 replaced by far/,

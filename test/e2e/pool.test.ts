@@ -185,12 +185,17 @@ describe('e2e: the page pool', function () {
     assert.ok((await hits(cluster)) < blocks / 2);
   });
 
-  it('keeps its settings when others are refused', async () => {
+  it('keeps its settings when others are refused or cannot be written', async () => {
     const open = path.join(scratch, 'open');
     fs.mkdirSync(open);
     fs.chmodSync(open, 0o755);
     assert.match((await configure('--size', '1GB', '--pool-dir', open)).stderr, /with mode 0711/);
     assert.match((await configure('--size', '1GB', '--fabric-host', '0.0.0.0')).stderr, /one address/);
+    // The settings cannot be written while this is in the way.
+    const draft = path.join(cluster.layout.root, 'pool.json.new');
+    fs.mkdirSync(draft);
+    assert.equal((await configure('--size', '1GB')).status, 1);
+    fs.rmdirSync(draft);
     assert.deepEqual(JSON.parse((await configure('--json')).stdout), {
       pool: { bytes: 64 * 1024 ** 2, directory: path.join(scratch, 'pool') },
       fabric: { provider: null, host: '', port: 0 },

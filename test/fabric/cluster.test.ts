@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { metricsAt, valueOf } from '../../lab/experiments/metrics.js';
 import { freePort } from '../../src/cluster/ports.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { fabricChildren, isRunning, needFabric } from './helpers.js';
@@ -38,8 +39,8 @@ describe('remote memory', function () {
 
   async function restartNode(id: string): Promise<void> {
     await cluster.killStorage(id, 'SIGTERM');
-    const pool = { AURORA_POOL_SIZE: '64MB', AURORA_POOL_DIR: path.join(cluster.root, `pool${id}`) };
-    await withEnvironment({ ...pool, AURORA_FABRIC: 'tcp' }, () => cluster.startStorage(id));
+    const pool = { AURORA_POOL_DIR: path.join(cluster.root, `pool${id}`) };
+    await withEnvironment(pool, () => cluster.startStorage(id));
   }
 
   /** With an empty disk. Every hit is compared with the page that storage builds. */
@@ -88,6 +89,8 @@ describe('remote memory', function () {
   });
 
   it('gives a new compute the pages that an earlier one has read', async () => {
+    const set = await aurora(['storage', 'pool', '-D', cluster.layout.root, '--size=64MB', '--fabric=tcp']);
+    assert.match(set.stderr, /remote memory is not encrypted/);
     for (const { id } of cluster.storageNodes) await restartNode(id);
     await eventually('the nodes serve their pools', async () => {
       const metrics = await Promise.all(cluster.storageNodes.map(({ port }) => metricsAt(port)));
