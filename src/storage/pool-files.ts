@@ -16,9 +16,8 @@ export function defaultPoolDirectory(): string {
 /** The account of PostgreSQL must be able to pass through it, and no other may list it. */
 export function makePoolDirectory(directory: string): void {
   if (fs.mkdirSync(directory, { recursive: true, mode: 0o711 }) !== undefined) fs.chmodSync(directory, 0o711);
-  // Anybody can create a name in /dev/shm.
-  const found = directory === defaultPoolDirectory() ? fs.lstatSync(directory) : fs.statSync(directory);
-  if (!found.isDirectory() || found.uid !== process.geteuid?.() || (found.mode & 0o066) !== 0)
+  const found = statOf(directory);
+  if (!found?.isDirectory() || found.uid !== process.geteuid?.() || (found.mode & 0o066) !== 0)
     throw new Error(`${directory} must be a directory that this account owns, with mode 0711 or 0700`);
 }
 
@@ -37,13 +36,24 @@ export function poolsIn(directory: string): { file: string; owner: string }[] {
   });
 }
 
+/** The pools of one cluster's nodes in a directory; none if that is missing, or another account's. */
+export function poolsOf(owner: string, directory: string): string[] {
+  const found = statOf(directory);
+  if (!found?.isDirectory() || found.uid !== process.geteuid?.()) return [];
+  return poolsIn(directory).flatMap((pool) => (pool.owner === owner ? [pool.file] : []));
+}
+
 /** Frees the shared memory that killed nodes have left. `nodeDir`: the directory of one of them. */
 export function removePoolOf(nodeDir: string): void {
-  const directory = defaultPoolDirectory();
-  const found = fs.lstatSync(directory, { throwIfNoEntry: false });
-  if (!found?.isDirectory() || found.uid !== process.geteuid?.() || !fs.existsSync(nodeDir)) return;
-  const own = fs.realpathSync(path.dirname(nodeDir));
-  for (const { file, owner } of poolsIn(directory)) if (owner === own) fs.rmSync(file, { force: true });
+  if (!fs.existsSync(nodeDir)) return;
+  const owner = fs.realpathSync(path.dirname(nodeDir));
+  for (const file of poolsOf(owner, defaultPoolDirectory())) fs.rmSync(file, { force: true });
+}
+
+/** Anybody can create a name in /dev/shm, so a link there is not followed. */
+function statOf(directory: string): fs.Stats | undefined {
+  const stat = directory === defaultPoolDirectory() ? fs.lstatSync : fs.statSync;
+  return stat(directory, { throwIfNoEntry: false });
 }
 
 export function openIfExists(file: string): number | null {

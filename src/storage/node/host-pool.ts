@@ -8,6 +8,7 @@ import { totalmem } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { differenceReporter } from '../../engine/pages/pool/check.js';
@@ -20,12 +21,15 @@ import {
   openIfExists,
   OWNER_AT,
   poolsIn,
+  poolsOf,
   readAt,
   SHARED_MEMORY,
 } from '../pool-files.js';
 
 /** In the node's directory, from a clean stop to the next start. */
 const TOKEN_FILE = 'pool-token';
+/** In the node's directory while `pool.directory` is in use; it has that path. */
+const DIRECTORY_FILE = 'pool-directory';
 /** The nodes' tokens, in the header's block. */
 const TOKENS = { at: 1024, count: 96, bytes: 32 } as const;
 /** How long a node may still use a file that has been removed. Its pages are right, but nobody finds them. */
@@ -94,6 +98,7 @@ export class HostPool implements Pool {
    */
   start(): void {
     const { bytes } = this.config.pool;
+    this.attempt(() => this.removeFormerPools());
     this.attempt(() => {
       const token = this.takeToken();
       if (bytes === 0 || !(this.isKept || fs.existsSync(SHARED_MEMORY))) return;
@@ -256,6 +261,18 @@ export class HostPool implements Pool {
   private removeOrphans(): void {
     for (const { file, owner } of poolsIn(this.directory))
       if (!file.startsWith(this.path) && (owner === this.owner || !fs.existsSync(owner))) this.remove(file);
+  }
+
+  /** Nothing else would remove a pool that was turned off or moved, and it has pages of all branches. */
+  private removeFormerPools(): void {
+    const record = path.join(this.config.dir, DIRECTORY_FILE);
+    const former = unlessAbsentNow(() => fs.readFileSync(record, 'utf8'), null);
+    const current = this.config.pool.bytes === 0 ? null : this.directory;
+    for (const directory of [former, defaultPoolDirectory()])
+      if (directory && directory !== current)
+        for (const file of poolsOf(this.owner, directory)) this.remove(file);
+    if (!current || !this.isKept) fs.rmSync(record, { force: true });
+    else if (former !== current) fs.writeFileSync(record, current, { mode: 0o600 });
   }
 
   /** Nodes whose tokens have the same place only make each other start cold. */

@@ -46,8 +46,8 @@ describe('the page pool', () => {
     await directory.destroy();
   });
 
-  function startPool(cluster: string, nodeId: string): HostPool {
-    const pool = { bytes: 1 << 20, directory: path.join(directory.root, 'pool') };
+  function startPool(cluster: string, nodeId: string, { bytes = 1 << 20, name = 'pool' } = {}): HostPool {
+    const pool = { bytes, directory: path.join(directory.root, name) };
     const config = { pool, dir: path.join(directory.root, cluster, nodeId), nodeId, volumeId: 'volume' };
     const started = new HostPool(config, Buffer.from('secret'), pino({ level: 'silent' }));
     started.start();
@@ -145,6 +145,24 @@ describe('the page pool', () => {
     assert.equal(store.parts.counters.pagesRead, 0, 'pages that were built for the second branch');
     assert.deepEqual(served(parent), stored(parent));
     assert.notDeepEqual(stored(parent), page);
+  });
+
+  it('leaves no file behind when it is moved or turned off, and spares other clusters', async () => {
+    const other = startPool('other', '1');
+    other.file();
+    const files = (name: string): string[] => fs.readdirSync(path.join(directory.root, name));
+    for (const [settings, counts] of [
+      [{ name: 'elsewhere' }, [1, 1]],
+      [{}, [2, 0]],
+      [{ name: 'elsewhere' }, [1, 1]],
+      [{ name: 'elsewhere', bytes: 0 }, [1, 0]],
+    ] as const) {
+      const pool = startPool('one', '1', settings);
+      pool.file();
+      await pool.stop();
+      assert.deepEqual([files('pool').length, files('elsewhere').length], counts);
+    }
+    assert.ok(fs.existsSync(other.path));
   });
 
   it('is not used in a directory that other accounts can list', () => {
