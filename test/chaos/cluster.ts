@@ -16,19 +16,22 @@ import { StorageClient } from '../../src/net/storage-client.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { buildFaultIo, FaultIo } from './fault-io.js';
+import { CHECKS_POOL } from './workload.js';
 import { FaultNet, type Address } from '../../lab/servers/fault-net.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 
 export const PRIMARY = 'primary';
 const START_MS = 90_000;
-/** A spread cluster. Its settings make faults meet replacements, moves, and reads from storage. */
+/** A spread cluster. Its settings make faults meet replacements and moves. */
 const SPREAD = {
   nodes: { storageNodes: 6, copies: 3, zones: ['a', 'b', 'c'] },
   replaceAfterMs: 4000,
   storage: { rebuild: { bytesPerSecond: 3 * 2 ** 20 } },
-  compute: { cacheBytes: 8 * 2 ** 20 },
-  postgres: { shared_buffers: '4MB' },
 };
+/** A primary that cannot keep its tables: that of a spread cluster, and of any whose pool is checked. */
+const SMALL = { compute: { cacheBytes: 8 * 2 ** 20 }, postgres: { shared_buffers: '4MB' } };
+const primaryOf = ({ isSpread }: ChaosOptions): Partial<typeof SMALL> =>
+  isSpread || CHECKS_POOL ? SMALL : {};
 
 export interface ChaosOptions {
   /** Settings of every storage node; see StorageConfig. */
@@ -55,9 +58,10 @@ export class ChaosCluster {
 
   static async start(options: ChaosOptions = {}): Promise<ChaosCluster> {
     const { isSpread, settings = {} } = options;
-    const base = await TestCluster.create(
-      isSpread ? { ...SPREAD.nodes, settings: { ...SPREAD.postgres, ...settings } } : { settings },
-    );
+    const base = await TestCluster.create({
+      ...(isSpread && SPREAD.nodes),
+      settings: { ...primaryOf(options).postgres, ...settings },
+    });
     const cluster = new ChaosCluster(base, options);
     try {
       await cluster.prepare();
@@ -228,7 +232,8 @@ export class ChaosCluster {
 
   private environmentOf(party: string): Record<string, string> {
     const routes = this.routes.get(party)!;
-    const { compute = {}, storage = {} } = this.isSpread ? SPREAD : {};
+    const { compute } = primaryOf(this.options);
+    const storage = this.isSpread ? SPREAD.storage : {};
     const [name, settings] =
       party === PRIMARY
         ? ['AURORA_COMPUTE_SETTINGS', { ...compute, routes }]

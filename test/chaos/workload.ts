@@ -16,6 +16,9 @@ import { Random } from './random.js';
 
 const ACCOUNTS = 60;
 const BALLAST_ROWS = 20_000;
+/** A run that checks the page pool must read many pages from storage, or it would compare next to none. */
+export const CHECKS_POOL = Boolean(process.env['AURORA_POOL_CHECK']);
+const ROWS_READ = CHECKS_POOL ? 2000 : 1;
 const RECONNECT_MS = 100;
 const CANCEL_MS_MAX = 100;
 const QUERY_CANCELED = '57014';
@@ -275,11 +278,13 @@ export class Workload {
     const { rows } = await client.query('select sum(balance)::text as total from account');
     if (rows[0].total !== String(ACCOUNTS * OPENING))
       throw new WrongData(`a reader saw a sum of balances of ${rows[0].total}`);
-    const id = 1 + random.below(BALLAST_ROWS);
+    const id = 1 + random.below(BALLAST_ROWS - ROWS_READ + 1);
     const found = await client.query(
-      `select filler = repeat(md5(id::text), 12) as right from ballast where id = ${id}`,
+      `select count(*)::int as right from ballast
+       where id between ${id} and ${id + ROWS_READ - 1} and filler = repeat(md5(id::text), 12)`,
     );
-    if (found.rows[0]?.right !== true) throw new WrongData(`row ${id} of ballast is not as it was written`);
+    if (found.rows[0].right !== ROWS_READ)
+      throw new WrongData(`ballast from row ${id} on is not as it was written`);
     this.reads++;
   }
 }
