@@ -5,7 +5,7 @@ import { PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { thorough } from '../helpers/thorough.js';
-import { clusterOn, missingRows, statusOn, Writer } from '../hosts/cluster.js';
+import { clusterOn, join, missingRows, PORT, statusOn, Writer } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
 
 describe('a cluster on three hosts', function () {
@@ -204,5 +204,33 @@ describe('a cluster on three hosts', function () {
       hosts!.aurora(primaryHost, 'start'),
       /does not have the address 10\.66\.0\.\d any more[^]*join again.*aurora storage remove \d && aurora replica remove /,
     );
+  });
+});
+
+describe('a cluster that gets its network later', function () {
+  this.timeout(PATIENCE_MS * 4);
+  let hosts: Hosts | null = null;
+
+  before(async function () {
+    if (whyNoHosts() !== null) this.skip();
+    hosts = await Hosts.create(2);
+  });
+  after(() => hosts?.destroy());
+
+  it('tells a joining host of its restore, and of the state that this has kept', async () => {
+    const first = (...args: string[]): Promise<string> => hosts!.aurora(1, ...args);
+    await first('initdb', '-p', String(PORT), '--storage-nodes', '1', '--locale', 'C', '-E', 'UTF8');
+    await first('start');
+    const setUp = [...DROP_TEMPLATES, `create table kept as select 'tea' v`];
+    await first('psql', '-v', 'ON_ERROR_STOP=1', ...setUp.flatMap((statement) => ['-qc', statement]));
+    const at = (await first('psql', '-Atc', 'select pg_current_wal_flush_lsn()')).trim();
+    await first('psql', '-qc', `insert into kept values ('wrong')`);
+    await first('restore', '--to', at);
+    await first('stop');
+    await first('start', '--listen', hosts!.address(1));
+    await join(hosts!, 1, 2);
+    assert.equal((await statusOn(hosts!, 2)).volume.id, (await statusOn(hosts!, 1)).volume.id);
+    assert.equal(await hosts!.aurora(2, 'psql', '-Atc', 'table kept'), 'tea\n');
+    assert.match(await hosts!.aurora(2, 'branch', 'list'), /^before-/m);
   });
 });

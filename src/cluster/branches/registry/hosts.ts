@@ -46,6 +46,18 @@ export async function syncBranches(home: string): Promise<void> {
 }
 
 /**
+ * Announces what was done while the cluster had no network, before another host is invited. That host would
+ * otherwise take the first volume for main. Throws RESTORE_TOO_FEW, DOCUMENT_*.
+ */
+export async function announceBranches(home: string): Promise<void> {
+  const untold = (): Branch[] =>
+    BranchRegistry.use(home, (registry) => registry.volumes).filter(({ isTold }) => !isTold);
+  if (untold().length === 0) return;
+  await syncBranches(home);
+  if (untold().some(({ name }) => name === MAIN)) throw tooFewForMain();
+}
+
+/**
  * Takes over a restore that another host has made. Most voters took part in it, so one of any majority reports
  * it, and the rest are not waited for. The first answer alone may come from a node that was cut off meanwhile.
  */
@@ -165,14 +177,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
   });
   if (!isKept) {
     // Computes trust the storage nodes, which would keep naming the former main.
-    if (changed.some(({ name }) => name === MAIN))
-      throw new DbError(
-        'RESTORE_TOO_FEW',
-        'most storage nodes must take part when another branch becomes the main one',
-        {
-          hint: 'Check them with: aurora storage status',
-        },
-      );
+    if (changed.some(({ name }) => name === MAIN)) throw tooFewForMain();
     return;
   }
   const isUpdate = ({ volumeId }: Branch): boolean => changed.some((branch) => branch.volumeId === volumeId);
@@ -180,6 +185,14 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
     const put = registry.volumes.filter(isUpdate).map((branch) => ({ ...branch, isTold: true }));
     registry.apply({ put, gone: [] });
   });
+}
+
+function tooFewForMain(): DbError {
+  return new DbError(
+    'RESTORE_TOO_FEW',
+    'most storage nodes must take part when another branch becomes the main one',
+    { hint: 'Check them with: aurora storage status' },
+  );
 }
 
 function differenceOf(before: readonly Branch[], after: readonly Branch[]): Difference {

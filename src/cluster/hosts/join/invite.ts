@@ -6,6 +6,7 @@ import path from 'node:path';
 import { DbError } from '../../../engine/errors.js';
 import { HOSTS_FEATURE, lacking } from '../../../net/features.js';
 import { HOLDERS_SUFFIX, holdersText } from '../../../storage/node/invitations.js';
+import { announceBranches } from '../../branches/registry/hosts.js';
 import { Cluster } from '../../directory/cluster.js';
 import { shellWord } from '../../shell-word.js';
 import { syncMembers } from '../../status/sync-members.js';
@@ -59,7 +60,7 @@ export async function createToken(options: InviteOptions): Promise<string> {
   });
 }
 
-/** Collects what a new host needs, with the members as the nodes know them. Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA. */
+/** Collects what a new host needs, with the members as the nodes know them. Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, RESTORE_TOO_FEW. */
 export function makeInvitation({ root, parts, name }: Omit<InviteOptions, 'ttlMs'>): Promise<Invitation> {
   return Cluster.use(root, async ({ layout, manifest }) => {
     const record = manifest.stored;
@@ -81,6 +82,7 @@ export function makeInvitation({ root, parts, name }: Omit<InviteOptions, 'ttlMs
           cause,
         });
       });
+    await announceBranches(layout.root);
     return withNodes(root, { clientId: 'token', volumeId }, async (nodes) => {
       await syncMembers({ layout, manifest }, nodes);
       const { configuration, membership, isSpread } = record;
