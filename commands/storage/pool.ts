@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
@@ -6,6 +7,7 @@ import { bytesOf } from '../../src/cli/flags/flags.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { printable } from '../../src/engine/printable.js';
 import { POOL_BYTES_MIN, type PoolSettings } from '../../src/storage/config.js';
+import { roomIn, SHARED_MEMORY } from '../../src/storage/pool-files.js';
 import { shortBytes } from '../../src/terminal/units.js';
 
 export default class StoragePool extends ClusterCommand {
@@ -13,7 +15,7 @@ export default class StoragePool extends ClusterCommand {
     "Show or set this host's pool of built pages, and whether other hosts can read it.";
   static override description = `PostgreSQL reads pages from the pool without asking a daemon. See docs/MEMORY.md.
 
-The settings are kept in the directory of the cluster, or of a standalone node. They take effect when this host's storage nodes next start.`;
+The settings are kept in the directory of the cluster, or of a standalone node. They take effect when this host's storage nodes next start. "aurora status" shows what is in use now.`;
   static override examples = [
     '<%= config.bin %> storage pool --size auto',
     '<%= config.bin %> storage pool --size 200GB --pool-dir /mnt/pmem/pool',
@@ -81,6 +83,11 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
     this.log(`page pool: ${bytes === 0 ? 'off' : `${size}, in ${printable(directory ?? '/dev/shm')}`}`);
     const address = `${printable(host) || "the node's address"}, ${port ? `port ${port}` : 'any free port'}`;
     this.log(`remote memory: ${provider ? `${provider}, on ${address}` : 'off'}`);
+    const { mostBytes = Infinity } = existsSync(directory ?? SHARED_MEMORY) ? roomIn(directory) : {};
+    if (bytes !== null && bytes > mostBytes)
+      this.printNotice(
+        `warning: the pool will take only ${shortBytes(mostBytes)}, to leave room in its file system`,
+      );
     if (bytes === 0 && (provider || directory))
       this.printNotice('warning: there is no pool until it has a size: aurora storage pool --size auto');
     else if (provider)

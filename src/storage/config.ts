@@ -1,5 +1,6 @@
 /** The storage node's configuration file: its fields, defaults and checks. */
 import { readFileSync } from 'node:fs';
+import { isIP } from 'node:net';
 import path from 'node:path';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { formatLsn, parseLsn } from '../engine/lsn.js';
@@ -131,7 +132,7 @@ export interface StorageConfig {
   pool: {
     /**
      * The most that the pool takes; 0 = no pool. null: an eighth of the memory, but at most 4 GiB and a quarter of
-     * its file system.
+     * its file system. No pool takes more than half of /dev/shm.
      */
     bytes: number | null;
     /**
@@ -456,9 +457,11 @@ export function checkPoolSettings({ pool, fabric }: PoolSettings): void {
   );
   check([null, 'tcp', 'verbs'].includes(fabric.provider), 'fabric.provider', '"tcp", "verbs" or null');
   check(
-    typeof fabric.host === 'string' && !['0.0.0.0', '::'].includes(fabric.host),
+    typeof fabric.host === 'string' &&
+      !['0.0.0.0', '::'].includes(fabric.host) &&
+      (isIP(fabric.host) !== 0 || /^[\w.-]*$/.test(fabric.host)),
     'fabric.host',
-    'one address of this host, or ""',
+    'one address of this host, without a port or brackets, or ""',
   );
   check(isPort(fabric.port), 'fabric.port', 'an integer from 0 to 65535');
 }

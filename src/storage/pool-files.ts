@@ -8,6 +8,29 @@ export const OWNER_AT = 4096;
 const OWNER_BYTES = 4096;
 const FILE_NAME = /^pool-[0-9a-f]{32}(\.\d+)?$/;
 
+/** Of a file system other than /dev/shm, which may have a node's data or WAL too. */
+const RESERVE_BYTES_MAX = 1024 ** 3;
+
+/**
+ * The room for a pool in a directory; null: in /dev/shm, which PostgreSQL needs too. The pool is at most `mostBytes`,
+ * and does not grow while it `isShort` of free space.
+ */
+export function roomIn(directory: string | null): {
+  totalBytes: number;
+  mostBytes: number;
+  isShort: boolean;
+} {
+  const { blocks, bavail, bsize } = fs.statfsSync(directory ?? SHARED_MEMORY);
+  const totalBytes = blocks * bsize;
+  const reserve = Math.min(Math.floor(totalBytes / 4), directory === null ? Infinity : RESERVE_BYTES_MAX);
+  // A tmpfs without a limit has no blocks.
+  return {
+    totalBytes: totalBytes || Infinity,
+    mostBytes: totalBytes - 2 * reserve || Infinity,
+    isShort: bavail * bsize < reserve,
+  };
+}
+
 /** The directory of this account's pools, unless another is set. */
 export function defaultPoolDirectory(): string {
   return path.join(SHARED_MEMORY, `openaurora-pools-${process.geteuid?.()}`);

@@ -31,7 +31,7 @@ describe('e2e: the page pool', function () {
     Object.assign(process.env, { AURORA_POOL_CHECK: differences });
     delete process.env['AURORA_POOL_SIZE'];
     cluster = await TestCluster.create({ storageNodes: 1, settings: SETTINGS });
-    assert.match((await configure('--size', '64MB')).stdout, /^page pool: at most 64 MB, in \/dev\/shm$/m);
+    assert.match((await configure('--size', '32MB')).stdout, /^page pool: at most 32 MB, in \/dev\/shm$/m);
     await cluster.start();
     await cluster.sql(`create table t (id int primary key, n int not null, filler text not null);
       insert into t select g, 0, repeat('x', 300) from generate_series(1, ${ROWS}) g`);
@@ -84,7 +84,7 @@ describe('e2e: the page pool', function () {
     await first.stop();
     assert.match(
       statusText(await second.status()),
-      /^page pool: \S+ MB of 64 MB; [1-9]\d+ hits, \d+ misses$/m,
+      /^page pool: \S+ MB of 32 MB; [1-9]\d+ hits, \d+ misses$/m,
     );
   });
 
@@ -191,39 +191,51 @@ describe('e2e: the page pool', function () {
     fs.chmodSync(open, 0o755);
     assert.match((await configure('--size', '1GB', '--pool-dir', open)).stderr, /with mode 0711/);
     assert.match((await configure('--size', '1GB', '--fabric-host', '0.0.0.0')).stderr, /one address/);
+    assert.match((await configure('--fabric-host', '127.0.0.1:7480')).stderr, /without a port/);
     // The settings cannot be written while this is in the way.
     const draft = path.join(cluster.layout.root, 'pool.json.new');
     fs.mkdirSync(draft);
     assert.equal((await configure('--size', '1GB')).status, 1);
     fs.rmdirSync(draft);
     assert.deepEqual(JSON.parse((await configure('--json')).stdout), {
-      pool: { bytes: 64 * 1024 ** 2, directory: path.join(scratch, 'pool') },
+      pool: { bytes: 32 * 1024 ** 2, directory: path.join(scratch, 'pool') },
       fabric: { provider: null, host: '', port: 0 },
     });
   });
 
-  it('costs only time when its file system is full', async function () {
+  it('leaves room in a small file system, and costs only time when that is full', async function () {
     const directory = path.join(scratch, 'small');
     fs.mkdirSync(directory, { mode: 0o711 });
     // It holds a third of the table.
     disk = await SmallDisk.create(directory, scratch, 3);
     if (!disk.isInMemory) return this.skip();
     fs.chmodSync(directory, 0o711);
-    await configure('--pool-dir', directory);
+    assert.match((await configure('--pool-dir', directory)).stderr, /will take only 1\.5 MB/);
     const expected = await digest(cluster);
-    // The first fills the file system, and the second looks for pages in what has been written.
-    for (let run = 0; run < 2; run++) {
-      await cluster.stop();
-      await startCold();
-      if (run === 0) assert.equal(await digest(cluster), expected);
-      assert.equal(fs.statfsSync(directory).bavail, 0);
+    async function readAll(): Promise<void> {
       const backwards = `select sum(id)::int from (select id, n from t order by id desc offset 0) s`;
       const client = await cluster.client();
       await client.query('set enable_sort = off');
       assert.deepEqual((await client.query(backwards)).rows, [{ sum: (ROWS * (ROWS + 1)) / 2 }]);
       assert.equal(await digest(cluster), expected);
     }
+    // The first fills the pool, and the second looks for pages in it while others have taken the remaining space.
+    for (let run = 0; run < 2; run++) {
+      await cluster.stop();
+      await startCold();
+      await readAll();
+      if (run > 0) break;
+      const { bavail, blocks: total } = fs.statfsSync(directory);
+      assert.ok(bavail >= total / 2 && bavail < total * 0.6, `${bavail} of ${total} blocks are free`);
+      disk.fill();
+    }
     assert.ok((await hits(cluster)) > 0);
+
+    await cluster.stop();
+    fs.rmSync(poolFiles(directory)[0]!);
+    disk.fill();
+    await startCold();
+    await readAll();
     assert.match(await cluster.logs(200), /ENOSPC.*cannot be used fully/);
   });
 });

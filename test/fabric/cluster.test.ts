@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { metricsAt, valueOf } from '../../lab/experiments/metrics.js';
+import { statusText } from '../../src/cli/output/status-text.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -96,6 +97,10 @@ describe('remote memory', function () {
       const metrics = await Promise.all(cluster.storageNodes.map(({ port }) => metricsAt(port)));
       return metrics.every((text) => valueOf(text, 'aurora_storage_pool_served') === 1);
     });
+    assert.match(
+      statusText(await cluster.status()),
+      /^remote memory: served by storage 1, 2, 3, without encr/m,
+    );
     await restartPrimary();
     await readUntilGrows('misses_total');
     assert.deepEqual(await cluster.sql(SUM), expected);
@@ -123,6 +128,19 @@ describe('remote memory', function () {
     await restartPrimary();
     await readUntilGrows('hits_total');
     assert.deepEqual(await cluster.sql(SUM), expected);
+  });
+
+  it('says which node cannot serve its pool', async () => {
+    const { port } = cluster.storageNodes[0]!;
+    await withEnvironment(
+      { AURORA_STORAGE_SETTINGS: JSON.stringify({ fabric: { provider: 'tcp', port } }) },
+      () => restartNode('2'),
+    );
+    await eventually('it has tried', async () => /already in use/i.test(await cluster.logs(50)));
+    assert.match(
+      statusText(await cluster.status()),
+      /^remote memory: configured, but not served by storage 2;/m,
+    );
   });
 
   it('leaves no program behind', async () => {

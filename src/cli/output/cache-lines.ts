@@ -37,9 +37,23 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
 /** The size is that of the fullest pool, since each host has its own. */
 export function poolLines({ storage, computes }: Pick<ClusterReport, 'storage' | 'computes'>): string[] {
   const [pool] = storage.flatMap((node) => node.pool ?? []).sort((a, b) => b.usedBytes - a.usedBytes);
-  if (!pool) return [];
+  if (!pool) return remoteMemoryLines(storage);
   const sum = (key: 'poolHits' | 'poolMisses'): number =>
     computes.reduce((total, { pages }) => total + (pages?.[key] ?? 0), 0);
   const size = `${shortBytes(pool.usedBytes)} of ${shortBytes(pool.limitBytes)}`;
-  return [`page pool: ${size}; ${sum('poolHits')} hits, ${sum('poolMisses')} misses`];
+  return [
+    `page pool: ${size}; ${sum('poolHits')} hits, ${sum('poolMisses')} misses`,
+    ...remoteMemoryLines(storage),
+  ];
+}
+
+function remoteMemoryLines(storage: ClusterReport['storage']): string[] {
+  const line = (serves: boolean, text: (nodes: string) => string): string[] => {
+    const ids = storage.filter(({ servesPool }) => servesPool === serves).map(({ id }) => id);
+    return ids.length > 0 ? [`remote memory: ${text(`storage ${ids.join(', ')}`)}`] : [];
+  };
+  return [
+    ...line(true, (nodes) => `served by ${nodes}, without encryption`),
+    ...line(false, (nodes) => `configured, but not served by ${nodes}; the log says why`),
+  ];
 }

@@ -116,6 +116,8 @@ export interface StorageNodeReport {
   redoVerify: { compared: number; mismatched: number } | null;
   /** The page pool, which the nodes of a host share. Absent if the node has none, or does not answer. */
   pool?: { usedBytes: number; limitBytes: number };
+  /** Whether other hosts can read the pool as remote memory. Absent if the node is not set to serve it. */
+  servesPool?: boolean;
 }
 
 type FindingReport = Omit<ScrubFinding, 'lsn'> & { lsn: string };
@@ -428,8 +430,12 @@ function rebuilding({ rebuild }: NodeStatus): StorageNodeReport['rebuild'] {
   return { state, peer, lsn: formatLsn(lsn), pagesDone, pagesTotal, copiedBytes, lastError };
 }
 
-function poolOf({ poolBytes = 0, poolLimitBytes }: NodeStatus['metrics']): Pick<StorageNodeReport, 'pool'> {
-  return poolLimitBytes ? { pool: { usedBytes: poolBytes, limitBytes: poolLimitBytes } } : {};
+function poolOf(metrics: NodeStatus['metrics']): Pick<StorageNodeReport, 'pool' | 'servesPool'> {
+  const { poolBytes = 0, poolLimitBytes, poolOffered, poolServed } = metrics;
+  return {
+    ...(poolLimitBytes ? { pool: { usedBytes: poolBytes, limitBytes: poolLimitBytes } } : {}),
+    ...(poolOffered ? { servesPool: poolServed === 1 } : {}),
+  };
 }
 
 function redoVerified(metrics: NodeStatus['metrics']): StorageNodeReport['redoVerify'] {

@@ -119,7 +119,7 @@ export class PooledPages {
     counters.pageCacheHits += done - built.length;
     // A scan of a large relation would push out everything else, and its own beginning too.
     const evicts = count <= SCAN_PAGES || forks.current(rel, fork).nblocks <= file.pages / 2;
-    if (built.length > 0 && pool.hasRoom) this.attempt(() => file.write(run, built, evicts));
+    if (built.length > 0 && pool.hasRoom) this.attempt(() => pool.added(file.write(run, built, evicts)));
     return done;
   }
 

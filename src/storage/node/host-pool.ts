@@ -23,6 +23,7 @@ import {
   poolsIn,
   poolsOf,
   readAt,
+  roomIn,
   SHARED_MEMORY,
 } from '../pool-files.js';
 
@@ -37,8 +38,9 @@ const CHECK_MS = 1000;
 const COMPLAIN_MS = 600_000;
 const DEFAULT_BYTES_MAX = 4 * 1024 ** 3;
 const MEMORY_SHARE = 1 / 8;
-/** PostgreSQL needs /dev/shm too. By default the pool takes this share of it, and it always leaves as much free. */
 const FILE_SYSTEM_SHARE = 1 / 4;
+/** A scan could fill a small file system within CHECK_MS, so the free space is also checked after so many pages. */
+const CHECK_PAGES = 128;
 
 type PoolConfig = Pick<StorageConfig, 'pool' | 'dir' | 'nodeId' | 'volumeId'>;
 
@@ -58,6 +60,7 @@ export class HostPool implements Pool {
   private readonly releasing = new Set<Promise<void>>();
   private current: PoolFile | null = null;
   private checkAtMs = 0;
+  private uncheckedPages = 0;
   private complainAtMs = 0;
   private isOn = false;
 
@@ -135,6 +138,10 @@ export class HostPool implements Pool {
     if (this.current) this.checkAtMs = 0;
   }
 
+  added(pages: number): void {
+    if ((this.uncheckedPages += pages) >= CHECK_PAGES) this.doubt();
+  }
+
   space(volumeId: string): Buffer {
     let space = this.spaces.get(volumeId);
     if (!space) {
@@ -171,11 +178,11 @@ export class HostPool implements Pool {
   }
 
   private limit(): number {
-    const { bytes } = this.config.pool;
-    if (bytes !== null) return bytes;
-    const { blocks, bsize } = fs.statfsSync(this.directory);
+    const { bytes, directory } = this.config.pool;
+    const { totalBytes, mostBytes } = roomIn(directory);
+    if (bytes !== null) return Math.min(bytes, mostBytes);
     const memory = Math.min(totalmem(), process.constrainedMemory() || Infinity);
-    return Math.floor(Math.min(DEFAULT_BYTES_MAX, memory * MEMORY_SHARE, blocks * bsize * FILE_SYSTEM_SHARE));
+    return Math.floor(Math.min(DEFAULT_BYTES_MAX, memory * MEMORY_SHARE, totalBytes * FILE_SYSTEM_SHARE));
   }
 
   private check(creates: boolean): void {
@@ -186,8 +193,8 @@ export class HostPool implements Pool {
       this.use(this.open(creates));
     }
     if (!this.current) return;
-    const { bavail, blocks } = fs.statfsSync(this.directory);
-    this.hasRoom = this.isKept || bavail >= blocks * FILE_SYSTEM_SHARE;
+    this.uncheckedPages = 0;
+    this.hasRoom = !roomIn(this.config.pool.directory).isShort;
   }
 
   private open(creates: boolean): PoolFile | null {

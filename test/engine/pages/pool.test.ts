@@ -165,6 +165,21 @@ describe('the page pool', () => {
     assert.ok(fs.existsSync(other.path));
   });
 
+  it('serves the right page, and stops growing, when a write to it fails halfway', async () => {
+    const pool = startPool('one', '1');
+    const store = await storeWith('a', pool, unmarkDeadEntries(leaf(1)));
+    const file = pool.file()!;
+    const write = file.write.bind(file);
+    file.write = (...args): number => {
+      write(...args);
+      fs.ftruncateSync(file.fd, fs.readFileSync(pool.path).indexOf(stored(store)) + 100);
+      throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+    };
+    assert.deepEqual(served(store), stored(store));
+    assert.equal(pool.hasRoom, false);
+    assert.deepEqual(served(store), stored(store));
+  });
+
   it('is not used in a directory that other accounts can list', () => {
     const open = path.join(directory.root, 'pool');
     fs.mkdirSync(open);

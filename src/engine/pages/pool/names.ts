@@ -22,6 +22,8 @@ export interface Pool {
   readonly isKept: boolean;
   /** If set, every hit is compared with the page that is built, and a difference is reported here. */
   readonly onDifference: ((what: string) => void) | null;
+  /** Told how many pages were written. */
+  added(pages: number): void;
   /** Gives up all pages, because some may be wrong. */
   discard(): void;
   /** Told when the file cannot be read or written. */

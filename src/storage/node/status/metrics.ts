@@ -30,7 +30,7 @@ export interface MeasuredNode {
   readonly disk: DiskGuard;
   readonly loopDelay: LoopDelay;
   readonly pool: Pick<HostPool, 'size'>;
-  readonly servedPool: { readonly isListening: boolean };
+  readonly servedPool: { readonly isConfigured: boolean; readonly isListening: boolean };
   readonly branches: Branches;
   readonly refusedConnections: number;
   readonly placement: Pick<KnownPlacement, 'current'>;
@@ -111,6 +111,7 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   eventLoopDelayMaxSeconds: gauge('event_loop_delay_max_seconds', 'Longest time for which the node could answer no request, since its start', ({ node }) => node.loopDelay.longestMs / 1000),
   poolBytes: gauge('pool_bytes', "Memory that the page pool takes; a host's nodes share one", ({ node }) => node.pool.size.usedBytes),
   poolLimitBytes: gauge('pool_limit_bytes', 'The most that the page pool takes; 0 if there is none', ({ node }) => node.pool.size.limitBytes),
+  poolOffered: gauge('pool_offered', '1 if the node is set to serve the page pool as remote memory', ({ node }) => Number(node.servedPool.isConfigured)),
   poolServed: gauge('pool_served', '1 while the page pool is served as remote memory', ({ node }) => Number(node.servedPool.isListening)),
   diskFull: gauge('disk_full', '1 while this node accepts no WAL because its disk is full', ({ node }) => node.disk.full ? 1 : 0),
   diskReserveBytes: gauge('disk_reserve_bytes', 'Free space below which this node accepts no WAL', ({ volume }) => volume.config.disk.reserveBytes),
