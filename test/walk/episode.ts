@@ -59,6 +59,10 @@ function drawSetting(
     historyWindowS: isTight ? 60 : 7200,
     mishapRate: random.pick([0.15, 0.35, 0.5]),
     env: {
+      // Commands get none of the caller's other variables.
+      ...(Object.fromEntries(
+        Object.entries(process.env).filter(([name]) => name.startsWith('AURORA_POOL_')),
+      ) as Record<string, string>),
       AURORA_WARM_START: random.pick(['on', 'on', 'off']),
       ...(isTight && { AURORA_STORAGE_SETTINGS: JSON.stringify(storage) }),
     },
