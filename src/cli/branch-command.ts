@@ -4,6 +4,7 @@ import type { BranchService, RemoteBranches } from '../api/client/branches.js';
 import { DbError } from '../engine/errors.js';
 import { ClusterCommand } from './cluster-command.js';
 import { directoryFlag } from './command.js';
+import { apiKey } from './flags/input-files.js';
 
 export const placeFlags = {
   ...directoryFlag,
@@ -28,6 +29,9 @@ export abstract class BranchCommand extends ClusterCommand {
     if (url === undefined) return null;
     if (pgdata !== process.env['AURORA_HOME'] && pgdata !== undefined)
       throw new DbError('USAGE_OPTION', 'options -D and --api cannot be used together');
-    return new (await import('../api/client/branches.js')).RemoteBranches({ url });
+    return new (await import('../api/client/branches.js')).RemoteBranches({
+      url,
+      key: process.env['AURORA_API_KEY'] ?? apiKey(),
+    });
   }
 }

@@ -7,6 +7,8 @@ import { errnoWords, failureMessage } from '../engine/errors.js';
 import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
 import { proposal } from './hints/proposal.js';
+import { checkEnvironment } from './inputs/environment.js';
+import { printWarning } from './inputs/warning.js';
 
 /** Commands that run the PostgreSQL program of the same name (postgres-program.ts). */
 const PROGRAMS =
@@ -23,7 +25,9 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   // psql writes its results itself and reports its own write errors.
   if (argv[0] !== 'psql') guardOutput();
   process.on('uncaughtException', exitOn);
-  await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args: asOclif(argv) });
+  const args = asOclif(argv);
+  checkEnvironment(process.env, args[0] === 'serve').forEach(printWarning);
+  await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args });
 }
 
 /** For an error in a callback, which no command can catch. Node.js would print a line of the bundle, which may be very long. */

@@ -1,8 +1,9 @@
 /** The certificate that a gateway shows its clients. It is read again when its files change. */
 import { constants, X509Certificate } from 'node:crypto';
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import { DbError, errorMessage } from '../engine/errors.js';
+import { readUserFile } from '../engine/user-file.js';
 
 export interface LoadedCertificate {
   readonly context: SecureContext;
@@ -47,7 +48,7 @@ export class GatewayCertificate {
 
   private load(): LoadedCertificate {
     try {
-      const [cert, key] = [readFileSync(this.certFile), readFileSync(this.keyFile)];
+      const [cert, key] = [readUserFile(this.certFile), readUserFile(this.keyFile)];
       // As in PostgreSQL. A resumed session would also keep the server name of the first one.
       const secureOptions = constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION;
       const options = { cert, key, secureOptions };

@@ -3,10 +3,11 @@
  * members. Its last line signs the files in the volume's WAL (engine/pages/effects/files.ts). A new cluster
  * has one line for both; a copied cluster gets a first line of its own, while its WAL stays signed as it is.
  */
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import { DbError, errnoWords } from '../engine/errors.js';
 import { replaceFileNow } from '../engine/replace-file.js';
+import { readUserText } from '../engine/user-file.js';
 
 const SECRET_BYTES_MIN = 16;
 const SECRET_BYTES = 32;
@@ -42,7 +43,7 @@ function secretLines(file: string): string[] {
   let mode: number;
   try {
     mode = statSync(file).mode;
-    text = readFileSync(file, 'utf8').trim();
+    text = readUserText(file).trim();
   } catch (cause) {
     throw new DbError('USAGE_SECRET', `could not read the cluster secret "${file}": ${errnoWords(cause)}`, {
       cause,

@@ -5,7 +5,7 @@
  * member's, even if the CA signed it.
  */
 import { createPrivateKey, constants, X509Certificate } from 'node:crypto';
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import {
   checkServerIdentity,
@@ -14,6 +14,7 @@ import {
   type TLSSocket,
 } from 'node:tls';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { readUserFile } from '../engine/user-file.js';
 
 export interface TlsFiles {
   /** The CA certificates that sign the cluster's certificates, in PEM format. */
@@ -247,7 +248,7 @@ function read(files: TlsFiles): Loaded {
   const stamp = stampOf(files); // before the contents: a change meanwhile is seen next time
   const bytes = (file: string): Buffer => {
     try {
-      return readFileSync(file);
+      return readUserFile(file);
     } catch (cause) {
       throw new DbError('USAGE_TLS', `cannot read ${file}: ${errorMessage(cause)}`, { cause });
     }

@@ -81,7 +81,8 @@ describe('init SQL', () => {
       await assert.rejects(read(Buffer.alloc(INIT_SQL_BYTES_MAX + 2, 'é')), /larger than 4 MiB/);
       await assert.rejects(read(Buffer.from(`select;\nselect 'é'`, 'latin1')), /not UTF-8 text: line 2/);
       for (const mark of ['', '\ufeff'])
-        await assert.rejects(read(Buffer.from(`${mark}select`, 'utf16le')), /not UTF-8 text: .*UTF-16/);
+        assert.equal(await read(Buffer.from(`${mark}select 'é'`, 'utf16le')), `select 'é'`);
+      await assert.rejects(read(Buffer.from('s\0\0\0')), /not UTF-8 text: it has zero bytes/);
     } finally {
       rmSync(directory, { recursive: true });
     }

@@ -1,5 +1,4 @@
 /** The life of the API server: its address and certificate, its start after a crash, and its stop. */
-import { readFileSync } from 'node:fs';
 import type { Server } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import type { Logger } from 'pino';
@@ -15,6 +14,7 @@ import { openApiDatabase } from '../store/database.js';
 import { ApiKeys } from '../store/keys.js';
 import { Operations } from '../store/operations.js';
 import { createApp } from './app.js';
+import { readUserFile } from '../../engine/user-file.js';
 
 export interface CertificateFiles {
   readonly certFile: string;
@@ -102,7 +102,7 @@ export async function serveApi<T>(
 /** Throws USAGE_TLS. */
 function load({ certFile, keyFile }: CertificateFiles): { cert: Buffer; key: Buffer } {
   try {
-    const files = { cert: readFileSync(certFile), key: readFileSync(keyFile) };
+    const files = { cert: readUserFile(certFile), key: readUserFile(keyFile) };
     createSecureContext(files);
     return files;
   } catch (cause) {

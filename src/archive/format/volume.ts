@@ -7,6 +7,7 @@ import type { MainPeriod } from '../../engine/main-periods.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
+import { formerReadings } from '../../engine/user-file.js';
 
 const FORMAT = 1;
 const NONCE_BYTES = 12;
@@ -252,8 +253,10 @@ export async function volumeKey(facts: VolumeFacts, passphrase: string | null): 
       'are encrypted',
       'Set AURORA_BACKUP_PASSPHRASE to the passphrase that they were made with.',
     );
-  const key = await derive(passphrase, Buffer.from(encryption.salt, 'hex'));
-  if (isKeyOf(facts, key)) return key;
+  for (const reading of [passphrase, ...formerReadings(passphrase)]) {
+    const key = await derive(reading, Buffer.from(encryption.salt, 'hex'));
+    if (isKeyOf(facts, key)) return key;
+  }
   throw keyError(facts, 'are encrypted with another passphrase', 'See AURORA_BACKUP_PASSPHRASE.');
 }
 

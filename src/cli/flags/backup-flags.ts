@@ -4,6 +4,7 @@ import { MAX_LAG_MIN, RETENTION_MS_MIN } from '../../archive/settings.js';
 import { BackupArchive } from '../../cluster/manager/backups.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { bytesOf } from './flags.js';
+import { passwordIn } from './input-files.js';
 
 const UNITS_MS: Readonly<Record<string, number>> = { h: 3_600_000, d: 86_400_000, w: 604_800_000 };
 
@@ -40,8 +41,10 @@ export const placeArg = {
 
 export const PASSPHRASE_VARIABLE = 'AURORA_BACKUP_PASSPHRASE';
 
+/** From that variable, or else from the file that AURORA_BACKUP_PASSPHRASE_FILE names. Throws USAGE_PASSWORD. */
 export function passphrase(): string | null {
-  return process.env[PASSPHRASE_VARIABLE] || null;
+  const file = process.env['AURORA_BACKUP_PASSPHRASE_FILE'];
+  return process.env[PASSPHRASE_VARIABLE] || (file ? passwordIn(file) : null);
 }
 
 /** Opens the backups at `url` or, without one, those of the running cluster. */

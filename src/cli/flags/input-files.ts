@@ -1,22 +1,42 @@
-/** Reads the files that flags name: passwords, which must not be on a command line, and init SQL. */
+/** Reads the files that flags and variables name: secrets, which must not be on a command line, and init SQL. */
 import { isUtf8 } from 'node:buffer';
-import { createReadStream, readFileSync } from 'node:fs';
+import { createReadStream } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
-import { DbError, errnoWords } from '../../engine/errors.js';
+import { DbError, errnoWords, type ErrorCode } from '../../engine/errors.js';
+import { asUtf8, readUserFile } from '../../engine/user-file.js';
+import { printWarning } from '../inputs/warning.js';
+
+/** Throws an error with `code`. */
+export function textIn(file: string, code: ErrorCode): string {
+  let bytes: Buffer;
+  try {
+    bytes = readUserFile(file);
+  } catch (cause) {
+    throw new DbError(code, `could not open file "${file}" for reading: ${errnoWords(cause)}`, { cause });
+  }
+  if (!isUtf8(bytes) || bytes.includes(0))
+    printWarning(`file "${file}" is neither UTF-8 nor UTF-16 text, so some of its characters are misread`);
+  return bytes.toString();
+}
 
 /** The first line. Throws USAGE_PASSWORD. */
 export function passwordIn(file: string): string {
-  let text: string;
-  try {
-    text = readFileSync(file, 'utf8');
-  } catch (cause) {
-    throw new DbError('USAGE_PASSWORD', `could not open file "${file}" for reading: ${errnoWords(cause)}`, {
-      cause,
-    });
-  }
-  const line = text.split(/\r?\n/)[0];
+  const [line, ...others] = textIn(file, 'USAGE_PASSWORD').split(/\r*\n|\r+$/);
   if (!line) throw new DbError('USAGE_PASSWORD', `password file "${file}" is empty`);
+  // "echo secret > file" in cmd.exe keeps the space.
+  if (line !== line.trim())
+    printWarning(`the password in "${file}" begins or ends with a space, which counts`);
+  if (others.some((other) => other.trim() !== '')) printWarning(`only the first line of "${file}" counts`);
   return line;
+}
+
+/** From AURORA_API_KEY_FILE, or else AURORA_API_KEY. Throws USAGE_SECRET. */
+export function apiKey(): string | undefined {
+  const file = process.env['AURORA_API_KEY_FILE'];
+  if (!file) return process.env['AURORA_API_KEY']?.trim() || undefined;
+  const key = textIn(file, 'USAGE_SECRET').trim();
+  if (key === '') printWarning(`AURORA_API_KEY_FILE has no effect, because "${file}" is empty`);
+  return key || undefined;
 }
 
 /** Undefined if no file is named. Throws USAGE_INIT_SQL. */
@@ -24,20 +44,21 @@ export async function initSqlIn(file: string | undefined): Promise<string | unde
   if (file === undefined) return undefined;
   const { INIT_SQL_BYTES_MAX } = await import('../../cluster/branches/init-sql/stored-script.js');
   // One byte beyond the limit is read, which shows that the file is too long.
-  const bytes = await buffer(createReadStream(file, { end: INIT_SQL_BYTES_MAX })).catch((cause: unknown) => {
+  const read = await buffer(createReadStream(file, { end: INIT_SQL_BYTES_MAX })).catch((cause: unknown) => {
     throw new DbError('USAGE_INIT_SQL', `could not open file "${file}" for reading: ${errnoWords(cause)}`, {
       cause,
     });
   });
-  if (bytes.length > INIT_SQL_BYTES_MAX)
+  if (read.length > INIT_SQL_BYTES_MAX)
     throw new DbError('USAGE_INIT_SQL', `file "${file}" is larger than 4 MiB, the limit for init SQL`, {
       hint: 'Load large amounts of data into a branch, and create the others from it with --parent.',
     });
+  const bytes = asUtf8(read);
   if (isUtf8(bytes) && !bytes.includes(0)) return bytes.toString();
   const lines = bytes.toString('latin1').split('\n');
   const line = lines.findIndex((text) => !isUtf8(Buffer.from(text, 'latin1'))) + 1;
   const [problem, encoding] = bytes.includes(0)
-    ? ['it has zero bytes, as UTF-16 does', 'UTF-16']
+    ? ['it has zero bytes', 'UTF-32']
     : [`line ${line} has an invalid byte sequence`, 'WINDOWS-1252'];
   throw new DbError('USAGE_INIT_SQL', `file "${file}" is not UTF-8 text: ${problem}`, {
     hint: `Save it as UTF-8, or convert it, as with: iconv -f ${encoding} -t UTF-8`,

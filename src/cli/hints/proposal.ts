@@ -60,7 +60,7 @@ function nearest(typed: string, words: readonly string[]): string | null {
 }
 
 /** Counts insertions, deletions, substitutions and swaps of adjacent letters (optimal string alignment). */
-function editDistance(a: string, b: string): number {
+export function editDistance(a: string, b: string): number {
   const rows: number[][] = [Array.from({ length: b.length + 1 }, (_, j) => j)];
   for (let i = 1; i <= a.length; i++) {
     const row = [i];

@@ -1,9 +1,8 @@
 /** The flags and environment variables of `aurora serve`, and the settings that follow from them. */
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { Flags, type Interfaces } from '@oclif/core';
 import { networkOf } from '../../cluster/network.js';
-import { DbError, errnoWords } from '../../engine/errors.js';
+import { DbError } from '../../engine/errors.js';
 import { environmentSettings } from '../../net/daemon/environment.js';
 import { isLoopback } from '../../net/tls.js';
 import {
@@ -19,17 +18,16 @@ import {
 import { endpointOf } from '../../storage/config.js';
 import { directoryFlag } from '../command.js';
 import { pgVersionFlag } from '../flags/flags.js';
-import { passwordIn } from '../flags/input-files.js';
+import { apiKey, passwordIn, textIn } from '../flags/input-files.js';
 import { memberVariables } from './member-variables.js';
 import { backupWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
+import { variablesOf } from '../inputs/variables.js';
 
 const SECRET_LENGTH_MIN = 16;
 const API_PORT = 8080;
 const SQL_PORT = 4444;
 /** PostgreSQL's limit for a name, in bytes. */
 const NAME_BYTES_MAX = 63;
-/** No daemon needs these, and PostgreSQL's superusers could read them. */
-const SECRET_VARIABLES = ['AURORA_SECRET', 'POSTGRES_PASSWORD', 'AURORA_API_KEY', 'AURORA_BACKUP_PASSPHRASE'];
 
 const text = (
   env: string,
@@ -237,7 +235,8 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
 
 /** Makes this process's environment the one that its daemons are to inherit. Throws USAGE_CONFIG. */
 export function prepareEnvironment(flags: ServeFlags, { listen }: ServeSettings): void {
-  for (const name of SECRET_VARIABLES) delete process.env[name];
+  // No daemon needs them, and PostgreSQL's superusers could read them.
+  for (const name of variablesOf('secret')) delete process.env[name];
   for (const [variable, metricsPort] of [
     ['AURORA_COMPUTE_SETTINGS', flags['compute-metrics-port']],
     ['AURORA_STORAGE_SETTINGS', flags['storage-metrics-port']],
@@ -254,7 +253,7 @@ function peersOf(flags: ServeFlags): PeerSettings | null {
   const file = flags['secret-file'];
   const variable = process.env['AURORA_SECRET'] ?? '';
   const secret = (): string => {
-    const value = (file === undefined ? variable : readSetting(file)).trim();
+    const value = (file === undefined ? variable : textIn(file, 'USAGE_SECRET')).trim();
     if (value.length >= SECRET_LENGTH_MIN) return value;
     throw new DbError('USAGE_SECRET', `--peers needs a secret of at least ${SECRET_LENGTH_MIN} characters`, {
       hint: 'Give all hosts the same one, in AURORA_SECRET or --secret-file. To make one: openssl rand -hex 32',
@@ -295,21 +294,6 @@ function creationOf(flags: ServeFlags): CreationSettings {
 function wordsOf(line: string): string[] {
   const words = line.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? [];
   return words.map((word) => word.replaceAll(/"([^"]*)"|'([^']*)'/g, '$1$2'));
-}
-
-function apiKey(): string | undefined {
-  const file = process.env['AURORA_API_KEY_FILE'];
-  return (file ? readSetting(file) : process.env['AURORA_API_KEY'])?.trim() || undefined;
-}
-
-function readSetting(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (cause) {
-    throw new DbError('USAGE_SECRET', `could not open file "${file}" for reading: ${errnoWords(cause)}`, {
-      cause,
-    });
-  }
 }
 
 function addressOf(address: string | undefined): { host: string; port: number } | null {

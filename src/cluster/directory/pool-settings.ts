@@ -1,11 +1,11 @@
 /** The settings of a host's page pool. They are kept in pool.json, and each start of a storage node reads them. */
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { checkPoolSettings, STORAGE_DEFAULTS, type PoolSettings } from '../../storage/config.js';
 import { makePoolDirectory } from '../../storage/pool-files.js';
+import { readUserText } from '../../engine/user-file.js';
 
 /** What is undefined stays as it is. */
 export type WantedPool = {
@@ -19,7 +19,7 @@ const fileOf = (dir: string): string => path.join(dir, 'pool.json');
 /** Only what was set, so that the rest follows the release's defaults. `dir`: of a cluster or a standalone node. */
 export function keptPoolSettings(dir: string): WantedPool {
   try {
-    const text = unlessAbsentNow(() => readFileSync(fileOf(dir), 'utf8'), '{}');
+    const text = unlessAbsentNow(() => readUserText(fileOf(dir)), '{}');
     const { pool, fabric } = JSON.parse(text) as WantedPool;
     return { ...(pool && { pool }), ...(fabric && { fabric }) };
   } catch (cause) {

@@ -9,6 +9,7 @@ import { replaceFileNow } from '../../engine/replace-file.js';
 import { makeDirectories } from '../directory/new-directory.js';
 import { certificateLifetimeMs, isDue } from '../../net/renewal.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
+import { readUserFile } from '../../engine/user-file.js';
 
 /**
  * A cluster's own certificate authority, in a subdirectory of the cluster's directory:
@@ -217,7 +218,7 @@ export async function ensureMember(
 /** `pem`: the file's content, if it is at hand. Throws USAGE_TLS. */
 export function describeCertificate(file: string, pem?: string): MemberCertificate {
   try {
-    const certificate = new X509Certificate(pem ?? readFileSync(file));
+    const certificate = new X509Certificate(pem ?? readUserFile(file));
     const names = (certificate.subjectAltName ?? '').split(', ');
     const after = (prefix: string): string[] =>
       names.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));

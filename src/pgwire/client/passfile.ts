@@ -1,6 +1,7 @@
 /** ~/.pgpass: a password for each server and user, as libpq looks it up. */
 import fs from 'node:fs';
 import os from 'node:os';
+import { readUserText } from '../../engine/user-file.js';
 
 /**
  * Finds the password of the first line that fits "host:port:database:user"; null without one. `warn` is called for a
@@ -26,7 +27,7 @@ export function passwordFromFile(
       );
       return null;
     }
-    text = fs.readFileSync(name, 'utf8');
+    text = readUserText(name);
   } catch {
     return null; // no such file, or none that we may read: no password
   }

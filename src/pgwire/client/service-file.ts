@@ -1,9 +1,9 @@
 /** pg_service.conf: connection parameters under a name, read as libpq reads them. */
-import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { DbError, errnoWords, errorMessage, isAbsent } from '../../engine/errors.js';
 import { setParameter, type ConnectionParameters } from './connection-string.js';
+import { readUserText } from '../../engine/user-file.js';
 
 /**
  * Where the packages of PostgreSQL keep the one for all users:
@@ -35,7 +35,7 @@ export function serviceParameters(service: string, env: NodeJS.ProcessEnv): Conn
 /** Reads a file; null when it is missing, which is an error only if `isWanted`. */
 function read(file: string, isWanted: boolean): string | null {
   try {
-    return fs.readFileSync(file, 'utf8');
+    return readUserText(file);
   } catch (err) {
     if (!isAbsent(err))
       throw new DbError('USAGE_CONNECTION', `could not read service file "${file}": ${errnoWords(err)}`);

@@ -4,6 +4,7 @@ import os from 'node:os';
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import { DbError } from '../../engine/errors.js';
 import type { ConnectionParameters } from './connection-string.js';
+import { readUserFile } from '../../engine/user-file.js';
 
 const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full'] as const;
 export type SslMode = (typeof MODES)[number];
@@ -94,7 +95,7 @@ function revocationLists(given: ConnectionParameters, env: NodeJS.ProcessEnv, ro
 /** A file that was named must exist; one at its default location may be missing. */
 function read(named: string | undefined, usual: string): Buffer | null {
   try {
-    return fs.readFileSync(named ?? usual);
+    return readUserFile(named ?? usual);
   } catch (err) {
     if (named === undefined) return null;
     throw new DbError(

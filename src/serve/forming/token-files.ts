@@ -15,6 +15,7 @@ import { listen } from '../../gateway/gateway.js';
 import { withHint, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import type { TokenSettings } from '../settings.js';
+import { readUserText } from '../../engine/user-file.js';
 
 /** Storage nodes and gateways try to reach a lost node every few seconds. */
 const LISTEN_MS = 12_000;
@@ -42,7 +43,10 @@ export class TokenFiles {
   /** Null: there is no token for this host that works. */
   async fetch(): Promise<Invitation | null> {
     // The file holds a command: aurora join TOKEN
-    const text = (readIfThere(this.file) ?? '').trim().split(/\s+/).at(-1)!;
+    const text = unlessAbsentNow(() => readUserText(this.file), '', 'EACCES')
+      .trim()
+      .split(/\s+/)
+      .at(-1)!;
     if (text === '' || text === this.refused) return null;
     try {
       const token = parseToken(text);

@@ -1,14 +1,14 @@
 /** Reads the files of --ssl-cert and --ssl-key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { GivenCertificate } from '../settings.js';
+import { readUserText } from '../../engine/user-file.js';
 
 /** Returns the certificate with its chain, and the key. Throws USAGE_TLS. */
 export function readGiven({ certFile, keyFile }: GivenCertificate): string {
   try {
-    const [cert, key] = [readFileSync(certFile, 'utf8'), readFileSync(keyFile, 'utf8')];
+    const [cert, key] = [readUserText(certFile), readUserText(keyFile)];
     createSecureContext({ cert, key });
     if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key)))
       throw new Error('the key is of another certificate');

@@ -6,13 +6,13 @@
  * Each is contacted only when the environment or the profile names it: this file has no built-in address.
  */
 import { exec } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { DbError, errnoWords, isAbsent } from '../../../engine/errors.js';
 import { agentTrusting, exchange, failureOf, type HttpRequest } from './http.js';
 import { textOf } from './answers.js';
+import { readUserText } from '../../../engine/user-file.js';
 
 export interface S3Access {
   readonly accessKeyId: string;
@@ -249,7 +249,7 @@ function containerToken(env: Environment): Record<string, string> {
 /** Reads a token. It is not cached, because other programs renew the file. */
 function tokenIn(file: string): string {
   try {
-    return readFileSync(file, 'utf8').trim();
+    return readUserText(file).trim();
   } catch (cause) {
     throw missing(`could not read the token in ${file}: ${errnoWords(cause)}`, { cause });
   }
@@ -350,7 +350,7 @@ function readCaBundle(env: Environment, profile: Profile): string | undefined {
     });
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    text = readUserText(file);
   } catch (err) {
     throw unusable(errnoWords(err));
   }
@@ -368,7 +368,7 @@ function sections(file: string): Map<string, Record<string, string>> {
   const found = new Map<string, Record<string, string>>();
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    text = readUserText(file);
   } catch (cause) {
     if (isAbsent(cause)) return found;
     throw new DbError('BACKUP_NO_CREDENTIALS', `could not read ${file}: ${errnoWords(cause)}`, { cause });
