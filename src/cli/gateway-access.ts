@@ -53,6 +53,7 @@ export function accessByDirectory(dir: string): VolumeAccess {
       ...(!manifest.volume.isBranch && { ownComputes: () => computesOf(dir) }),
       sleeper: () => sleeperOf(branch?.current?.root ?? dir),
       ...(branch && { branchVolume: (isUrgent: boolean) => branch.volumeId(isUrgent) }),
+      known: manifest.configuration,
       nodes: manifest.storageNodes.map(({ host, port }) => ({ host, port })),
     };
   });

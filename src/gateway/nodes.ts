@@ -34,6 +34,8 @@ export interface VolumeAccess {
   readonly tls: TlsCredentials | null;
   /** The first members to ask; they report the others. */
   readonly nodes: readonly Endpoint[];
+  /** The directory's configuration. After a copy or move it has new ports, which the nodes' own lacks. */
+  readonly known?: Configuration | undefined;
   /** The address of the storage nodes on the gateway's own host, if there are any. */
   readonly ownHost?: string | undefined;
   /** Lists the computes on the gateway's own host. */
@@ -228,12 +230,18 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   }
 
   private changeVolume(volumeId: string): void {
-    const nodes = this.configuration?.members ?? this.access.nodes;
+    const nodes = this.configuration ? this.addressesOf(this.configuration) : this.access.nodes;
     this.connectTo([]);
     this.main = new MainTracker(volumeId, 'any');
     this.configuration = null;
     for (const known of [this.answers, this.clients]) known.clear();
     this.connectTo(nodes);
+  }
+
+  private addressesOf({ generation, members }: Configuration): readonly Endpoint[] {
+    const { known } = this.access;
+    if (!known || generation > known.generation) return members;
+    return members.map((member) => known.members.find(({ id }) => id === member.id) ?? member);
   }
 
   /** Keeps connections to these nodes, and closes all others. */
@@ -292,7 +300,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         const { configuration } = membership;
         if (configuration && configuration.generation > (this.configuration?.generation ?? 0)) {
           this.configuration = configuration;
-          this.connectTo(configuration.members);
+          this.connectTo(this.addressesOf(configuration));
         }
         if (mainBranch) this.syncMain(nodeId, mainBranch);
         if (!this.clients.has(client)) return;
