@@ -17,9 +17,12 @@ export default class Serve extends AuroraCommand {
 
 With an empty directory and no peers it makes a cluster. Hosts with the same --peers and secret form one cluster, in any order of starting. They make a new one only when all of them say that they have none. A host whose directory is empty, older, moved or copied takes its own place again.
 
-A new cluster takes POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB and POSTGRES_INITDB_ARGS from the environment, as PostgreSQL's container image does.`;
+A new cluster takes POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB, POSTGRES_INITDB_ARGS, their _FILE forms and POSTGRES_HOST_AUTH_METHOD from the environment, and runs initialization scripts, as PostgreSQL's container image does. Its databases are UTF-8, unless POSTGRES_INITDB_ARGS says otherwise. PGDATA and POSTGRES_INITDB_WALDIR have no effect.
+
+Arguments after -- are options for each PostgreSQL on this host, such as -c NAME=VALUE.`;
   static override examples = [
     'POSTGRES_PASSWORD=secret <%= config.bin %> serve -D ./aurora-data',
+    '<%= config.bin %> serve -D ./aurora-data --password-file ./password --init-dir ./schema -- -c wal_level=logical',
     '<%= config.bin %> serve -D ./aurora-data --peers db1,db2,db3 --secret-file ./peer-secret --password-file ./password',
   ];
   static override flags = serveFlags;
@@ -29,9 +32,16 @@ A new cluster takes POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB and POSTGRES_I
 
   async run(): Promise<void> {
     dropServiceLinks();
-    const { flags } = await this.parse(Serve);
+    const end = this.argv.includes('--') ? this.argv.indexOf('--') : this.argv.length;
+    const serverWords = this.argv.slice(end + 1);
+    const { flags } = await this.parse(Serve, this.argv.slice(0, end));
     const output = new Output((text) => process.stdout.write(text));
-    const settings = serveSettings(this.requireCluster(servedDirectory(flags)), flags, output.say);
+    const settings = serveSettings(
+      this.requireCluster(servedDirectory(flags)),
+      flags,
+      serverWords,
+      output.say,
+    );
     prepareEnvironment(flags, settings);
     this.failureStatus = 1;
     const { Host } = await import('../src/serve/serve.js');

@@ -28,6 +28,8 @@ export interface ServeSettings {
   /** Null unless the container was made for member.sh. */
   readonly tokens: TokenSettings | null;
   readonly creation: CreationSettings;
+  /** For the command line of each PostgreSQL on this host. */
+  readonly serverSettings: Readonly<Record<string, string>>;
   /** The port of the probes; null: none. */
   readonly httpPort: number | null;
   readonly gateway: GatewaySettings | null;
@@ -89,6 +91,10 @@ export interface CreationSettings {
   readonly database: string;
   readonly postgresMajor: number | undefined;
   readonly initdbArgs: readonly string[];
+  /** The authentication method of clients over TCP. */
+  readonly hostAuth: string;
+  /** It has the initialization scripts; null: there is none. */
+  readonly scriptDirectory: string | null;
 }
 
 export interface GatewaySettings {

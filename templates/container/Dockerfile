@@ -11,18 +11,21 @@ RUN npm run build && npm pack --ignore-scripts
 
 FROM node:24-bookworm
 # PostgreSQL 18 comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
+# en_US.UTF-8 is the locale of PostgreSQL's image, which its dumps name.
 RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
- && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common \
+ && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common locales xz-utils zstd \
+ && localedef -i en_US -f UTF-8 en_US.UTF-8 \
  && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y \
  && apt-get install --yes --no-install-recommends postgresql-18 && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/openaurora-*.tgz /tmp/
 # /tokens and openaurora-member are for containers that are configured with MEMBER_* variables.
 RUN npm install --global --ignore-scripts /tmp/openaurora-*.tgz && rm /tmp/openaurora-*.tgz \
- && install -d -o node -g node /data /tokens \
+ && install -d -o node -g node /data /tokens && install -d /docker-entrypoint-initdb.d \
+ && install "$(npm root --global)/openaurora/templates/container/entrypoint.sh" /usr/local/bin/openaurora-entrypoint \
  && ln -s "$(npm root --global)/openaurora/templates/container/member.sh" /usr/local/bin/openaurora-member
 # The account node, by number: Kubernetes cannot tell from a name that it is not root.
 USER 1000:1000
-ENV AURORA_HOME=/data/cluster AURORA_LISTEN=0.0.0.0 AURORA_PLAIN_HTTP=on
+ENV AURORA_HOME=/data/cluster AURORA_LISTEN=0.0.0.0 AURORA_PLAIN_HTTP=on LANG=C.UTF-8
 VOLUME /data
 WORKDIR /data
 # Writers, readers, health and metrics, the API, Neon's driver.
@@ -30,5 +33,5 @@ EXPOSE 6432 6433 6480 8080 4444
 HEALTHCHECK --interval=5s --timeout=5s --start-period=10m \
   CMD curl --silent --fail-with-body "http://127.0.0.1:${AURORA_HTTP_PORT:-6480}/ready"
 # tini: daemons are detached, and process 1 must reap those that end.
-ENTRYPOINT ["tini", "--"]
+ENTRYPOINT ["tini", "--", "openaurora-entrypoint"]
 CMD ["aurora", "serve"]

@@ -148,7 +148,7 @@ describe('templates', () => {
   });
 
   it('have scripts that the shell can parse', () => {
-    for (const script of ['container/member.sh', 'systemd/watch.sh']) {
+    for (const script of ['container/member.sh', 'container/entrypoint.sh', 'systemd/watch.sh']) {
       const { status, stderr } = spawnSync('sh', ['-n', path.join(TEMPLATES, script)], { encoding: 'utf8' });
       assert.deepEqual([status, stderr], [0, '']);
     }

@@ -88,7 +88,7 @@ describe('aurora serve on one host', function () {
       [{ AURORA_PEERS: 'localhost', AURORA_SECRET: 'short' }, /a secret of at least 16 characters/],
       [{ AURORA_LISTEN: '0.0.0.0' }, /--api-port needs .*--plain-http/],
       [{ AURORA_BRANCHES: 'perhaps' }, /AURORA_BRANCHES must be on or off/],
-      [{ POSTGRES_HOST_AUTH_METHOD: 'trust' }, /POSTGRES_HOST_AUTH_METHOD=trust is not supported/],
+      [{ POSTGRES_HOST_AUTH_METHOD: 'ldap' }, /POSTGRES_HOST_AUTH_METHOD=ldap is not supported/],
     ] as const) {
       const { status, stderr } = await aurora(['serve'], { env: { ...env, ...extra } });
       assert.match(stderr, message);

@@ -42,7 +42,13 @@ const PLANS: Readonly<Record<string, string>> = {
 /** -t: the stages for which timing statistics are logged. */
 const STATISTICS: Readonly<Record<string, string>> = { pa: 'parser', pl: 'planner', e: 'executor' };
 /** Options that are accepted and ignored: they ask for values that the cluster fixes anyway. */
-const AS_IT_IS: ReadonlySet<string> = new Set(['-F', '-h 127.0.0.1', '-h localhost']);
+const AS_IT_IS: ReadonlySet<string> = new Set([
+  '-F',
+  '-h 127.0.0.1',
+  '-h localhost',
+  '-c fsync=off',
+  '-c full_page_writes=off',
+]);
 
 export interface ServerOptions {
   settings: Record<string, string>;
@@ -55,10 +61,19 @@ export interface ServerOptions {
  * quotes around values that contain spaces. Throws USAGE_BAD_OPTION.
  */
 export function parseServerOptions(text: string | undefined): ServerOptions {
+  return parseServerWords(wordsOf(text ?? ''));
+}
+
+/** Splits at white space outside of quotes, as a shell would. */
+export function wordsOf(line: string): string[] {
+  const words = line.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? [];
+  return words.map((word) => word.replaceAll(/"([^"]*)"|'([^']*)'/g, '$1$2'));
+}
+
+/** As parseServerOptions(), for arguments that a shell has split. */
+export function parseServerWords(given: readonly string[]): ServerOptions {
   const found: ServerOptions = { settings: {}, port: undefined };
-  const words = ((text ?? '').match(/(?:[^\s'"]+|'[^']*'|"[^"]*")+/g) ?? []).map((word) =>
-    word.replace(/'([^']*)'|"([^"]*)"/g, (_, a: string | undefined, b: string | undefined) => a ?? b ?? ''),
-  );
+  const words = [...given];
   while (words.length > 0) {
     const word = words.shift()!;
     if (word.startsWith('--')) assign(found, word, word.slice(2));
@@ -123,6 +138,7 @@ function set(found: ServerOptions, name: string, value: string): void {
     found.port = port;
     return;
   }
+  if (AS_IT_IS.has(`-c ${name}=${value}`)) return;
   const refused = refusedSetting({ name, value });
   if (refused) throw refusal('USAGE_BAD_OPTION', refused, value);
   if (FIXED_SETTINGS.has(name))

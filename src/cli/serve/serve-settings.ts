@@ -11,23 +11,23 @@ import {
   isEverywhere,
   LOOPBACK,
   parsePeers,
-  type CreationSettings,
   type PeerSettings,
   type ServeSettings,
 } from '../../serve/settings.js';
 import { endpointOf } from '../../storage/config.js';
 import { directoryFlag } from '../command.js';
 import { pgVersionFlag } from '../flags/flags.js';
-import { apiKey, passwordIn, textIn } from '../flags/input-files.js';
+import { apiKey, textIn } from '../flags/input-files.js';
+import { parseServerWords } from '../flags/server-options.js';
+import { creationOf, SCRIPT_DIRECTORY } from './creation-settings.js';
 import { memberVariables } from './member-variables.js';
 import { backupWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
+import { withoutEffect } from './without-effect.js';
 import { variablesOf } from '../inputs/variables.js';
 
 const SECRET_LENGTH_MIN = 16;
 const API_PORT = 8080;
 const SQL_PORT = 4444;
-/** PostgreSQL's limit for a name, in bytes. */
-const NAME_BYTES_MAX = 63;
 
 const text = (
   env: string,
@@ -76,8 +76,7 @@ export const serveFlags = {
     char: 'U',
     env: 'POSTGRES_USER',
     helpValue: 'NAME',
-    description: 'superuser of a new cluster',
-    default: 'postgres',
+    description: 'superuser of a new cluster (default: postgres)',
   }),
   'password-file': text(
     'POSTGRES_PASSWORD_FILE',
@@ -85,6 +84,11 @@ export const serveFlags = {
     "file with that superuser's password (default: POSTGRES_PASSWORD)",
   ),
   database: text('POSTGRES_DB', 'NAME', "database that a new cluster gets (default: the superuser's name)"),
+  'init-dir': text(
+    'AURORA_INIT_DIR',
+    'DIR',
+    `directory with the initialization scripts of a new cluster (default: ${SCRIPT_DIRECTORY}, if it exists)`,
+  ),
   'pg-version': {
     ...pgVersionFlag('major version of PostgreSQL for a new cluster'),
     env: 'AURORA_PG_VERSION',
@@ -164,15 +168,25 @@ export function servedDirectory(flags: ServeFlags): string | undefined {
   return memberVariables(flags)?.flags.pgdata ?? flags.pgdata;
 }
 
-/** Throws USAGE_*. */
-export function serveSettings(root: string, given: ServeFlags, warn: (line: string) => void): ServeSettings {
+/** `serverWords`: the arguments for PostgreSQL. Throws USAGE_*. */
+export function serveSettings(
+  root: string,
+  given: ServeFlags,
+  serverWords: readonly string[],
+  warn: (line: string) => void,
+): ServeSettings {
+  const server = parseServerWords(serverWords);
+  if (server.port !== undefined)
+    throw new DbError('USAGE_BAD_OPTION', 'the port cannot be given among the options for PostgreSQL', {
+      hint: 'Clients connect to the gateway: set AURORA_GATEWAY_PORT. The port of PostgreSQL itself is AURORA_PORT.',
+    });
   const member = memberVariables(given);
   const flags = { ...given, ...member?.flags };
   const peers = member ? member.peers() : peersOf(flags);
   const isAlone = !peers && !member;
   const wanted = flags.listen ?? (isAlone ? LOOPBACK : '0.0.0.0');
   const { listen, advertise } = networkOf(wanted, flags.advertise ?? 'localhost')!;
-  const creation = creationOf(flags);
+  const creation = creationOf(root, flags, warn);
   const isPlainHttp = isOn(flags['plain-http'], 'AURORA_PLAIN_HTTP') ?? false;
   const hasGateway = isOn(flags.gateway, 'AURORA_GATEWAY') ?? true;
   const hasBranches = isOn(flags.branches, 'AURORA_BRANCHES') ?? (isAlone || Boolean(flags['sql-port']));
@@ -200,7 +214,7 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
     throw new DbError('USAGE_COMPUTE_NAME', `invalid compute name "${flags.name}"`, {
       hint: 'Use 1 to 32 letters, digits, "-" or "_"; no "-" first.',
     });
-  return {
+  const settings: ServeSettings = {
     root: path.resolve(root),
     cacheDir: flags['cache-dir'] === undefined ? null : path.resolve(flags['cache-dir']),
     name: flags.name,
@@ -211,6 +225,7 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
     peers,
     tokens: member?.tokens ?? null,
     creation,
+    serverSettings: server.settings,
     httpPort: flags['http-port'] || null,
     gateway: hasGateway
       ? {
@@ -231,6 +246,8 @@ export function serveSettings(root: string, given: ServeFlags, warn: (line: stri
     ssl,
     backups: backupWish(flags),
   };
+  for (const line of withoutEffect(flags, settings, process.env)) warn(`warning: ${line}`);
+  return settings;
 }
 
 /** Makes this process's environment the one that its daemons are to inherit. Throws USAGE_CONFIG. */
@@ -261,39 +278,6 @@ function peersOf(flags: ServeFlags): PeerSettings | null {
   };
   secret();
   return { hosts, port: flags['peer-port'], secret };
-}
-
-function creationOf(flags: ServeFlags): CreationSettings {
-  const file = flags['password-file'];
-  const variable = process.env['POSTGRES_PASSWORD'] || null;
-  if (file !== undefined && variable !== null)
-    throw new DbError('USAGE_PASSWORD', 'both POSTGRES_PASSWORD and a file with the password are given');
-  if (/[\r\n]/.test(variable ?? ''))
-    throw new DbError('USAGE_PASSWORD', 'POSTGRES_PASSWORD has a line break');
-  const method = process.env['POSTGRES_HOST_AUTH_METHOD'];
-  if (method && !['scram-sha-256', 'md5'].includes(method))
-    throw new DbError('USAGE_CONFIG', `POSTGRES_HOST_AUTH_METHOD=${method} is not supported`, {
-      hint: 'Remove it, and set POSTGRES_PASSWORD.',
-    });
-  const { username: superuser, database = superuser } = flags;
-  for (const name of [superuser, database])
-    if (name === '' || /\p{Cc}/u.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX)
-      throw new DbError('USAGE_CONFIG', `invalid name of a role or database "${name}"`, {
-        hint: `Use 1 to ${NAME_BYTES_MAX} bytes, without control characters.`,
-      });
-  return {
-    superuser,
-    password: file === undefined ? variable : passwordIn(file),
-    database,
-    postgresMajor: flags['pg-version'],
-    initdbArgs: wordsOf(process.env['POSTGRES_INITDB_ARGS'] ?? ''),
-  };
-}
-
-/** Splits at white space outside of quotes, as a shell would. */
-function wordsOf(line: string): string[] {
-  const words = line.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? [];
-  return words.map((word) => word.replaceAll(/"([^"]*)"|'([^']*)'/g, '$1$2'));
 }
 
 function addressOf(address: string | undefined): { host: string; port: number } | null {

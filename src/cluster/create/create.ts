@@ -44,7 +44,9 @@ import { CertificateAuthority, hostNames } from '../tls/certificates.js';
 import { fillNodes, type FillOptions, type NodeSource } from './fill-nodes.js';
 import { firstMembers, placementWarnings, type FirstMembers } from './first-members.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
+import { importNotice } from './import-notice.js';
 import { assertImportable } from './import-survey.js';
+import { initdbWarnings } from './initdb-warnings.js';
 import { templateFor } from './templates.js';
 import { unloggedRelations } from './source-catalogs.js';
 
@@ -103,6 +105,18 @@ export interface CreateOptions extends ClusterOptions {
   database?: string | undefined;
   /** Clients on any network may log in with a password. Default: those on this host's networks. */
   isOpenToAll?: boolean | undefined;
+  /** The authentication method of clients on other hosts. Default: scram-sha-256. */
+  authNetwork?: string | undefined;
+  /** Changes the data directory before it is imported, and leaves it cleanly stopped. */
+  initialize?: (directory: NewDataDirectory) => Promise<void>;
+}
+
+export interface NewDataDirectory {
+  readonly install: PgInstall;
+  readonly pgdata: string;
+  /** A private directory of PostgreSQL's account, which contains `pgdata` and is removed after the import. */
+  readonly scratch: string;
+  readonly superuser: string;
 }
 
 export interface AdoptOptions extends ClusterOptions {
@@ -133,14 +147,14 @@ export interface Prepared {
 }
 
 /** With --listen, clients on other hosts may connect, using their roles' passwords. */
-const NEIGHBOURS = `
+const neighbours = (method: string): string => `
 # Clients on this host's networks, because the cluster listens there.
-host    all             all             samenet                 scram-sha-256
+host    all             all             samenet                 ${method}
 `;
 
-const EVERYBODY = `
+const everybody = (method: string): string => `
 # Clients on any network, because those of a container or a load balancer come from outside.
-host    all             all             all                     scram-sha-256
+host    all             all             all                     ${method}
 `;
 
 /** The name of the first compute. It is not named after its role, because roles change. */
@@ -160,9 +174,30 @@ export async function createCluster(options: CreateOptions): Promise<CreatedClus
     await initdbInto(install, pgdata, scratch, superuser, { ...options, major });
     refuseNewInFile(await fs.readFile(path.join(pgdata, 'postgresql.conf'), 'utf8'), '');
     await refuseCustomRmgrs({ install, dataDir: pgdata, settings: {} }, 'Leave that library out.');
+    for (const text of await initdbWarnings(pgdata)) options.warn?.(`warning: ${text}`);
+    if (options.initialize) {
+      await options.initialize({ install, pgdata, scratch, superuser });
+      await checkInitialized({ install, pgdata, scratch, superuser }, options);
+    }
     await warnOfFixedSettings(pgdata, options);
     return adopting(pgdata, superuser);
   });
+}
+
+/** Scripts can do all that the users of an imported server can. Throws IMPORT_*. */
+async function checkInitialized(
+  { install, pgdata, scratch, superuser }: NewDataDirectory,
+  { warn }: ClusterOptions,
+): Promise<void> {
+  const source = await openSourceCluster(pgdata);
+  await checkAdoptedSettings(install, pgdata, scratch);
+  for (const text of await assertImportable(install, source, superuser)) warn?.(`warning: ${text}`);
+  const unlogged = await unloggedRelations(source);
+  if (unlogged.length > 0)
+    warn?.(`warning: unlogged tables and sequences begin empty: ${unlogged.join(', ')}`);
+  if (source.slots.length > 0)
+    warn?.(`warning: these replication slots must be created again: ${source.slots.join(', ')}`);
+  for (const line of await importNotice(pgdata)) warn?.(line);
 }
 
 /**
@@ -385,8 +420,9 @@ async function initdbInto(
   if (options.database !== undefined) await createFirstDatabase(install, pgdata, options.database);
   for (const name of ['postgresql.conf', 'pg_hba.conf'])
     await fs.appendFile(path.join(pgdata, name), `\n${await templateFor(options.major, name)}`);
-  if (options.network) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), NEIGHBOURS);
-  if (options.isOpenToAll) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), EVERYBODY);
+  const { authNetwork = 'scram-sha-256' } = options;
+  if (options.network) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), neighbours(authNetwork));
+  if (options.isOpenToAll) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), everybody(authNetwork));
 }
 
 type Say = (line: string) => void;

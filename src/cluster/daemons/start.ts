@@ -15,6 +15,7 @@ import { clearUpPointInTime } from '../directory/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
 import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
 import { whileStartingHere } from '../directory/new-place.js';
+import { hostSettings } from '../directory/host-settings.js';
 import { keptPoolSettings } from '../directory/pool-settings.js';
 import { bindHost, listenAddresses, type Network } from '../network.js';
 import { freePort, portIsFree, assertPortFree } from '../ports.js';
@@ -437,7 +438,13 @@ export function computeConfig(
     pgBindir: volume.pgBindir,
     pgBindirs: volume.pgBindirs,
     runAs: volume.runAs,
-    settings: { ...checkingSettings(volume), ...sslSettings(layout, volume), ...settings, ...own.settings },
+    settings: {
+      ...checkingSettings(volume),
+      ...sslSettings(layout, volume),
+      ...hostSettings(layout, volume),
+      ...settings,
+      ...own.settings,
+    },
     cacheBytes: own.cacheBytes ?? volume.cacheBytes ?? null,
     ...(own.suspendAfterMs !== undefined && { suspendAfterMs: own.suspendAfterMs }),
     electTimeoutMs: options.timeoutMs,

@@ -11,6 +11,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
+import { firstStartOptions } from '../first-start/options.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import { assertNoBackups } from '../upkeep/backups.js';
@@ -25,7 +26,6 @@ import { TokenFiles } from './token-files.js';
 const ROUND_MS = 500;
 /** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */
 const ELECTION_MS = 20_000;
-const INITDB_DATABASES = ['postgres', 'template0', 'template1'];
 
 export interface FormOptions {
   readonly settings: ServeSettings;
@@ -135,15 +135,14 @@ export class Forming {
 
   private async create(): Promise<Outcome> {
     const { settings, say, stop } = this.options;
-    const { root, creation } = settings;
+    const { root } = settings;
     const network = ownNetwork(settings, this.self);
     const isAmongOthers = this.self !== null || settings.advertise !== undefined;
     if (settings.backups) await untilStopped(assertNoBackups(root, settings.backups.to, say), stop);
-    if (creation.password === null)
-      say(`warning: without POSTGRES_PASSWORD, "${creation.superuser}" can log in only by the unix socket`);
+    const options = await firstStartOptions(settings, say, stop);
     recordProgress(root, { step: 'building' });
     await createCluster({
-      ...creation,
+      ...options,
       root,
       beside: BESIDE_CLUSTER,
       port: settings.port ?? DEFAULT_PORT,
@@ -151,11 +150,6 @@ export class Forming {
       tls: network && 'own',
       storageNodes: 1,
       computeName: isAmongOthers ? computeName(settings, network!) : settings.name,
-      authLocal: 'trust',
-      authHost: 'scram-sha-256',
-      isOpenToAll: creation.password !== null,
-      database: INITDB_DATABASES.includes(creation.database) ? undefined : creation.database,
-      initdbArgs: [...creation.initdbArgs],
       progress: say,
       warn: say,
       signal: stop,

@@ -1,10 +1,12 @@
 /** The work of `aurora serve` beside its daemons: certificates, backups, and a primary that needs a successor. */
 import { Cluster } from '../../cluster/directory/cluster.js';
+import { keepHostSettings } from '../../cluster/directory/host-settings.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
 import { isDue, renewalCheckMs } from '../../net/renewal.js';
 import { untilStopped } from '../../net/time/waiting.js';
+import { warnOfSqlAscii } from '../first-start/encoding.js';
 import { withHint, withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
@@ -33,6 +35,7 @@ export class Upkeep {
   /** Call it before the daemons start. Throws USAGE_TLS. */
   async prepare(): Promise<void> {
     await this.certificate.prepare();
+    keepHostSettings(this.settings.root, this.settings.serverSettings);
     this.expect(null);
   }
 
@@ -43,6 +46,7 @@ export class Upkeep {
     const latePrimary = new LatePrimaryWatch(root, this.say);
     await Promise.all([
       this.checkPrimaries(),
+      warnOfSqlAscii(root, this.say, this.stop),
       backups && this.configureBackups(backups),
       this.repeat('renew the certificates', checkMs, () => this.renewMembers()),
       this.repeat('renew the certificate for clients', Math.min(checkMs, ROUND_MS), () =>
