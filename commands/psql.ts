@@ -106,7 +106,7 @@ export default class Psql extends AuroraCommand {
     const argv = rawArguments(this.argv);
     const branch = await branchIn(argv);
     let root = process.env['AURORA_HOME'];
-    if (root) await this.finishChangeOfMain(root);
+    if (root) await this.finishReplacements(root);
     if (root && branch !== undefined) root = await this.startBranch(root, branch);
     const status = await runPsqlOn(root, argv, (line) => this.forBranch(line));
     process.stdin.destroy(); // an open pipe would keep the process waiting

@@ -42,7 +42,7 @@ type Values = Interfaces.OutputFlags<Interfaces.FlagInput>;
  */
 const PRINTS_DATA = /^(inspect:|logs$|top$|config:(get|list)$|createdb$|dropdb$)/;
 
-/** Commands that finish an interrupted change of main in their own way, or must work without that. */
+/** Commands that finish an interrupted restore, upgrade or reset in their own way, or must work without that. */
 const LEAVES_CHANGE = /^(start|restart|stop|upgrade|storage:(start|stop|pool))$/;
 /** Commands that only look, often at a cluster that is too ill to finish it. */
 const REPORTS_CHANGE = /^(status|top|logs|inspect:.*|storage:(status|list))$/;
@@ -96,28 +96,33 @@ export abstract class AuroraCommand extends Command {
     if (flags.branch !== undefined) {
       const { assertNoServer } = await import('../psql/as-of.js');
       assertNoServer('--branch', { host: flags.host, dbname: flags['maintenance-db'] });
-      if (dir) await this.finishChangeOfMain(dir);
+      if (dir) await this.finishReplacements(dir);
       if (dir || where === 'pgdata') flags[where] = await this.enterBranch(dir, flags.branch);
     } else if (dir !== undefined && (await (await managerOf(dir)).isBranch())) await this.hintAt(dir);
     else {
       if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).syncMain();
-      if (dir && flags[where] !== undefined) await this.finishChangeOfMain(dir);
+      if (dir && flags[where] !== undefined) await this.finishReplacements(dir);
     }
     return parsed;
   }
 
   /** A failure is a warning: this command may be the one that repairs its cause. */
-  protected async finishChangeOfMain(dir: string): Promise<void> {
+  protected async finishReplacements(dir: string): Promise<void> {
     if (LEAVES_CHANGE.test(this.id ?? '')) return;
     const cluster = await managerOf(dir);
     const print = (line: string): void => this.printNotice(line);
     try {
       if (!REPORTS_CHANGE.test(this.id ?? ''))
-        await cluster.finishChangeOfMain({ progress: print, warn: print });
-      else if (await cluster.isChangingMain())
-        print('note: main is being changed. If that command has ended, finish its work with: aurora start');
+        await cluster.finishReplacements({ progress: print, warn: print });
+      else {
+        const unfinished = await cluster.unfinishedReplacement();
+        if (unfinished === 'main')
+          print('note: main is being changed. If that command has ended, finish its work with: aurora start');
+        else if (unfinished)
+          print('note: the reset or restore of a branch was interrupted. Finish it with: aurora start');
+      }
     } catch (err) {
-      print(`warning: an interrupted change of main is not finished: ${errorMessage(err)}`);
+      print(`warning: an interrupted restore, upgrade or reset is not finished: ${errorMessage(err)}`);
     }
   }
 

@@ -161,9 +161,9 @@ export class Host {
     this.keep(this.upkeep.run());
     this.gateway?.run().catch((error: unknown) => this.fail(error));
     await new ClusterManager(root)
-      .finishChangeOfMain({ progress: say, warn: say, signal: stop })
+      .finishReplacements({ progress: say, warn: say, signal: stop })
       .catch((err: unknown) =>
-        say(`warning: an interrupted change of main is not finished: ${withHint(err)}`),
+        say(`warning: an interrupted restore, upgrade or reset is not finished: ${withHint(err)}`),
       );
     if (api)
       this.keep(

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { upgradeJournalFile } from '../../src/cluster/restore/journal.js';
+import type { Replacement } from '../../src/cluster/restore/journal.js';
 import type { Upgraded } from '../../src/cluster/upgrade/upgrade.js';
 import { aurora } from '../commands/cli.js';
 import { credentials, giveTo } from '../../src/compute/postgres/install.js';
@@ -83,7 +83,12 @@ describe('e2e: an upgrade', function () {
       assert.equal(await majorOfMain(), OLD, String(line));
     }
     await rig.killedAt(/is kept as branch/, ...UPGRADE);
-    const journal = await fs.readFile(upgradeJournalFile(main.layout.root));
+    const replacements = path.join(main.layout.root, 'replacements');
+    const file = path.join(replacements, (await fs.readdir(replacements))[0]!);
+    const journal = await fs.readFile(file, 'utf8');
+    const { temporary, running, exchange, upgraded } = JSON.parse(journal) as Replacement;
+    // What release 0.7 leaves.
+    const earlier = JSON.stringify({ branch: temporary, running, mainId: exchange!.formerId, upgraded });
     const { stoppedMs, cautions = [] } = JSON.parse(await rig.aurora(...UPGRADE, '--json')) as Upgraded;
     assert.equal(stoppedMs, null, 'main had changed already');
     assert.deepEqual(
@@ -92,7 +97,8 @@ describe('e2e: an upgrade', function () {
     );
     // As if it had been killed at its last step, for the other commands that finish it.
     for (const args of [UPGRADE, ['start', '--silent'], ['psql', '-c', 'select']]) {
-      await fs.writeFile(upgradeJournalFile(main.layout.root), journal);
+      if (args[0] === 'start') await fs.writeFile(path.join(main.layout.root, 'upgrade.json'), earlier);
+      else await fs.writeFile(file, journal);
       const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: main.layout.root } });
       assert.equal(status, 0, stderr);
       assert.match(stderr, /warning: database "words": .*by_place/);

@@ -5,7 +5,7 @@
 import type { Access } from '../../cluster/branches/access.js';
 import type { ListedBranch } from '../../cluster/branches/list/list.js';
 import { splitAtMoment } from '../../cluster/branches/registry/names.js';
-import type { RestoredBranch } from '../../cluster/branches/restore/restore.js';
+import type { RestoredBranch } from '../../cluster/restore/of-branch.js';
 import type { ShownBranch } from '../../cluster/branches/registry/shown.js';
 import type {
   BranchDetails,

@@ -39,9 +39,8 @@ export function restoreBranch(
     const notice: string[] = [];
     const options = { timeoutMs, progress: (line: string) => void notice.push(line) };
     const keeps = preserveAs !== undefined || isSelf || branch.name === MAIN;
-    const trace = branch.name === MAIN ? undefined : await branches.traceRestore(branch.name, keeps);
     const restore = (): Promise<ChangeResponse> =>
-      project.record(caller, { action: 'create_timeline', branch, trace }, async () => {
+      project.record(caller, { action: 'create_timeline', branch }, async () => {
         const { keptAs } =
           branch.name === MAIN
             ? await restoreMain(project, source, moment, request, options)

@@ -5,7 +5,6 @@
 import { availableParallelism } from 'node:os';
 import type { Logger } from 'pino';
 import type { BranchEntry } from '../../cluster/branches/list/entries.js';
-import type { RestoreTrace } from '../../cluster/branches/restore/restore-remains.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { OperationObject } from '../schemas.js';
@@ -27,7 +26,6 @@ interface Change {
   readonly action: Action;
   /** A name stands for a branch that is yet to be created. */
   readonly branch: BranchEntry | string;
-  readonly trace?: RestoreTrace;
 }
 
 export class Project {
@@ -106,12 +104,12 @@ export class Project {
   /** Runs `work` as an operation, and adds that to its result. */
   async record<T extends object>(
     { key }: Caller,
-    { action, branch, trace }: Change,
+    { action, branch }: Change,
     work: () => Promise<T>,
   ): Promise<T & { operations: OperationObject[] }> {
     const isNew = typeof branch === 'string';
     const [branchName, branchId] = isNew ? [branch, null] : [branch.name, idOf(branch)];
-    const id = this.operations.begin({ keyId: key.id, action, branchName, branchId, trace });
+    const id = this.operations.begin({ keyId: key.id, action, branchName, branchId });
     try {
       const result = await work();
       const created = isNew ? await this.named(branchName) : undefined;
@@ -163,9 +161,10 @@ export class Project {
     return this.queue.idle();
   }
 
-  private async cleanUpAfter({ action, branchName, trace }: OperationRecord): Promise<void> {
+  private async cleanUpAfter({ action, branchName }: OperationRecord): Promise<void> {
     const { branches } = this.cluster;
-    if (trace !== null) return branches.cleanUpRestore(JSON.parse(trace) as RestoreTrace);
+    if (action === 'create_timeline')
+      await this.cluster.finishReplacements({ warn: (line) => this.log.warn(line) });
     if (action !== 'create_branch' && action !== 'delete_timeline') return;
     // The list removes the branches whose set-up was killed.
     const left = (await branches.list()).find(({ name }) => name === branchName);

@@ -25,30 +25,26 @@ export interface OperationRecord {
   readonly branchId: string | null;
   readonly state: 'running' | 'finished' | 'failed' | 'interrupted';
   readonly error: string | null;
-  /** JSON: what a clean-up after a crash needs to know. */
-  readonly trace: string | null;
   readonly createdAt: string;
   readonly updatedAt: string;
 }
 
-export type NewOperation = Pick<OperationRecord, 'keyId' | 'action' | 'branchName' | 'branchId'> & {
-  readonly trace?: object | undefined;
-};
+export type NewOperation = Pick<OperationRecord, 'keyId' | 'action' | 'branchName' | 'branchId'>;
 
 const KEPT = 10_000;
 const COLUMNS = `number, id, key_id as keyId, action, branch_name as branchName, branch_id as branchId, state, error,
-  trace, created_at as createdAt, updated_at as updatedAt`;
+  created_at as createdAt, updated_at as updatedAt`;
 
 export class Operations {
   constructor(private readonly db: Database.Database) {}
 
   /** Returns the operation's id. */
-  begin({ keyId, action, branchName, branchId, trace }: NewOperation): string {
+  begin({ keyId, action, branchName, branchId }: NewOperation): string {
     const [id, now] = [randomUUID(), new Date().toISOString()];
     this.db.transaction(() => {
       const { lastInsertRowid } = this.db
-        .prepare(`insert into operation values (null, ?, ?, ?, ?, ?, 'running', null, ?, ?, ?)`)
-        .run(id, keyId, action, branchName, branchId, trace ? JSON.stringify(trace) : null, now, now);
+        .prepare(`insert into operation values (null, ?, ?, ?, ?, ?, 'running', null, null, ?, ?)`)
+        .run(id, keyId, action, branchName, branchId, now, now);
       this.db.prepare('delete from operation where number <= ?').run(Number(lastInsertRowid) - KEPT);
     })();
     return id;

@@ -1,5 +1,5 @@
 /** Locks of a cluster's directory: one start at a time, one change of members or branches at a time. */
-import { existsSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
@@ -134,15 +134,38 @@ export async function lockSetUp(branch: ClusterLayout): Promise<() => void> {
 }
 
 export function isBeingSetUp(branch: ClusterLayout): boolean {
-  const file = path.join(branch.run, SET_UP_LOCK);
+  return isHeld(path.join(branch.run, SET_UP_LOCK));
+}
+
+/** The lock that shows that the command of a replacement (restore/journal.ts) is at work. */
+export const replacementLock = ({ run }: ClusterLayout, id: string): string =>
+  path.join(run, `replace-${id}.lock`);
+
+export async function whileReplacing<T>(
+  layout: ClusterLayout,
+  id: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const file = replacementLock(layout, id);
+  try {
+    return await whileAlone(layout, path.basename(file), 'is being changed', work, retryFor(0));
+  } finally {
+    rmSync(file, { force: true });
+  }
+}
+
+/** It only reads, so two processes that ask at once do not take each other for the holder. */
+export function isHeld(file: string): boolean {
   let db: Database.Database | undefined;
   try {
     if (!existsSync(file)) return false;
     db = openSqlite(file, { timeout: 0, fileMustExist: true });
-    return tryLock(db) !== null;
+    db.pragma('schema_version');
+    return false;
   } catch (err) {
+    if ((err as { code?: string }).code === 'SQLITE_BUSY') return true;
     if (existsSync(file)) throw err;
-    return false; // the branch was deleted just now
+    return false; // it was deleted just now
   } finally {
     db?.close();
   }

@@ -7,12 +7,12 @@ import { DbError } from '../../engine/errors.js';
 import { formatLsn, lsn, parseLsn } from '../../engine/lsn.js';
 import { readCopy } from '../branches/copy-notice.js';
 import { makeBranch } from '../branches/create/create.js';
-import { removeBranch } from '../branches/delete/delete.js';
 import { MAIN } from '../branches/registry/registry.js';
 import { openEmptyWriter } from '../computes/own-writer.js';
 import { Cluster } from '../directory/cluster.js';
 import { changeMain } from '../restore/change-main.js';
 import { freeName } from '../restore/in-place.js';
+import { finishReplacements, replaceVolume } from '../restore/replace-volume.js';
 import { volumeMode } from '../status/mode.js';
 import { withNodes } from '../status/node-clients.js';
 
@@ -40,6 +40,7 @@ export async function rewindMain(
   { timeoutMs, progress, store }: RewindOptions,
 ): Promise<Rewound | null> {
   const { root: home } = cluster.layout;
+  await finishReplacements(cluster, { timeoutMs, progress });
   const { mode, commitLsn } = await volumeMode(home);
   const end = parseLsn(commitLsn);
   const { state, files } = await withNodes(home, 'rewind', (nodes) => readCopy(nodes, end));
@@ -59,21 +60,20 @@ export async function rewindMain(
   const at = lsn(Math.min(fork, end));
   const keptAs = freeName(home);
   const from = { name: MAIN, moment: { kind: 'lsn', lsn: at } } as const;
-  const wanted = { root: home, name: `rewinding-${keptAs}`, from, expiresAt: null, progress };
-  const { branch: next, root } = await makeBranch(home, wanted);
-  const prepare = async (): Promise<void> => {
-    await Cluster.use(root, async (branch) => {
-      const { name } = branch.manifest.computes[0]!;
-      await (await openEmptyWriter(branch, { clientId: name, name }, 'demotion', timeoutMs)).close();
-    });
-    await store();
-  };
-  try {
+  const temporary = `rewinding-${keptAs}`;
+  const options = { timeoutMs, progress, isLocked: true };
+  await replaceVolume(cluster, { identity: MAIN, temporary }, options, async (journal) => {
+    const wanted = { root: home, name: temporary, from, expiresAt: null, progress };
+    const { branch: next, root } = await makeBranch(home, wanted);
+    const prepare = async (): Promise<void> => {
+      await Cluster.use(root, async (branch) => {
+        const { name } = branch.manifest.computes[0]!;
+        await (await openEmptyWriter(branch, { clientId: name, name }, 'demotion', timeoutMs)).close();
+      });
+      await store();
+    };
     const following = { timeline: theirs.id, prepare };
-    await changeMain(cluster, { next, aside: keptAs, following, timeoutMs, progress });
-  } catch (err) {
-    if (cluster.manifest.cluster.mainId !== next.volumeId) await removeBranch(home, next);
-    throw err;
-  }
+    await changeMain(cluster, journal, { next, aside: keptAs, following, timeoutMs, progress });
+  });
   return { lsn: formatLsn(at), keptAs };
 }

@@ -4,8 +4,7 @@ import type { Access, AccessOptions } from '../branches/access.js';
 import type { BranchEntry, BranchServer } from '../branches/list/entries.js';
 import type { BranchDetails, ListedBranch } from '../branches/list/list.js';
 import type { NewBranch } from '../branches/create/new-branch.js';
-import type { RestoreBranchOptions, RestoredBranch } from '../branches/restore/restore.js';
-import type { RestoreTrace } from '../branches/restore/restore-remains.js';
+import type { RestoreBranchOptions, RestoredBranch } from '../restore/of-branch.js';
 import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
 import type { ShownBranch } from '../branches/registry/shown.js';
@@ -222,33 +221,13 @@ export class Branches {
     }
   }
 
-  /**
-   * For a caller that outlives its own crashes: call this before restore(), and store the result. `keeps`: the
-   * previous state is to stay.
-   */
-  async traceRestore(name: string, keeps: boolean): Promise<RestoreTrace> {
-    return (await import('../branches/restore/restore-remains.js')).traceRestore(
-      this.scope.root,
-      name,
-      keeps,
-    );
-  }
-
-  /** Deletes the temporary branches of a restore that was killed, and starts the server if it ran before. */
-  async cleanUpRestore(trace: RestoreTrace, options: OperationOptions = {}): Promise<void> {
-    const { root, warn, cancellation } = begin(this.scope, options);
-    await (
-      await import('../branches/restore/restore-remains.js')
-    ).cleanUpRestore(root, trace, warn, cancellation);
-  }
-
   private async replaceData(
     wanted: Pick<RestoreBranchOptions, 'name' | 'source' | 'preserveAs' | 'keeps' | 'initSql'>,
     options: BranchOptions,
   ): Promise<RestoredBranch> {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { onDirectory, initSqlSignal } = options;
-    const { restoreBranch } = await import('../branches/restore/restore.js');
+    const { restoreBranch } = await import('../restore/of-branch.js');
     return restoreBranch({ ...wanted, root, timeoutMs, progress, cancellation, onDirectory, initSqlSignal });
   }
 }

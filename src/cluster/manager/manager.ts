@@ -153,25 +153,27 @@ export class ClusterManager {
   }
 
   /**
-   * Whether a restore in place, an upgrade or a rewind is under way, or was interrupted. False for a directory that is
-   * not a cluster's.
+   * What is getting another volume, or was when its command was interrupted. A branch counts only in the second case.
+   * Null also for a directory that is not a cluster's.
    */
-  async isChangingMain(): Promise<boolean> {
+  async unfinishedReplacement(): Promise<'main' | 'branch' | null> {
     const volume = await this.volume();
-    if (!volume || volume.isBranch) return false;
-    const { isUnfinished } = await import('../restore/journal.js');
-    if (!isUnfinished(this.root)) return false;
+    if (!volume || volume.isBranch) return null;
+    const { isChangingMain, isInterrupted } = await import('../restore/journal.js');
     // Another host may have finished it since.
-    await (await import('../branches/registry/hosts.js')).syncBranches(this.root);
-    return isUnfinished(this.root);
+    if (isChangingMain(this.root))
+      await (await import('../branches/registry/hosts.js')).syncBranches(this.root);
+    if (isChangingMain(this.root)) return 'main';
+    return isInterrupted(this.root) ? 'branch' : null;
   }
 
   /**
-   * Finishes a change of main that was interrupted, or undoes it if main is still the former volume. Returns whether
-   * there was one. In a cluster that is stopped, this is left to start(), which calls it.
+   * Completes each restore, upgrade, rewind or reset that was interrupted, or undoes it if the names were not exchanged
+   * yet. Returns whether there was one. In a cluster that is stopped, this is left to start(), which calls it.
    */
-  async finishChangeOfMain(options: OperationOptions = {}): Promise<boolean> {
-    if (!(await this.isChangingMain())) return false;
+  async finishReplacements(options: OperationOptions = {}): Promise<boolean> {
+    if ((await this.unfinishedReplacement()) === null) return false;
+    if (!(await import('../restore/journal.js')).isInterrupted(this.root)) return false;
     const { root, timeoutMs, progress, warn } = begin(this.scope, options);
     const { finishInterrupted } = await import('../upgrade/interrupted.js');
     return finishInterrupted({ home: path.resolve(root), timeoutMs, progress, warn });
@@ -208,11 +210,11 @@ export class ClusterManager {
     const wanted = { ...options, root, timeoutMs, wait, progress };
     const started = await watchingStart(operation, () => startOrUndo(wanted, cancellation)).catch(
       async (err: unknown) => {
-        if (!isDbError(err, 'CLUSTER_RUNNING') || !(await this.finishChangeOfMain(options))) throw err;
+        if (!isDbError(err, 'CLUSTER_RUNNING') || !(await this.finishReplacements(options))) throw err;
         return (await import('../daemons/start.js')).alreadyStarted(root);
       },
     );
-    await this.finishChangeOfMain(options);
+    await this.finishReplacements(options);
     if (wait) await warnAfterStart(root, options);
     return started;
   }
@@ -253,7 +255,7 @@ export class ClusterManager {
       const wanted = { root, port, timeoutMs, wait, enough: interrupt.signal, logFile, settings, progress };
       const started = await watchingStart(operation, () => startCluster(wanted));
       interrupt.check(`The server is up on port ${started.port}.`);
-      await this.finishChangeOfMain(options);
+      await this.finishReplacements(options);
       if (wait) await warnAfterStart(root, options);
       return started;
     } catch (err) {

@@ -1,8 +1,7 @@
 /**
- * The step of a restore in place or an upgrade that changes main: it stops the computes in the cluster's directory, gives
- * the name "main" to another branch, and starts them again. They keep their ports, sockets and logs. The
- * former main remains as an ordinary branch. A journal lets the next command finish the change, or undo it if the
- * names were not exchanged yet.
+ * The steps of replace-volume.ts for main: it stops the computes in the cluster's directory, gives the name "main" to
+ * another branch, and starts them again. They keep their ports, sockets and logs. The former main remains as an
+ * ordinary branch.
  */
 import { removeLastPrimary } from '../../compute/failover/last-primary.js';
 import { NOT_CLOSED } from '../../archive/format/volume.js';
@@ -12,7 +11,7 @@ import { amendVolumeFacts } from '../../archive/volumes.js';
 import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { ensureDirectory, stopComputes } from '../branches/registry/branch-directory.js';
-import { assertUnused, removeBranch } from '../branches/delete/delete.js';
+import { assertUnused } from '../branches/delete/delete.js';
 import { changeBranches, syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
@@ -23,7 +22,7 @@ import { branchDirectory } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
 import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../hosts/members/node-settings.js';
 import { assertNotFollowing } from '../status/mode.js';
-import { readJournal, writeJournal } from './journal.js';
+import type { Journal, Replacement } from './journal.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/restore/take-over.js';
 import type { ComputeInfo } from '../directory/manifest.js';
@@ -44,8 +43,6 @@ export interface MainOptions {
   readonly next: Branch;
   /** The new name of the current main. */
   readonly aside: string;
-  /** `next` was made for this change, and is deleted if that is interrupted. Default: only for `following`. */
-  readonly isTemporary?: boolean;
   /** Set for an upgrade or its undoing, which has stopped the computes. */
   readonly stopped?: Stopped;
   /** Set if `next` is to follow a server on this timeline. `prepare` then takes the place of takeOver(). */
@@ -61,6 +58,7 @@ export interface MainOptions {
  */
 export async function changeMain(
   cluster: Cluster,
+  journal: Journal,
   options: MainOptions,
 ): Promise<TakenOver & { running: boolean; startedAtMs: number }> {
   const { next, aside, stopped, following, timeoutMs, progress } = options;
@@ -68,17 +66,12 @@ export async function changeMain(
   const { root } = layout;
   const { volume } = manifest;
   const formerId = volume.volumeId;
-  // The caller's own journal names only the branch that it has made.
-  const left = readJournal(root);
-  if (!left || left.exchange || left.temporary !== next.name) await finishChange(cluster, options);
   if (!following) await assertNotFollowing(root, 'replace main');
   const asideDirectory = await ensureDirectory(root, formerId);
   const nextDirectory = branchDirectory(layout, next.volumeId);
   await assertUnused(nextDirectory);
   const others = await OtherHosts.find(cluster);
   await stopComputes(nextDirectory);
-  const { isTemporary = following !== undefined } = options;
-  const temporary = isTemporary ? next.name : undefined;
   const reason =
     stopped?.reason ?? (following ? 'rewind' : next.keptAt === undefined ? 'restore' : 'undo-restore');
   await following?.prepare();
@@ -95,75 +88,83 @@ export async function changeMain(
     stopped?.computes ?? manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   const nodes = runningNodes(cluster);
   const exchange = { formerId, nextId: next.volumeId };
-  await writeJournal(root, { temporary, running: running.map(({ name }) => name), nodes, exchange });
-  try {
-    if (!stopped) await stop(cluster, running, options);
-    await stopped?.assertIdle();
-    // The former volume's epochs are meaningless in the next.
-    removeLastPrimary(volume.socketDir);
-    const entry = { ...next, timeline: taken.timeline };
-    await changeBranches(root, (registry) => registry.setMain(entry, aside, reason));
-  } catch (err) {
-    await start(cluster, running, options);
-    await writeJournal(root, null);
-    throw err;
-  }
+  await journal.record({ running: running.map(({ name }) => name), nodes, exchange });
+  if (!stopped) await stop(cluster, running, options);
+  await stopped?.assertIdle();
+  // The former volume's epochs are meaningless in the next.
+  removeLastPrimary(volume.socketDir);
+  const entry = { ...next, timeline: taken.timeline };
+  await changeBranches(root, (registry) => registry.setMain(entry, aside, reason));
   // This must happen before anybody starts it as a branch. With several hosts, its primary may still be
   // running. And the clients of an upgrade have waited long enough.
   const isPutAside = !others && !stopped;
   if (isPutAside) await putAside(asideDirectory, timeoutMs, progress);
   progress(`the previous state is kept as branch "${aside}"`);
-  const exchanged = { formerId, running, nodes, others, isPutAside, timeoutMs, progress };
+  const exchanged = { journal, formerId, running, nodes, others, isPutAside, timeoutMs, progress };
   const startedAtMs = await completeChange(cluster, exchanged);
   return { ...taken, running: running.length > 0 || others?.isRunning === true, startedAtMs };
 }
 
-type Patience = Pick<MainOptions, 'timeoutMs' | 'progress'>;
+export type Patience = Pick<MainOptions, 'timeoutMs' | 'progress'>;
 
-/**
- * Ends the change that a killed or failed command has left, on this host or another: main runs again, on whichever
- * volume has the name. Returns the former main's id if the names were exchanged. The caller holds the lock for changes,
- * and storage nodes run. Throws as changeMain().
- */
-export async function finishChange(cluster: Cluster, options: Patience): Promise<string | null> {
+/** Starts the daemons that an unfinished replacement has stopped. Throws what startCluster throws. */
+export async function resumeMain(cluster: Cluster, entry: Replacement, options: Patience): Promise<void> {
+  await resumeNodes(cluster, entry, options);
+  await start(cluster, computesOf(cluster, entry), options);
+}
+
+/** Completes a change whose command was killed after the names were exchanged. Throws as changeMain(). */
+export async function finishMainChange(cluster: Cluster, journal: Journal, options: Patience): Promise<void> {
   const { layout, manifest } = cluster;
-  const { root } = layout;
-  const { timeoutMs, progress } = options;
-  const journal = readJournal(root);
-  const running = manifest.computes.filter(({ name }) => journal?.running.includes(name));
-  const formerId = journal?.exchange?.nextId === manifest.cluster.mainId ? journal.exchange.formerId : null;
-  if (journal) progress(`${formerId === null ? 'undoing' : 'completing'} an interrupted change of main`);
+  const { entry } = journal;
+  const { formerId } = entry.exchange!;
+  await resumeNodes(cluster, entry, options);
+  // Release 0.5 had no mark for missing settings.
+  if (BranchRegistry.use(layout.root, ({ main }) => main.history === undefined))
+    await changeBranches(layout.root, (registry) => {
+      const { main, history } = registry;
+      registry.change([{ volumeId: main.volumeId, history, awaitsSettings: true }]);
+    });
+  // An earlier release removes it only after the exchange.
+  if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
+    removeLastPrimary(manifest.volume.socketDir);
+  const [others, nodes] = [await OtherHosts.find(cluster), runningNodes(cluster)];
+  const running = computesOf(cluster, entry);
+  await completeChange(cluster, { ...options, journal, formerId, running, nodes, others, isPutAside: false });
+}
+
+/** Gives main the settings that a change on any host has not. Returns that change; null: main has them. */
+export async function finishMainSettings(
+  cluster: Cluster,
+  options: Patience,
+): Promise<NonNullable<Replacement['exchange']> | null> {
+  const formerId = BranchRegistry.use(cluster.layout.root, ({ settingsSource }) => settingsSource);
+  if (formerId === null) return null;
+  options.progress('giving main the settings of history and backups that it had before its last change');
+  // The daemons are left alone: a command on another host may still be starting them.
+  const nothing = { journal: null, running: [], nodes: [], others: null, isPutAside: false };
+  await completeChange(cluster, { ...options, ...nothing, formerId });
+  return { formerId, nextId: cluster.manifest.cluster.mainId };
+}
+
+function computesOf({ manifest }: Cluster, { running }: Replacement): ComputeInfo[] {
+  return manifest.computes.filter(({ name }) => running.includes(name));
+}
+
+async function resumeNodes(
+  { layout, manifest }: Cluster,
+  { nodes = [] }: Replacement,
+  { timeoutMs, progress }: Patience,
+): Promise<void> {
   for (const node of manifest.storageNodes)
-    if (journal?.nodes?.includes(node.id) && storagePid(layout, node.id) === null)
+    if (nodes.includes(node.id) && storagePid(layout, node.id) === null)
       await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs).catch((err: unknown) =>
         progress(`warning: ${errorMessage(err)}`),
       );
-  const rest = { isPutAside: false, timeoutMs, progress };
-  if (formerId !== null) {
-    // An earlier release removes it only after the exchange.
-    if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
-      removeLastPrimary(manifest.volume.socketDir);
-    const [others, nodes] = [await OtherHosts.find(cluster), runningNodes(cluster)];
-    await completeChange(cluster, { ...rest, formerId, running, nodes, others });
-    return formerId;
-  }
-  if (journal)
-    try {
-      await start(cluster, running, options);
-      const left = BranchRegistry.use(root, ({ all }) => all.find(({ name }) => name === journal.temporary));
-      if (left) await removeBranch(root, left);
-    } finally {
-      await writeJournal(root, null);
-    }
-  const source = BranchRegistry.use(root, ({ settingsSource }) => settingsSource);
-  if (source === null) return null;
-  progress('giving main the settings of history and backups that it had before its last change');
-  // The daemons are left alone: a command on another host may still be starting them.
-  await completeChange(cluster, { ...rest, formerId: source, running: [], nodes: [], others: null });
-  return source;
 }
 
 interface Exchanged extends Patience {
+  readonly journal: Journal | null;
   readonly formerId: string;
   /** The computes of this host that are to run. */
   readonly running: readonly ComputeInfo[];
@@ -204,7 +205,7 @@ async function completeChange(cluster: Cluster, options: Exchanged): Promise<num
       ),
     );
   }
-  await writeJournal(root, null);
+  await options.journal?.end();
   if (settings.status === 'rejected') throw withoutSettings(settings.reason);
   if (resumed.status === 'rejected') throw resumed.reason;
   return resumed.value;

@@ -4,10 +4,11 @@
  * undone by another one.
  */
 import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
-import { deleteBranch, removeBranch } from '../branches/delete/delete.js';
+import { deleteBranch } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { changeMain, finishChange, withStorage } from './change-main.js';
-import { isUnfinished, readJournal, writeJournal } from './journal.js';
+import { changeMain, withStorage } from './change-main.js';
+import { isInterrupted } from './journal.js';
+import { finishReplacements, replaceVolume } from './replace-volume.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { Cluster } from '../directory/cluster.js';
 import type { KeptVolume } from '../directory/cluster-info.js';
@@ -62,7 +63,8 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
     return whileChanging(cluster.layout, async () => {
       stop.throwIfAborted();
       await syncBranches(home);
-      if (isUnfinished(home)) await withStorage(cluster, timeoutMs, () => finishChange(cluster, options));
+      if (isInterrupted(home))
+        await withStorage(cluster, timeoutMs, () => finishReplacements(cluster, options));
       const keptAs = freeName(home);
       const old = KeptVolumes.use(home, (kept) => kept.all.find(({ name }) => name === to));
       if (old) {
@@ -71,21 +73,19 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
         return { lsn: null, keptAs, running };
       }
       const found = typeof to === 'string' ? branchOf(home, to) : null;
-      const { branch: next, clockWarning } = found
-        ? { branch: found, clockWarning: null }
-        : await branchAt(home, to as Moment, keptAs, options);
-      try {
+      const temporary = keptAs.replace(PREFIX, 'restoring-');
+      const planned = { identity: MAIN, ...(!found && { temporary }) };
+      return replaceVolume(cluster, planned, { timeoutMs, progress, isLocked: true }, async (journal) => {
+        const { branch: next, clockWarning } = found
+          ? { branch: found, clockWarning: null }
+          : await branchAt(home, to as Moment, temporary, options);
         stop.throwIfAborted();
         const { timeline, notice, running } = await withStorage(cluster, timeoutMs, () =>
-          changeMain(cluster, { next, aside: keptAs, isTemporary: !found, timeoutMs, progress }),
+          changeMain(cluster, journal, { next, aside: keptAs, timeoutMs, progress }),
         );
         const lsn = found ? null : next.lsn;
         return { lsn, keptAs, timeline, notice, running, ...(clockWarning && { clockWarning }) };
-      } catch (err) {
-        if (!found && cluster.manifest.cluster.mainId !== next.volumeId) await removeBranch(home, next);
-        if (!readJournal(home)?.exchange) await writeJournal(home, null);
-        throw err;
-      }
+      });
     });
   });
 }
@@ -151,11 +151,9 @@ export async function giveUpKept(
 async function branchAt(
   home: string,
   moment: Moment,
-  keptAs: string,
+  name: string,
   { stop, progress }: RestoreOptions,
 ): Promise<CreatedBranch> {
-  const name = keptAs.replace(PREFIX, 'restoring-');
-  await writeJournal(home, { temporary: name, running: [] });
   const made = await makeBranch(home, {
     root: home,
     name,
@@ -163,9 +161,6 @@ async function branchAt(
     expiresAt: null,
     stop,
     progress,
-  }).catch(async (err: unknown) => {
-    await writeJournal(home, null);
-    throw err;
   });
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;

@@ -1,40 +1,144 @@
-/** The files in which a command records its change of main, so that the next command can finish it after a kill. */
-import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+/**
+ * The journal in which a command records its replacement of a volume: a restore, an upgrade, an undo, a rewind or a
+ * reset. Each replacement has a file, and a lock that its command holds, so the next command knows which were interrupted.
+ */
+import { randomUUID } from 'node:crypto';
+import { existsSync, promises as fs, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../../engine/absent-files.js';
+import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
+import { DbError } from '../../engine/errors.js';
 import { replaceFile } from '../../engine/replace-file.js';
-import { BranchRegistry } from '../branches/registry/registry.js';
+import { syncPath } from '../../engine/sync-path.js';
+import { BranchRegistry, MAIN } from '../branches/registry/registry.js';
+import { clusterLayout } from '../directory/layout.js';
+import { isHeld, replacementLock, whileReplacing } from '../directory/lock.js';
 
-export interface ChangeJournal {
-  /** The name of the branch that was made to become main; absent: it existed before. */
+export interface Replacement {
+  /** The identity of the branch that gets another volume, or MAIN. */
+  readonly identity: string;
+  /** The name of the branch that is made to take its place; absent: that one existed before. */
   readonly temporary?: string | undefined;
-  /** The computes of this host that are to run afterwards. */
+  /** The computes of this host that are stopped for it, and are to run afterwards. */
   readonly running: readonly string[];
+  /** The settings of their command lines, for a branch. */
+  readonly settings?: Readonly<Record<string, string>> | undefined;
   /** The storage nodes of this host that are to run afterwards. */
-  readonly nodes?: readonly string[];
-  /** Set before the names are exchanged. */
-  readonly exchange?: { readonly formerId: string; readonly nextId: string };
+  readonly nodes?: readonly string[] | undefined;
+  /** Set before the names are exchanged. `isDiscarded`: the former volume is deleted afterwards. */
+  readonly exchange?:
+    | { readonly formerId: string; readonly nextId: string; readonly isDiscarded?: boolean }
+    | undefined;
+  /** What the user must be told once the names are exchanged, by whichever command completes that. */
+  readonly warnings?: readonly string[] | undefined;
+  /** An upgrade's result, for a repeated command. */
+  readonly upgraded?: unknown;
 }
 
-const fileOf = (home: string): string => path.join(home, 'main-change.json');
+const directoryOf = (home: string): string => path.join(home, 'replacements');
+const fileOf = (home: string, id: string): string => path.join(directoryOf(home), `${id}.json`);
+/** Releases up to 0.7 had one journal for changes of main, and another for upgrades. */
+const earlierFiles = (home: string): string[] =>
+  ['upgrade.json', 'main-change.json'].map((name) => path.join(home, name));
 
-/** An upgrade does much before it takes the lock for changes, and has a journal of its own for that. */
-export const upgradeJournalFile = (home: string): string => path.join(home, 'upgrade.json');
+export class Journal {
+  isEnded = false;
 
-/** Whether a command is changing main, or was interrupted at it. */
-export function isUnfinished(home: string): boolean {
+  private constructor(
+    private readonly file: string,
+    public entry: Replacement,
+    /** The files that end with it. */
+    private readonly earlier: readonly string[] = [],
+  ) {}
+
+  /** Records a replacement for the duration of `work`. The record stays unless `work` ends it. */
+  static async use<T>(home: string, entry: Replacement, work: (journal: Journal) => Promise<T>): Promise<T> {
+    const id = randomUUID();
+    if (await fs.mkdir(directoryOf(home), { recursive: true, mode: 0o700 })) await syncPath(home);
+    return whileReplacing(clusterLayout(home), id, async () => {
+      const journal = new Journal(fileOf(home, id), entry);
+      await journal.record({});
+      return work(journal);
+    });
+  }
+
+  /** The replacements whose commands have ended. Only the holder of the lock for changes may act on them. */
+  static interrupted(home: string): Journal[] {
+    const left = idsIn(home).filter((id) => !isHeld(lockOf(home, id)));
+    // Read after the check of the lock, because a command removes its file before it releases that.
+    const journals = left.flatMap((id) => {
+      const entry = read<Replacement>(fileOf(home, id));
+      return entry ? new Journal(fileOf(home, id), entry, [lockOf(home, id)]) : [];
+    });
+    const files = earlierFiles(home).filter((file) => existsSync(file));
+    if (files.length === 0) return journals;
+    return [new Journal(files.at(-1)!, earlierEntry(home), files), ...journals];
+  }
+
+  async record(change: Partial<Replacement>): Promise<void> {
+    const entry = { ...this.entry, ...change };
+    await replaceFile(this.file, JSON.stringify(entry));
+    this.entry = entry;
+  }
+
+  async end(): Promise<void> {
+    if (this.isEnded) return;
+    for (const file of [...this.earlier, this.file]) await fs.rm(file, { force: true });
+    // A record that came back after a power failure would start servers that were stopped since.
+    await syncPath(path.dirname(this.file));
+    this.isEnded = true;
+  }
+}
+
+/** Whether a replacement was interrupted, on this host or another. */
+export function isInterrupted(home: string): boolean {
   return (
-    [fileOf(home), upgradeJournalFile(home)].some((file) => existsSync(file)) ||
+    Journal.interrupted(home).length > 0 ||
     BranchRegistry.use(home, ({ settingsSource }) => settingsSource !== null)
   );
 }
 
-export function readJournal(home: string): ChangeJournal | null {
-  return JSON.parse(readIfThere(fileOf(home)) ?? 'null') as ChangeJournal | null;
+/** Whether a command is changing main, or was interrupted at it. */
+export function isChangingMain(home: string): boolean {
+  return (
+    idsIn(home).some((id) => read<Replacement>(fileOf(home, id))?.identity === MAIN) ||
+    earlierFiles(home).some((file) => existsSync(file)) ||
+    BranchRegistry.use(home, ({ settingsSource }) => settingsSource !== null)
+  );
 }
 
-/** Null removes it. The caller holds the lock for changes. */
-export function writeJournal(home: string, journal: ChangeJournal | null): Promise<void> {
-  return journal ? replaceFile(fileOf(home), JSON.stringify(journal)) : rm(fileOf(home), { force: true });
+function idsIn(home: string): string[] {
+  const names = unlessAbsentNow(() => readdirSync(directoryOf(home)), [], 'EACCES');
+  return names.flatMap((name) => /^(.+)\.json$/.exec(name)?.[1] ?? []);
+}
+
+const lockOf = (home: string, id: string): string => replacementLock(clusterLayout(home), id);
+
+/** Throws CLUSTER_MANIFEST. */
+function read<T>(file: string): T | null {
+  const text = readIfThere(file);
+  try {
+    return JSON.parse(text ?? 'null') as T | null;
+  } catch (cause) {
+    throw new DbError('CLUSTER_MANIFEST', `could not read ${file}: it is damaged`, {
+      hint: 'Remove it, and check "aurora branch list" for a branch that is stopped or left over.',
+      cause,
+    });
+  }
+}
+
+/** An upgrade's file has `branch` for `temporary`, and outlasts the other one. */
+function earlierEntry(home: string): Replacement {
+  const [upgrade, change] = earlierFiles(home).map(read<Replacement & { branch?: string; mainId?: string }>);
+  const nextId = BranchRegistry.use(home, ({ main }) => main.volumeId);
+  const { branch, mainId: formerId = nextId } = upgrade ?? {};
+  const exchange =
+    change?.exchange ?? upgrade?.exchange ?? (formerId === nextId ? null : { formerId, nextId });
+  return {
+    running: [],
+    ...upgrade,
+    ...change,
+    identity: MAIN,
+    temporary: change?.temporary ?? branch ?? upgrade?.temporary,
+    exchange: exchange ?? undefined,
+  };
 }

@@ -1,16 +1,13 @@
-/** Finishes a change of main that a command has left unfinished: a restore in place, an upgrade, an undo or a rewind. */
-import { existsSync } from 'node:fs';
+/** Finishes the replacements of volumes that commands have left unfinished, and reports an upgrade among them. */
 import { isDbError } from '../../engine/errors.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { Cluster } from '../directory/cluster.js';
-import { whileChanging, whileUpgrading } from '../directory/lock.js';
+import { whileChanging } from '../directory/lock.js';
 import { computePid, storagePid } from '../directory/running.js';
-import { finishChange } from '../restore/change-main.js';
-import { upgradeJournalFile } from '../restore/journal.js';
 import { rebuildParagraphs } from './rebuilds.js';
 import { recover, type RecoverOptions } from './upgrade.js';
 
-/** Returns false if its command is still at work, or the cluster is stopped. Throws as finishChange(). */
+/** Returns false if another command is changing something, or the cluster is stopped. Throws as finishReplacements(). */
 export function finishInterrupted(options: RecoverOptions): Promise<boolean> {
   const { home } = options;
   return Cluster.use(home, async (cluster) => {
@@ -20,26 +17,14 @@ export function finishInterrupted(options: RecoverOptions): Promise<boolean> {
       manifest.computes.every(({ name }) => computePid(layout, name) === null);
     if (isStopped) return false;
     let hasLock = false;
-    const locked = (work: () => Promise<unknown>) => async (): Promise<void> => {
+    const finish = async (): Promise<void> => {
       hasLock = true;
       await syncBranches(home);
-      await work();
+      const finished = await recover(cluster, options);
+      for (const text of rebuildParagraphs(finished?.cautions ?? [])) options.warn(text);
     };
     try {
-      if (existsSync(upgradeJournalFile(home)))
-        await whileUpgrading(
-          layout,
-          locked(async () => {
-            const finished = await recover(cluster, options);
-            for (const text of rebuildParagraphs(finished?.cautions ?? [])) options.warn(text);
-          }),
-        );
-      else
-        await whileChanging(
-          layout,
-          locked(() => finishChange(cluster, options)),
-          0,
-        );
+      await whileChanging(layout, finish, 0);
     } catch (err) {
       if (hasLock || !isDbError(err, 'CLUSTER_BUSY')) throw err;
     }

@@ -1,33 +1,27 @@
 /**
  * The upgrade of main, and its undoing. Both give the name "main" to a volume of another major version, and keep the
- * previous one as a branch (restore/change-main.ts). For an upgrade that volume is a new branch, made while main is
+ * previous one as a branch (restore/replace-volume.ts). For an upgrade that volume is a new branch, made while main is
  * stopped, after a rehearsal that has shown it to work.
- *
- * A journal records what is under way, so that the next command can start main again if this one is killed before the
- * names are exchanged.
  */
 import { randomBytes } from 'node:crypto';
-import { rm } from 'node:fs/promises';
 import { postgresOf } from '../../compute/postgres/install.js';
-import { readIfThere } from '../../engine/absent-files.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError } from '../../engine/errors.js';
 import { majorOf, requestedMajor } from '../../engine/majors.js';
-import { replaceFile } from '../../engine/replace-file.js';
 import { newestCommit } from '../branches/create/create.js';
-import { deleteBranch, deleteExpired } from '../branches/delete/delete.js';
-import { changeBranches, syncBranches } from '../branches/registry/hosts.js';
+import { deleteBranch } from '../branches/delete/delete.js';
+import { syncBranches } from '../branches/registry/hosts.js';
 import { beforeUpgrade } from '../branches/registry/main-history.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { createAndSetUp } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
-import { startCluster } from '../daemons/start.js';
 import { stopInOrder, warnOfLoss } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
-import { changeMain, finishChange, withStorage } from '../restore/change-main.js';
+import { changeMain, withStorage } from '../restore/change-main.js';
 import { freeName } from '../restore/in-place.js';
-import { upgradeJournalFile, writeJournal } from '../restore/journal.js';
+import type { Journal } from '../restore/journal.js';
+import { finishReplacements, replaceVolume } from '../restore/replace-volume.js';
 import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { cautionText, type UpgradeCaution } from './cautions.js';
@@ -67,18 +61,9 @@ export interface Upgraded {
   readonly notice: readonly string[];
 }
 
-/** The content of upgrade.json. */
-interface UpgradeJournal {
-  /** The name of the branch that an upgrade makes; absent for an undo. */
-  readonly branch?: string | undefined;
-  /** The computes that are stopped, and are to run afterwards. */
-  readonly running: readonly string[];
-  /** The volume that they were stopped on. */
-  readonly mainId?: string;
-  /** Set by an upgrade before the names are exchanged, so that the command that finishes it can report them. */
-  readonly upgraded?: { readonly postgresMajor: number; readonly cautions: readonly UpgradeCaution[] };
-  /** Only from release 0.5, which had no other journal for the exchange. */
-  readonly exchange?: { readonly formerId: string; readonly nextId: string };
+/** Stored in the journal before the names are exchanged, so that the command that completes it can report it. */
+interface UpgradeRecord {
+  readonly cautions: readonly UpgradeCaution[];
 }
 
 /** A branch that a killed command has left expires, in case that the command is never repeated. */
@@ -120,16 +105,18 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
       );
       return branch;
     };
-    await record(home, { branch: name, running: [] });
-    progress(`rehearsing the upgrade from PostgreSQL ${present} to ${postgresMajor} on a branch`);
-    await makeBranch('rehearsal');
-    await deleteBranch({ root: home, name, progress: warn });
-    const done = onlyChecks
-      ? unchanged(cluster)
-      : await exchange(cluster, { reason: 'upgrade', branch: name, cautions }, options, () =>
-          makeBranch('main'),
-        );
-    return { ...done, cautions };
+    const planned = { identity: MAIN, temporary: name };
+    return replaceVolume(cluster, planned, { ...options, isLocked: false }, async (journal) => {
+      progress(`rehearsing the upgrade from PostgreSQL ${present} to ${postgresMajor} on a branch`);
+      await makeBranch('rehearsal');
+      await deleteBranch({ root: home, name, progress: warn });
+      const done = onlyChecks
+        ? unchanged(cluster)
+        : await exchange(cluster, journal, { reason: 'upgrade', cautions }, options, () =>
+            makeBranch('main'),
+          );
+      return { ...done, cautions };
+    });
   });
 }
 
@@ -165,10 +152,16 @@ export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
     if (written !== null && written > before!.until)
       warn(`warning: branch "${former.name}" was written to after the upgrade, and main gets those changes`);
     let until = null as string | null;
-    const done = await exchange(cluster, { reason: 'undo-upgrade' }, options, async () => {
-      until = await withNodes(home, 'upgrade', newestCommit);
-      return former;
-    });
+    const done = await replaceVolume(
+      cluster,
+      { identity: MAIN },
+      { ...options, isLocked: false },
+      (journal) =>
+        exchange(cluster, journal, { reason: 'undo-upgrade' }, options, async () => {
+          until = await withNodes(home, 'upgrade', newestCommit);
+          return former;
+        }),
+    );
     const since = before!.until;
     return until !== null && until > since ? { ...done, leftBehind: { since, until } } : done;
   });
@@ -179,25 +172,13 @@ function withCluster(
   options: UndoOptions,
   work: (cluster: Cluster, finished: Upgraded | null) => Promise<Upgraded>,
 ): Promise<Upgraded> {
-  const { home, timeoutMs, warn } = options;
+  const { home, timeoutMs } = options;
   return Cluster.use(home, (cluster) =>
     whileUpgrading(cluster.layout, () =>
       withStorage(cluster, timeoutMs, async () => {
         await syncBranches(home);
         await assertNotFollowing(home, 'change the major version');
-        const finished = await recover(cluster, options);
-        try {
-          const result = await work(cluster, finished);
-          await rm(upgradeJournalFile(home), { force: true });
-          return result;
-        } catch (err) {
-          await recover(cluster, options).catch((again: unknown) =>
-            warn(
-              `warning: main may be stopped; "aurora start" starts it, and cleans up: ${errorMessage(again)}`,
-            ),
-          );
-          throw err;
-        }
+        return work(cluster, await whileChanging(cluster.layout, () => recover(cluster, options)));
       }),
     ),
   );
@@ -205,8 +186,6 @@ function withCluster(
 
 interface Change {
   readonly reason: 'upgrade' | 'undo-upgrade';
-  /** The name of the next main, if it is a new branch. */
-  readonly branch?: string;
   /** Those of an upgrade. The list is complete once the next main is prepared. */
   readonly cautions?: readonly UpgradeCaution[];
 }
@@ -214,19 +193,21 @@ interface Change {
 /** Stops main, and gives its name to the branch that `prepare` returns. */
 async function exchange(
   cluster: Cluster,
-  { reason, branch, cautions }: Change,
+  journal: Journal,
+  { reason, cautions }: Change,
   options: UndoOptions,
   prepare: () => Promise<Branch>,
 ): Promise<Upgraded> {
   const { home, timeoutMs, stop, progress, warn } = options;
   const { layout, manifest } = cluster;
+  // Another command may have been killed during the rehearsal.
+  await whileChanging(layout, () => finishReplacements(cluster, options));
   const { volume } = manifest;
   const computes = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   const running = computes.map(({ name }) => name);
   await warnOfLoss(cluster, { warn, timeoutMs });
   stop.throwIfAborted();
-  const journal = { branch, running, mainId: volume.volumeId };
-  await record(home, journal);
+  await journal.record({ running });
   const begun = performance.now();
   if (running.length > 0) progress('stopping the server');
   await stopInOrder(layout, volume, computes, { root: home, mode: 'fast', timeoutMs, wait: true });
@@ -234,7 +215,8 @@ async function exchange(
   const epoch = await whileWritten(home, timeoutMs, async (own) => own?.core.epoch);
   const next = await prepare();
   const { postgresMajor } = majorOf(next);
-  if (cautions) await record(home, { ...journal, upgraded: { postgresMajor, cautions } });
+  if (cautions)
+    await journal.record({ upgraded: { cautions } satisfies UpgradeRecord, warnings: warningsOf(cautions) });
   return whileChanging(layout, async () => {
     stop.throwIfAborted();
     const keptAs = freeName(home);
@@ -243,7 +225,7 @@ async function exchange(
       notice,
       running: isRunning,
       startedAtMs,
-    } = await changeMain(cluster, {
+    } = await changeMain(cluster, journal, {
       next,
       aside: keptAs,
       stopped: { computes, assertIdle, reason },
@@ -291,50 +273,26 @@ async function assertNoWriterSince(
 }
 
 /**
- * Ends what the journals say is under way: main runs again, on whichever volume has the name. Null unless that is the
- * new one; the cautions of an upgrade are then repeated as warnings. The caller holds the lock for upgrades.
+ * Ends the replacements that were interrupted. Null unless main has got its next volume by that. The caller holds the
+ * lock for changes.
  */
 export async function recover(cluster: Cluster, options: RecoverOptions): Promise<Upgraded | null> {
-  const { home, timeoutMs, progress, warn } = options;
-  const { layout, manifest } = cluster;
-  const journal = JSON.parse(readIfThere(upgradeJournalFile(home)) ?? 'null') as UpgradeJournal | null;
-  const formerId = await whileChanging(layout, async () => {
-    if (journal?.exchange?.nextId === manifest.cluster.mainId) await adoptJournal(home, journal);
-    return finishChange(cluster, options);
-  });
-  if (journal === null) return null;
-  const { mainId } = manifest.cluster;
-  const isChanged = (journal.mainId ?? journal.exchange?.formerId ?? mainId) !== mainId;
-  const asBefore = journal.running.map((name) => ({ name }));
-  if (!isChanged && journal.running.some((name) => computePid(layout, name) === null))
-    await startCluster({ root: home, timeoutMs, wait: true, asBefore, progress }).catch((err: unknown) => {
-      // One of them may have been removed since.
-      if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-    });
-  await deleteExpired(home, warn);
-  if (journal.branch)
-    await deleteBranch({ root: home, name: journal.branch, progress: warn }).catch((err: unknown) => {
-      if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err;
-    });
-  const now = unchanged(cluster);
-  const cautions = journal.upgraded?.postgresMajor === now.postgresMajor ? journal.upgraded.cautions : null;
-  for (const caution of cautions ?? []) warn(`warning: ${cautionText(caution)}`);
-  await rm(upgradeJournalFile(home));
-  // An upgrade may have been killed after its change of main was complete.
-  const keptId = formerId ?? (cautions ? journal.mainId : null);
-  if (!keptId) return null;
-  const kept = BranchRegistry.use(home, ({ all }) => all.find(({ volumeId }) => volumeId === keptId));
-  return { ...now, keptAs: kept?.name ?? null, ...(cautions && { cautions }) };
+  const completed = (await finishReplacements(cluster, options)).findLast(
+    ({ identity }) => identity === MAIN,
+  );
+  if (!completed) return null;
+  const cautions = (completed.upgraded as UpgradeRecord | undefined)?.cautions;
+  // The journal of an earlier release has no warnings.
+  if (cautions && !completed.warnings) for (const line of warningsOf(cautions)) options.warn(line);
+  const { formerId } = completed.exchange!;
+  const kept = BranchRegistry.use(options.home, ({ all }) =>
+    all.find(({ volumeId }) => volumeId === formerId),
+  );
+  return { ...unchanged(cluster), keptAs: kept?.name ?? null, ...(cautions && { cautions }) };
 }
 
-/** Records an exchange that release 0.5 has left unfinished as this release would have. */
-async function adoptJournal(home: string, { running, exchange }: UpgradeJournal): Promise<void> {
-  await changeBranches(home, (registry) => {
-    const { main, history } = registry;
-    registry.change([{ volumeId: main.volumeId, history, awaitsSettings: true }]);
-  });
-  await writeJournal(home, { running, exchange: exchange! });
-  await record(home, { running, mainId: exchange!.formerId });
+function warningsOf(cautions: readonly UpgradeCaution[]): string[] {
+  return cautions.map((caution) => `warning: ${cautionText(caution)}`);
 }
 
 function unchanged({ layout, manifest }: Cluster): Upgraded {
@@ -346,8 +304,4 @@ function unchanged({ layout, manifest }: Cluster): Upgraded {
     stoppedMs: null,
     notice: [],
   };
-}
-
-function record(home: string, journal: UpgradeJournal): Promise<void> {
-  return replaceFile(upgradeJournalFile(home), JSON.stringify(journal));
 }

@@ -142,6 +142,24 @@ export async function removeRemains(home: string, name: string): Promise<void> {
   if (remains && remains.keptAt === undefined) await removeBranch(home, remains);
 }
 
+/** Deletes the branch that an unfinished replacement has made, if any. The caller holds the lock of changes. */
+export async function removeTemporary(
+  home: string,
+  name: string,
+  warn: (line: string) => void,
+): Promise<void> {
+  await removeUnfinishedChild(home, name);
+  const { branch, isInUse } = BranchRegistry.use(home, (registry) => {
+    const branch = registry.find(name);
+    return {
+      branch,
+      isInUse: branch && (branch.isProtected || registry.sharing(branch.volumeId).length > 0),
+    };
+  });
+  if (isInUse) warn(`warning: branch "${name}" is left over: it has been protected, or has children`);
+  else if (branch) await removeBranch(home, branch);
+}
+
 /**
  * A set-up ends by making a child of its volume (set-up.ts), under the lock of changes. The caller holds that lock, so
  * such a child was left by a command that was killed.

@@ -1,0 +1,169 @@
+/**
+ * The steps of replace-volume.ts for a branch other than main. The next volume takes over all that is not data: name,
+ * computes, ports, settings, password, history window and backups.
+ */
+import { randomUUID } from 'node:crypto';
+import { errorMessage, isDbError } from '../../engine/errors.js';
+import type { CreatedBranch } from '../branches/create/create.js';
+import { closeBackups } from '../branches/delete/close-backups.js';
+import { removeBranch } from '../branches/delete/delete.js';
+import { storedInitSql, storeInitSql } from '../branches/init-sql/stored-script.js';
+import { stopComputes } from '../branches/registry/branch-directory.js';
+import { copyComputes, retireComputes } from '../branches/registry/carry-over.js';
+import { changeBranches } from '../branches/registry/hosts.js';
+import { BranchRegistry, identityOf, parentOf, type Branch } from '../branches/registry/registry.js';
+import { shownBranch } from '../branches/registry/shown.js';
+import { putAside, takeOver } from '../branches/restore/take-over.js';
+import { applySettings } from '../branches/settings.js';
+import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
+import { Cluster } from '../directory/cluster.js';
+import { branchDirectory, clusterLayout } from '../directory/layout.js';
+import { computePid } from '../directory/running.js';
+import { adoptNodeSettings, nodeSettingsOf } from '../hosts/members/node-settings.js';
+import type { Journal, Replacement } from './journal.js';
+
+export interface BranchChangeOptions {
+  /** For each start of its server. */
+  readonly timeoutMs: number;
+  readonly progress: (line: string) => void;
+  /** Cancels the start of its server. Default: the signals of this process. */
+  readonly cancellation?: Cancellation;
+  /** Gets the branch's directory when that is known, and again when it has changed. */
+  readonly onDirectory?: ((root: string) => Promise<void>) | undefined;
+}
+
+export interface BranchChange {
+  readonly old: Branch;
+  readonly made: CreatedBranch;
+  /** The new name of the previous state. */
+  readonly aside: string;
+  readonly isKept: boolean;
+  /** `made` comes from the branch itself, or from one of its former states. */
+  readonly isOwnHistory: boolean;
+}
+
+/** Returns the branch's new entry, and whether its server ran. The caller holds the locks for changes and for resets. */
+export async function changeBranch(
+  home: string,
+  journal: Journal,
+  { old, made, aside, isKept, isOwnHistory }: BranchChange,
+  options: BranchChangeOptions,
+): Promise<{ entry: Branch; ran: boolean }> {
+  const { timeoutMs, progress } = options;
+  const oldRoot = branchDirectory(clusterLayout(home), old.volumeId);
+  const { notice } = await takeOver({ home, next: made.branch, replacedId: old.volumeId, timeoutMs });
+  const script = isOwnHistory && old.initSqlDigest ? storedInitSql(oldRoot, old.initSqlDigest) : null;
+  if (script !== null) await storeInitSql(made.root, script);
+  await copyComputes(oldRoot, made.root);
+  await applySettings(made.root, old.settings, options);
+  await adoptNodeSettings(made.root, await nodeSettingsOf(made.root, old.volumeId));
+
+  await Cluster.use(oldRoot, ({ layout, manifest: { volume, computes } }) =>
+    journal.record({
+      running: computes.map(({ name }) => name).filter((name) => computePid(layout, name) !== null),
+      settings: volume.autostart?.settings,
+      exchange: { formerId: old.volumeId, nextId: made.branch.volumeId, isDiscarded: !isKept },
+      warnings: notice,
+    }),
+  );
+  await stopComputes(oldRoot);
+  if (isKept) await putAside(oldRoot, timeoutMs, progress);
+  // A failover, or a command, may have changed them meanwhile.
+  await copyComputes(oldRoot, made.root);
+
+  const lineId = isOwnHistory ? (old.lineId ?? old.volumeId) : undefined;
+  const { name, settings, expiresAt } = old;
+  const existsSince =
+    old.existsSince ?? BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, old).createdAt);
+  const takenOver = { name, lineId, identity: identityOf(old), existsSince, settings, expiresAt };
+  await changeBranches(home, (registry) =>
+    registry.change([
+      {
+        volumeId: old.volumeId,
+        name: aside,
+        lineId: lineId ?? old.lineId,
+        identity: randomUUID(),
+        existsSince: new Date().toISOString(),
+        isPutAside: true,
+        formerly: [...(old.formerly ?? []), { identity: identityOf(old), until: new Date().toISOString() }],
+      },
+      { volumeId: made.branch.volumeId, ...takenOver },
+    ]),
+  );
+  for (const line of notice) progress(line);
+  const ran = journal.entry.running.length > 0;
+  await completeBranchChange(home, journal, options);
+  return { entry: { ...made.branch, ...takenOver }, ran };
+}
+
+/** The steps after the names are exchanged, which may be repeated. The caller holds the same locks. */
+export async function completeBranchChange(
+  home: string,
+  journal: Journal,
+  options: BranchChangeOptions,
+): Promise<void> {
+  const { timeoutMs, progress } = options;
+  const { formerId, nextId, isDiscarded } = journal.entry.exchange!;
+  const [former, next] = BranchRegistry.use(home, ({ all }) =>
+    [formerId, nextId].map((id) => all.find(({ volumeId }) => volumeId === id)),
+  );
+  const [oldRoot, root] = [formerId, nextId].map((id) => branchDirectory(clusterLayout(home), id));
+  const isWhole = former?.state === 'ready';
+  if (isWhole) await retireComputes(oldRoot!, root!);
+  await options.onDirectory?.(root!);
+  try {
+    await resumeBranch(home, next!, journal.entry, options);
+  } finally {
+    await journal.record({ running: [], warnings: [] });
+    // Before its volume is deleted, or gets another password.
+    if (isWhole && (isDiscarded || former.password))
+      await closeBackups(oldRoot!, { timeoutMs, warn: progress, isForced: true }).catch((err: unknown) =>
+        progress(`warning: the backups of the previous state were not closed: ${errorMessage(err)}`),
+      );
+    // A branch may have been made from it since a kill.
+    const isShared = BranchRegistry.use(home, (registry) => registry.sharing(formerId).length > 0);
+    if (former && isDiscarded && !isShared) await removeBranch(home, former);
+    else if (isWhole) await keep(home, former, next!.name, options);
+    await journal.end();
+  }
+}
+
+/** Starts the branch's server, if the replacement has stopped it. */
+export async function resumeBranch(
+  home: string,
+  { volumeId }: Branch,
+  { running, settings = {} }: Replacement,
+  { timeoutMs, progress, cancellation }: BranchChangeOptions,
+): Promise<void> {
+  if (running.length === 0) return;
+  const root = branchDirectory(clusterLayout(home), volumeId);
+  // Such as the warning of a replica that failed.
+  const onlyWarnings = (line: string): void => void (line.startsWith('warning:') && progress(line));
+  await startOrUndo({ root, timeoutMs, wait: true, settings, progress: onlyWarnings }, cancellation).catch(
+    (err: unknown) => {
+      if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+    },
+  );
+}
+
+/** Takes the branch's password from its previous state, and says who still has that state's data. */
+async function keep(
+  home: string,
+  kept: Branch,
+  name: string,
+  { timeoutMs, progress }: BranchChangeOptions,
+): Promise<void> {
+  progress(`the previous state is kept as branch "${kept.name}"`);
+  const children = BranchRegistry.use(home, ({ all, volumes, main }) =>
+    all.filter((one) => !one.isPutAside && parentOf(volumes, one, main.volumeId) === name),
+  );
+  if (children.length > 0)
+    progress(
+      `branches made from "${name}" keep their data until they are reset: ${children.map((one) => one.name).join(', ')}`,
+    );
+  if (!kept.password) return;
+  const { replacePasswords } = await import('../branches/passwords/kept-password.js');
+  await replacePasswords(home, kept.volumeId, kept.password, timeoutMs).catch((err: unknown) =>
+    progress(`warning: the password of "${name}" may still open branch "${kept.name}": ${errorMessage(err)}`),
+  );
+}

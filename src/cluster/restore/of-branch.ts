@@ -1,0 +1,254 @@
+/**
+ * Restore of a branch to a moment of itself, its parent or another branch: plans it, and makes the new volume. The previous
+ * state is deleted, or kept under another name so that a wrong restore can be undone.
+ */
+import { randomUUID } from 'node:crypto';
+import { DbError } from '../../engine/errors.js';
+import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
+import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
+import { assertInitSql, digestOf, storedInitSql } from '../branches/init-sql/stored-script.js';
+import { homeOf, type BranchAt } from '../branches/registry/branch-directory.js';
+import { syncBranches } from '../branches/registry/hosts.js';
+import { withSuffix } from '../branches/registry/names.js';
+import {
+  BranchRegistry,
+  identityOf,
+  isOfLine,
+  MAIN,
+  needsSetUp,
+  parentOf,
+  type Branch,
+  type Lasting,
+} from '../branches/registry/registry.js';
+import { shownBranch, type ShownBranch } from '../branches/registry/shown.js';
+import { Cluster } from '../directory/cluster.js';
+import { whileChanging, whileResetting } from '../directory/lock.js';
+import { shellWord } from '../shell-word.js';
+import { changeBranch, type BranchChangeOptions } from './change-branch.js';
+import { Journal } from './journal.js';
+import { finishReplacements, replaceVolume } from './replace-volume.js';
+
+const WATCH_MS = 1000;
+
+export interface RestoreBranchOptions extends BranchChangeOptions {
+  readonly root: string;
+  readonly name: string;
+  /** `^self` and `^parent` stand for the branch itself and for its parent. */
+  readonly source: BranchAt;
+  /** The previous state is kept under this name; null: it is deleted. */
+  readonly preserveAs: string | null;
+  /** Keep it also without `preserveAs`, under a name that is chosen here. */
+  readonly keeps?: boolean;
+  /** Init SQL that replaces the branch's, now and for later resets. */
+  readonly initSql?: string | undefined;
+  /** Stops its init SQL, and nothing after that. */
+  readonly initSqlSignal?: AbortSignal | undefined;
+}
+
+export interface RestoredBranch {
+  readonly branch: ShownBranch;
+  /** The name of the branch that it was restored from. */
+  readonly from: string;
+  /** The name of the previous state; null: it was deleted. */
+  readonly keptAs: string | null;
+  /** For -D. */
+  readonly root: string;
+  /** Its server ran before, and so runs again. */
+  readonly ran: boolean;
+}
+
+/** What a restore is going to do, by the registry as it is now. */
+interface Plan {
+  readonly old: Branch;
+  readonly oldRoot: string;
+  readonly from: BranchAt;
+  readonly isOwnHistory: boolean;
+  readonly isKept: boolean;
+}
+
+/** Throws BRANCH_*, MOMENT_*, USAGE_INIT_SQL, and as createBranch. */
+export async function restoreBranch(options: RestoreBranchOptions): Promise<RestoredBranch> {
+  const home = homeOf(options.root);
+  await syncBranches(home);
+  return Cluster.use(home, async (cluster) => {
+    const { layout } = cluster;
+    const { timeoutMs, progress } = options;
+    if (Journal.interrupted(home).length > 0)
+      await whileChanging(layout, () => finishReplacements(cluster, { timeoutMs, progress }));
+    const first = planOf(home, options);
+    await options.onDirectory?.(first.oldRoot);
+    const temporary = withSuffix(first.old.name, `_new_${randomUUID().slice(0, 8)}`);
+    const planned = { identity: identityOf(first.old), temporary };
+    return replaceVolume(cluster, planned, { timeoutMs, progress, isLocked: false }, async (journal) => {
+      const prepared = await prepare(home, first, temporary, options);
+      return whileChanging(layout, () =>
+        whileResetting(layout, async () => {
+          const plan = planOf(home, options, temporary);
+          assertSameBranch(first, plan);
+          await assertUnused(plan.oldRoot);
+          const made = prepared ?? (await makeBranch(home, wishesOf(home, plan, temporary, options)));
+          return exchange(home, journal, plan, made, options);
+        }),
+      );
+    });
+  });
+}
+
+/** `replacement`: the name of the new volume, if it exists already. */
+function planOf(home: string, options: RestoreBranchOptions, replacement?: string): Plan {
+  const { name, source, preserveAs } = options;
+  if (name === MAIN)
+    throw new DbError('BRANCH_PROTECTED', 'cannot reset or restore the main branch with this command', {
+      hint: 'Restore it with: aurora restore --to MOMENT',
+    });
+  return BranchRegistry.use(home, (registry) => {
+    const old = registry.getReady(name);
+    if (preserveAs !== null) registry.assertFree(preserveAs);
+    const from = sourceOf(registry, old, registry.main.volumeId, source);
+    const other = registry.find(from.name);
+    const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
+    // The new one would share pages with it.
+    const isKept = preserveAs !== null || options.keeps === true || from.name === name;
+    if (!isKept || old.isProtected) assertGivenUp(registry, old, replacement);
+    return { old, oldRoot: registry.directory(old), from, isOwnHistory, isKept };
+  });
+}
+
+/** The set-up was chosen by the first plan, without the lock. Throws CLUSTER_CHANGED. */
+function assertSameBranch(first: Plan, now: Plan): void {
+  const essence = ({ old, isOwnHistory }: Plan): string =>
+    JSON.stringify([identityOf(old), old.initSqlDigest, needsSetUp(old) && isOwnHistory]);
+  if (essence(first) !== essence(now))
+    throw new DbError('CLUSTER_CHANGED', `another command has changed branch "${now.old.name}" meanwhile`, {
+      hint: 'Run the command again.',
+    });
+}
+
+function wishesOf(
+  home: string,
+  { old, from }: Plan,
+  name: string,
+  options: RestoreBranchOptions,
+): CreateBranchOptions {
+  const { database, password } = old;
+  const initSqlDigest = options.initSql === undefined ? old.initSqlDigest : digestOf(options.initSql);
+  const lasting: Lasting = { database, password, initSqlDigest };
+  return {
+    root: home,
+    name,
+    from,
+    expiresAt: old.expiresAt === null ? null : new Date(old.expiresAt),
+    lasting,
+    progress: options.progress,
+  };
+}
+
+/**
+ * Makes the new volume if it needs a password or init SQL. That may take long, so it comes before the locks,
+ * and the branch serves its clients meanwhile. Null: it needs neither.
+ */
+async function prepare(
+  home: string,
+  plan: Plan,
+  name: string,
+  options: RestoreBranchOptions,
+): Promise<CreatedBranch | null> {
+  if (options.initSql !== undefined) await assertInitSql(options.initSql);
+  const initSql = initSqlFor(plan, options.initSql);
+  if (initSql === null && !plan.old.password) return null;
+  await assertUnused(plan.oldRoot);
+  const { createAndSetUp } = await import('../branches/create/set-up.js');
+  const { timeoutMs, cancellation } = options;
+  // A kept state has the branch's password of the time in its history, and a new one at its end.
+  const formerPasswords = BranchRegistry.use(home, ({ all }) =>
+    all.flatMap((one) => (plan.isOwnHistory && isOfLine(plan.old, one) ? (one.password ?? []) : [])),
+  );
+  const deletion = watchDeletion(home, plan.old);
+  const initSqlSignal = AbortSignal.any([deletion.signal, options.initSqlSignal ?? []].flat());
+  try {
+    return await createAndSetUp({
+      ...wishesOf(home, plan, name, options),
+      initSql,
+      initSqlSignal,
+      formerPasswords,
+      timeoutMs,
+      cancellation,
+    });
+  } finally {
+    deletion.end();
+  }
+}
+
+/** The deletion of a branch knows nothing of the new volume, whose init SQL would run on to no purpose. */
+function watchDeletion(home: string, branch: Branch): { signal: AbortSignal; end: () => void } {
+  const deleted = new AbortController();
+  const timer = setInterval(() => {
+    try {
+      BranchRegistry.use(home, (registry) => {
+        if (!registry.all.some((one) => identityOf(one) === identityOf(branch)))
+          throw registry.unknown(branch.name);
+      });
+    } catch (err) {
+      deleted.abort(err);
+    }
+  }, WATCH_MS);
+  return { signal: deleted.signal, end: () => clearInterval(timer) };
+}
+
+/**
+ * Returns the script to run; null: none. The branch's own history has been through its script already. Throws
+ * USAGE_INIT_SQL, BRANCH_NO_INIT_SQL.
+ */
+function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefined): string | null {
+  if (given !== undefined) {
+    if (!isOwnHistory) return given;
+    throw new DbError('USAGE_INIT_SQL', 'a restore from the history of the branch itself takes no init SQL');
+  }
+  if (isOwnHistory || old.initSqlDigest === undefined) return null;
+  const stored = storedInitSql(oldRoot, old.initSqlDigest);
+  if (stored !== null) return stored;
+  throw new DbError('BRANCH_NO_INIT_SQL', `this host does not have the init SQL of branch "${old.name}"`, {
+    hint: `Without it the data would not be masked. Give it again, as in: aurora branch reset ${shellWord(old.name)} --init-sql FILE`,
+  });
+}
+
+async function exchange(
+  home: string,
+  journal: Journal,
+  { old, from, isOwnHistory, ...plan }: Plan,
+  made: CreatedBranch,
+  options: RestoreBranchOptions,
+): Promise<RestoredBranch> {
+  const aside = options.preserveAs ?? freeName(home, old.name);
+  // The source's history may have led to the old one, whose pages are shared then.
+  const isKept =
+    plan.isKept || BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
+  const change = { old, made, aside, isKept, isOwnHistory };
+  const { entry, ran } = await changeBranch(home, journal, change, options);
+  const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
+  return { branch, from: from.name, keptAs: isKept ? aside : null, root: made.root, ran };
+}
+
+/** Throws BRANCH_UNKNOWN, BRANCH_NO_PARENT. */
+function sourceOf(
+  registry: BranchRegistry,
+  branch: Branch,
+  mainId: string,
+  { name: wanted, moment }: BranchAt,
+): BranchAt {
+  if (wanted === '^self') return { name: branch.name, moment };
+  if (wanted !== '^parent') return { name: wanted === MAIN ? MAIN : registry.get(wanted).name, moment };
+  const parent = parentOf(registry.volumes, branch, mainId);
+  if (parent !== null) return { name: parent, moment };
+  throw new DbError('BRANCH_NO_PARENT', `the parent of branch "${branch.name}" no longer exists`);
+}
+
+/** Returns an unused name with the present time: dev_old_20261221_101503. */
+function freeName(home: string, name: string): string {
+  const stamp = new Date().toISOString().replace(/\..*/, '').replace(/[-:]/g, '').replace('T', '_');
+  const taken = new Set(BranchRegistry.use(home, ({ all }) => all.map((branch) => branch.name)));
+  for (let n = 1; ; n++) {
+    const candidate = withSuffix(name, `_old_${stamp}${n === 1 ? '' : `_${n}`}`);
+    if (!taken.has(candidate)) return candidate;
+  }
+}

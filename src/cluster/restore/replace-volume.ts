@@ -1,0 +1,133 @@
+/**
+ * Gives main or a branch another volume, so that a kill at any line is repaired by the next command. Restores, upgrades,
+ * undos, rewinds and resets all take these steps, and record each in the journal before it begins:
+ *
+ * 1. Prepare the next volume, as a branch under a temporary name.
+ * 2. Stop the computes.
+ * 3. Exchange the names, in one transaction of the registry.
+ * 4. Complete the change: carry settings over, start the computes, and put the former volume aside.
+ *
+ * Invariant: the registry alone says whether step 3 has happened. If it has, step 4 is repeated. Otherwise the computes
+ * start on the volume that they had, and the temporary branch is deleted.
+ */
+import { errorMessage } from '../../engine/errors.js';
+import { removeTemporary } from '../branches/delete/delete.js';
+import { syncBranches } from '../branches/registry/hosts.js';
+import { BranchRegistry, identityOf, MAIN, type Branch } from '../branches/registry/registry.js';
+import type { Cluster } from '../directory/cluster.js';
+import { whileChanging, whileResetting } from '../directory/lock.js';
+import { completeBranchChange, resumeBranch } from './change-branch.js';
+import { finishMainChange, finishMainSettings, resumeMain, type Patience } from './change-main.js';
+import { Journal, type Replacement } from './journal.js';
+
+export interface ReplaceOptions extends Patience {
+  /** The caller holds the lock for changes. Otherwise `work` takes it for the exchange. */
+  readonly isLocked: boolean;
+  /** Default: `progress`. */
+  readonly warn?: (line: string) => void;
+}
+
+/** Runs `work`, which takes the four steps. If it fails, the replacement is undone or completed as after a kill. */
+export function replaceVolume<T>(
+  cluster: Cluster,
+  planned: Pick<Replacement, 'identity' | 'temporary'>,
+  options: ReplaceOptions,
+  work: (journal: Journal) => Promise<T>,
+): Promise<T> {
+  const { layout } = cluster;
+  const { warn = options.progress } = options;
+  return Journal.use(layout.root, { ...planned, running: [] }, async (journal) => {
+    try {
+      const result = await work(journal);
+      await journal.end();
+      return result;
+    } catch (err) {
+      if (journal.isEnded) for (const line of journal.entry.warnings ?? []) warn(line);
+      const settle = async (): Promise<void> => {
+        // An exchange that has failed here may have reached the other hosts.
+        if (journal.entry.exchange) await syncBranches(layout.root);
+        await finish(cluster, journal, options);
+      };
+      const cleanUp = async (): Promise<void> => {
+        if (!journal.isEnded && !hasBegun(layout.root, journal.entry)) await journal.end();
+        if (!journal.isEnded) await (options.isLocked ? settle() : whileChanging(layout, settle));
+      };
+      await cleanUp().catch((again: unknown) =>
+        warn(
+          `warning: the server may be stopped; "aurora start" starts it, and cleans up: ${errorMessage(again)}`,
+        ),
+      );
+      throw err;
+    }
+  });
+}
+
+/**
+ * Undoes or completes what killed commands have left, and returns the replacements that it has completed. The caller
+ * holds the lock for changes, and storage nodes run. Throws what starting a server and deleting a branch throw.
+ */
+export async function finishReplacements(
+  cluster: Cluster,
+  options: Omit<ReplaceOptions, 'isLocked'>,
+): Promise<Replacement[]> {
+  const home = cluster.layout.root;
+  const completed: Replacement[] = [];
+  for (const journal of Journal.interrupted(home)) {
+    const { entry } = journal;
+    const [now, isDone] = [holderOf(home, entry), isExchanged(home, entry)];
+    const what =
+      entry.identity === MAIN ? 'change of main' : `reset or restore of branch "${now?.name ?? ''}"`;
+    if (now) options.progress(`${isDone ? 'completing' : 'undoing'} an interrupted ${what}`);
+    await finish(cluster, journal, options);
+    if (isDone) completed.push(entry);
+  }
+  const exchange = await finishMainSettings(cluster, options);
+  return exchange ? [...completed, { identity: MAIN, running: [], exchange }] : completed;
+}
+
+async function finish(
+  cluster: Cluster,
+  journal: Journal,
+  options: Omit<ReplaceOptions, 'isLocked'>,
+): Promise<void> {
+  const { layout } = cluster;
+  const { entry } = journal;
+  const isMain = entry.identity === MAIN;
+  const { warn = options.progress } = options;
+  if (isExchanged(layout.root, entry)) {
+    for (const line of entry.warnings ?? []) warn(line);
+    if (isMain) await finishMainChange(cluster, journal, options);
+    else await whileResetting(layout, () => completeBranchChange(layout.root, journal, options));
+    return;
+  }
+  const holder = holderOf(layout.root, entry);
+  try {
+    if (isMain) await resumeMain(cluster, entry, options);
+    else if (holder) await resumeBranch(layout.root, holder, entry, options);
+  } finally {
+    // A server that cannot start must not hold up the replacement that leads away from it.
+    await journal.record({ running: [], nodes: [], exchange: undefined });
+    if (entry.temporary !== undefined) await removeTemporary(layout.root, entry.temporary, warn);
+    await journal.end();
+  }
+}
+
+/** The entry that has the name now; undefined if the branch was deleted. */
+function holderOf(home: string, { identity }: Replacement): Branch | undefined {
+  return BranchRegistry.use(home, ({ main, all }) =>
+    identity === MAIN ? main : all.find((one) => identityOf(one) === identity && one.state === 'ready'),
+  );
+}
+
+function isExchanged(home: string, entry: Replacement): boolean {
+  return entry.exchange !== undefined && holderOf(home, entry)?.volumeId === entry.exchange.nextId;
+}
+
+/** Whether there is anything to undo. If not, a refusal need not wait for the lock. */
+function hasBegun(home: string, { running, exchange, temporary }: Replacement): boolean {
+  return (
+    running.length > 0 ||
+    exchange !== undefined ||
+    BranchRegistry.use(home, ({ all }) => all.some(({ name }) => name === temporary))
+  );
+}
