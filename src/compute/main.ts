@@ -5,11 +5,13 @@
  *
  * Exit status: 0 stopped or asleep, 1 could not start or continue, 3 fenced by another writer.
  */
+import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
 import { SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
+import { recordUnwanted } from '../net/daemon/wanted-file.js';
 import { loadComputeConfig, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
 import { endRemovals } from './dirs.js';
@@ -26,10 +28,13 @@ export async function run(args: readonly string[]): Promise<number> {
   const log = daemonLogger('compute', process.env['AURORA_LOG_LEVEL'] ?? 'info', {}, new LogOutput());
   logCrashes(log);
   const activator = new Activator(log);
+  const [configFile = ''] = args;
+  // The order may have come from another host, or by a signal, so no command has recorded it here.
+  const stayDown = (): void => recordUnwanted(path.dirname(configFile), path.basename(configFile, '.json'));
   try {
     if (SPARE_VARIABLE in process.env && !(await isToldToBegin())) return EXIT_FAILED;
     writeOwnPid();
-    const config = activator.resumed(loadComputeConfig(args[0] ?? ''));
+    const config = activator.resumed(loadComputeConfig(configFile));
     log.level = config.logLevel;
     const start = async (config: ComputeConfig): Promise<ComputeDaemon | PointInTimeDaemon> =>
       config.past === null
@@ -37,7 +42,7 @@ export async function run(args: readonly string[]): Promise<number> {
         : (await import('./point-in-time-daemon.js')).PointInTimeDaemon.create(
             config,
             config.past,
-            args[0]!,
+            configFile,
             log,
           );
     let daemon = await start(config);
@@ -52,6 +57,7 @@ export async function run(args: readonly string[]): Promise<number> {
     for (let next = await daemon.run(onReady); next; next = await daemon.run(onReady))
       daemon = await start(next);
     const isAsleep = daemon.status().state === 'asleep';
+    if (!isAsleep) stayDown();
     await endRemovals();
     log.info(isAsleep ? 'asleep' : 'stopped');
     await (isAsleep ? activator.leaveAsleep() : activator.leaveForGood(0));
@@ -59,6 +65,7 @@ export async function run(args: readonly string[]): Promise<number> {
   } catch (err) {
     const code = err instanceof DbError ? err.code : 'INTERNAL';
     log.fatal({ code, stack: err instanceof DbError ? undefined : (err as Error).stack }, errorMessage(err));
+    if (code === 'EPOCH_FENCED') stayDown();
     await sendToStarter({
       type: 'failed',
       code,

@@ -1,8 +1,10 @@
 /** The life of a host under `aurora serve`: it gets its cluster, starts, keeps its daemons running, and stops. */
 import { once } from 'node:events';
+import { spawnForCommands } from '../cluster/daemons/daemon-process.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { whileServing } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/directory/new-directory.js';
+import { isActive } from '../cluster/directory/running.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
@@ -15,7 +17,7 @@ import { LogCopier } from './host/logs.js';
 import { serveProbes } from './host/probes.js';
 import { shutDown } from './host/shut-down.js';
 import { settleDirectory, startDaemons, wantedNetwork } from './host/start.js';
-import { daemonsOf, isActive, Supervisor } from './host/supervise.js';
+import { daemonsOf, Supervisor } from './host/supervise.js';
 import { Systemd } from './host/systemd.js';
 import { restoreModes } from './host/volume.js';
 import { withHint, type Output } from './output.js';
@@ -118,13 +120,16 @@ export class Host {
     const { settings, output, gateway } = this;
     const logs = new LogCopier(settings.root, output);
     await logs.begin();
+    let endSpawning = (): void => undefined;
     try {
+      endSpawning = await spawnForCommands(clusterLayout(settings.root).run);
       await this.start(self);
       if (!this.stopping.signal.aborted) await once(this.stopping.signal, 'abort');
     } catch (error) {
       this.fail(error);
     }
     try {
+      endSpawning();
       await Promise.all(this.tasks);
       const drain = async (): Promise<void> => gateway?.drain();
       await shutDown({ root: settings.root, drain, hurry: this.hurrying.signal, say: output.say });
@@ -195,7 +200,7 @@ export class Host {
     if (this.stopping.signal.aborted) return ['this host is stopping'];
     if (this.obstacle !== null) return [this.obstacle];
     const layout = clusterLayout(this.settings.root);
-    const down = daemonsOf(layout).filter((name) => !isActive({ layout, name }));
+    const down = daemonsOf(layout).filter((name) => !isActive(layout.run, name));
     return [
       ...down.map((name) => `${name} is not running`),
       ...(this.upkeep.hasCheckedPrimary ? [] : ["the primary's release is being checked"]),

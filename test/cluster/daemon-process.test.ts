@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
 import { PID_FILE_VARIABLE, gone } from '../../src/net/daemon/pid-file.js';
 import { eventually, TestCluster, PATIENCE_MS } from '../helpers/cluster.js';
-import { storageDaemonName, runningPid, successorPid } from '../../src/cluster/directory/running.js';
+import { storageDaemonName, runningPid, watchdogPid } from '../../src/cluster/directory/running.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { freeze } from '../helpers/freeze.js';
 import { aurora, processesWith } from '../commands/cli.js';
@@ -70,7 +70,7 @@ describe('a storage daemon', function () {
 
     /** Kills the node and holds its watchdog, so that the pause lasts as long as the test needs. */
     async function killAndHold(): Promise<number> {
-      const successor = successorPid(cluster.layout.run, storageDaemonName('1'))!;
+      const successor = watchdogPid(cluster.layout.run, storageDaemonName('1'))!;
       freeze(successor);
       await kill();
       return successor;

@@ -51,7 +51,7 @@ describe('a reset that is killed', function () {
   it('while it makes the new volume leaves no trace', async () => {
     await killResetWhen(() => names().length === 2);
     assert.match(
-      await rig.aurora('branch', 'list'),
+      (await rig.run(['branch', 'list'])).stderr,
       /undoing an interrupted reset or restore of branch "dev"/,
     );
     await assertFinished('1');
@@ -61,7 +61,7 @@ describe('a reset that is killed', function () {
     const root = rootOfBranch(home, 'dev');
     await killResetWhen(() => !runsHere(root));
     const isExchanged = rootOfBranch(home, 'dev') !== root;
-    assert.match(await rig.aurora('status'), /reset or restore of a branch was interrupted/);
+    assert.match((await rig.run(['status'])).stderr, /reset or restore of a branch was interrupted/);
     await rig.aurora('restart');
     await assertFinished(isExchanged ? '0' : '1');
   });
@@ -72,7 +72,7 @@ describe('a reset that is killed', function () {
       const root = rootOfBranch(home, 'dev');
       const args = kept.flatMap((name) => ['--preserve-under-name', name]);
       await killResetWhen(() => rootOfBranch(home, 'dev') !== root, ...args);
-      assert.match(await rig.aurora('branch', 'list'), /completing an interrupted reset/);
+      assert.match((await rig.run(['branch', 'list'])).stderr, /completing an interrupted reset/);
       await assertFinished('0', ['dev', ...kept]);
     }
   });

@@ -1,13 +1,15 @@
 /** `aurora serve` on one host, with the variables of PostgreSQL's container image. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { neon, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
+import { branchLayouts, clusterLayout } from '../../src/cluster/directory/layout.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { isAlive } from '../../src/net/daemon/pid-file.js';
+import { wantedIn } from '../../src/net/daemon/wanted-file.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 
@@ -158,15 +160,33 @@ describe('aurora serve on one host', function () {
     assert.deepEqual(await query('table t'), [{ place: 'main' }]);
   });
 
-  it('leaves a cluster that a person has stopped, and is not ready meanwhile', async () => {
+  it('restarts a compute that dies while a person has stopped its storage node', async () => {
+    assert.equal((await aurora(['storage', 'stop', '1', '-D', root])).status, 0);
+    const [killed, seen] = [pidOf('compute-compute1'), output.length];
+    process.kill(killed, 'SIGKILL');
+    await eventually('it has noticed', () => output.slice(seen).includes('compute-compute1 has ended'));
+    assert.doesNotMatch(output.slice(seen), /storage-1 has ended/);
+    assert.equal((await aurora(['storage', 'start', '1', '-D', root])).status, 0);
+    await eventually('it is ready again', isReady);
+    assert.notEqual(pidOf('compute-compute1'), killed);
+  });
+
+  it('leaves a cluster that a person has stopped, and spawns the daemons that a person starts', async () => {
+    process.kill(pidOf('compute-compute1'), 'SIGKILL');
     assert.equal((await aurora(['stop', '-D', root])).status, 0);
-    // A stop leaves the pid file of a compute that has just died.
-    writeFileSync(path.join(root, 'run', 'compute-compute1.pid'), `${process.pid}\n`);
-    writeFileSync(path.join(root, 'log', 'compute-compute1.log'), 'died\n', { flag: 'a' });
-    await says(/compute-compute1 stays down, because it was stopped/);
+    const layout = clusterLayout(root);
+    assert.deepEqual(
+      [layout, ...branchLayouts(layout)].flatMap(({ run }) => wantedIn(run)),
+      [],
+    );
     assert.equal(await isReady(), false);
     assert.equal((await aurora(['start', '-D', root])).status, 0);
     await eventually('it is ready again', isReady);
+    for (const name of ['storage-1', 'compute-compute1'])
+      assert.match(
+        readFileSync(`/proc/${pidOf(name)}/status`, 'utf8'),
+        new RegExp(`^PPid:\\s+${child!.pid}$`, 'm'),
+      );
   });
 
   it('takes over the daemons of one that was killed, and ends them all at SIGTERM with status 0', async () => {

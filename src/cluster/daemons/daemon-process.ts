@@ -20,7 +20,9 @@ import {
   writePid,
 } from '../../net/daemon/pid-file.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
-import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
+import { recordUnwanted, recordWanted } from '../../net/daemon/wanted-file.js';
+import { answerStarts, askService } from './service-link.js';
+import { pidFile, configFile, readPid, runningPid, watchdogPid } from '../directory/running.js';
 import { keepSpare, takeSpare } from './spare-process.js';
 
 /**
@@ -47,6 +49,10 @@ export interface DaemonSpec {
   readonly runDir: string;
   readonly logFile: string;
   readonly config: Record<string, unknown>;
+  /** The start is not recorded as wanted: it repeats one that is, or its command ends the daemon again. */
+  readonly isUnrecorded?: boolean | undefined;
+  /** Variables besides those of the process that spawns it. */
+  readonly variables?: NodeJS.ProcessEnv;
   /** The daemon keeps its IPC channel open, and so notices when this process exits for any reason. */
   readonly isTied?: boolean;
   /** Closes the channel of a tied daemon, which then stops as if this process had ended. */
@@ -110,7 +116,7 @@ function entryPoint(kind: DaemonKind): string[] {
   return [...extra, '--import', loader, path.join(packageRoot(), 'src', kind, 'main.ts')];
 }
 
-type Spawned = Pick<DaemonSpec, 'kind' | 'name' | 'runDir' | 'logFile'>;
+type Spawned = Pick<DaemonSpec, 'kind' | 'name' | 'runDir' | 'logFile' | 'variables'>;
 
 function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProcess {
   mkdirSync(path.dirname(spec.logFile), { recursive: true, mode: 0o700 });
@@ -122,6 +128,7 @@ function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProce
       env: {
         ...(spec.kind === 'storage' ? STORAGE_ENVIRONMENT : {}),
         ...serverEnvironment(),
+        ...spec.variables,
         [PID_FILE_VARIABLE]: pidFile(spec.runDir, spec.name),
         [LOG_FILE_VARIABLE]: spec.logFile,
         ...(isSpare && { [SPARE_VARIABLE]: '1' }),
@@ -143,7 +150,7 @@ export function spawnSpare(spec: Omit<Spawned, 'kind'>): () => void {
  * Starts a daemon and waits until it reports that it is ready or, when `until` is 'spawned', until its
  * process exists. Throws CLUSTER_DAEMON_RUNNING, the daemon's error, CLUSTER_DAEMON_DIED if it ended without
  * one, and CLUSTER_TIMEOUT after the time-out or when `enough` fires: the daemon then continues to start by
- * itself.
+ * itself. Under `aurora serve`, that process spawns it.
  */
 export async function startDaemon(
   spec: DaemonSpec,
@@ -151,6 +158,36 @@ export async function startDaemon(
   until: 'ready' | 'spawned' = 'ready',
   enough?: AbortSignal,
 ): Promise<StartedDaemon> {
+  if (!spec.isTied) {
+    const request: StartRequest = { spec: { ...spec, variables: ownSettings() }, timeoutMs, until };
+    const started = await askService<StartedDaemon>(spec.runDir, request, enough);
+    if (started) return started;
+  }
+  return startHere({ spec, timeoutMs, until }, enough);
+}
+
+interface StartRequest {
+  readonly spec: DaemonSpec;
+  readonly timeoutMs: number;
+  readonly until: 'ready' | 'spawned';
+}
+
+/** Makes this process spawn the daemons that any command starts in the cluster. Returns the function that ends that. */
+export function spawnForCommands(runDir: string): Promise<() => void> {
+  return answerStarts(runDir, startHere);
+}
+
+/** The command's variables that are meant for a daemon, such as AURORA_LOG_LEVEL. */
+function ownSettings(): NodeJS.ProcessEnv {
+  const isSetting = (name: string): boolean => /^AWS_|^AURORA_(?!.*(SECRET|PASS|KEY))/.test(name);
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => isSetting(name)));
+}
+
+async function startHere(
+  { spec, timeoutMs, until }: StartRequest,
+  enough?: AbortSignal,
+): Promise<StartedDaemon> {
+  const isRecorded = !spec.isTied && !spec.isUnrecorded;
   await cancelPendingRestart(spec.runDir, spec.name);
   const running = runningPid(spec.runDir, spec.name);
   if (running !== null)
@@ -175,6 +212,7 @@ export async function startDaemon(
         // that moment would be left behind.
         try {
           if (!spec.isTied) writePid(pidFile(spec.runDir, spec.name), child.pid!);
+          if (isRecorded) recordWanted(spec.runDir, spec.name);
           spec.onSpawned?.();
         } catch (err) {
           return reject(err);
@@ -219,6 +257,7 @@ export async function startDaemon(
     child.kill('SIGKILL');
     // Another daemon of this name, which may be why ours did not start, keeps its file.
     if (readPid(spec.runDir, spec.name) === child.pid) {
+      if (isRecorded) recordUnwanted(spec.runDir, spec.name);
       rmSync(pidFile(spec.runDir, spec.name), { force: true });
       await cancelRestart(spec.runDir, spec.name);
     }
@@ -239,7 +278,7 @@ export async function startDaemon(
 
 /** Stops the daemon's watchdog, so that the daemon is not restarted when it exits. */
 export async function cancelRestart(runDir: string, name: string): Promise<void> {
-  const pid = successorPid(runDir, name);
+  const pid = watchdogPid(runDir, name);
   rmSync(watchdogFile(pidFile(runDir, name)), { force: true });
   // Without /proc, a pid from before a reboot may belong to any process. The watchdog exits by itself when it
   // finds its file missing.
@@ -263,6 +302,7 @@ export async function endDaemon(
   signal: NodeJS.Signals,
   timeoutMs: number,
 ): Promise<boolean> {
+  recordUnwanted(runDir, name);
   await cancelRestart(runDir, name);
   const pid = runningPid(runDir, name);
   if (pid !== null) {

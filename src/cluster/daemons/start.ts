@@ -255,7 +255,7 @@ async function startReplicas(
 
 /**
  * Starts one compute of the cluster. `isPrivate`: it has no TCP port and no link to its socket, and does not
- * sleep. Throws CLUSTER_PORT_IN_USE, and its daemon's error.
+ * sleep. `isRestart`: a stop that is recorded meanwhile stays recorded. Throws CLUSTER_PORT_IN_USE, and its daemon's error.
  */
 export async function startCompute(
   layout: ClusterLayout,
@@ -264,6 +264,7 @@ export async function startCompute(
   compute: ComputeInfo,
   options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore'> & {
     isPrivate?: boolean;
+    isRestart?: boolean;
   },
 ): Promise<number> {
   const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
@@ -278,8 +279,9 @@ export async function startCompute(
     ...computeConfig(layout, manifest, volume, compute, tls, options),
     ...(options.isPrivate && { tcp: false, suspendAfterMs: null }),
   };
+  const isUnrecorded = options.isPrivate ?? options.isRestart;
   const { pid } = await startDaemon(
-    { kind: 'compute', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config },
+    { kind: 'compute', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config, isUnrecorded },
     options.timeoutMs,
     options.wait ? 'ready' : 'spawned',
     options.enough,
@@ -346,7 +348,7 @@ function localMembers({ stored }: Manifest): StorageNodeInfo[] {
   return stored.storageNodes.filter((node) => node.dir !== '' && members.has(node.id));
 }
 
-/** Starts one storage node of the cluster. */
+/** Starts one storage node of the cluster. `isRestart`: as for startCompute(). */
 export async function startStorageNode(
   layout: ClusterLayout,
   manifest: Manifest,
@@ -354,6 +356,7 @@ export async function startStorageNode(
   node: StorageNodeInfo,
   timeoutMs: number,
   enough?: AbortSignal,
+  isRestart = false,
 ): Promise<number> {
   if (!existsSync(node.dir)) {
     throw new DbError(
@@ -369,7 +372,14 @@ export async function startStorageNode(
   const tls = await memberTls(layout, volume, `node:${node.id}`, hostNames(node.host));
   const config = storageConfig(layout, manifest, volume, node, tls);
   const { pid } = await startDaemon(
-    { kind: 'storage', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config },
+    {
+      kind: 'storage',
+      name,
+      runDir: layout.run,
+      logFile: daemonLogFile(layout, name),
+      config,
+      isUnrecorded: isRestart,
+    },
     timeoutMs,
     'ready',
     enough,

@@ -2,7 +2,7 @@
  * Stops a cluster's daemons on this host, in one of PostgreSQL's three modes: computes first, then storage
  * nodes.
  */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
@@ -12,11 +12,12 @@ import { controlSocketPath, type ComputeStatus } from '../../compute/control/sta
 import { recordAutostart } from './autostart.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon } from './daemon-process.js';
-import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
+import { branchLayouts, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { gone, signalTo } from '../../net/daemon/pid-file.js';
+import { recordUnwanted, wantedIn } from '../../net/daemon/wanted-file.js';
 import {
   computeDaemonName,
   storageDaemonName,
@@ -62,9 +63,12 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     const volume = manifest.volume;
     if (isWithCluster) await recordAutostart(manifest);
     else manifest.setAutostart(undefined);
+    // Also those that are dead now, and would be restarted.
+    for (const { run } of [layout, ...branchLayouts(layout)])
+      for (const name of wantedIn(run)) recordUnwanted(run, name);
     // Always wait for branches, because the storage nodes must not stop before they have.
     const { warn, nameOfBranch = path.basename } = options;
-    for (const root of runningBranches(layout.root)) {
+    for (const root of runningBranches(layout)) {
       const warnOfBranch = warn && ((line: string) => warn(`${line}, on branch "${nameOfBranch(root)}"`));
       await stopDaemons({ ...options, root, wait: true, warn: warnOfBranch }, true);
     }
@@ -199,17 +203,12 @@ async function hurryWithoutQuorum(
  * Returns the directories of the branches that have a running compute, and so need the cluster's storage
  * nodes.
  */
-function runningBranches(root: string): string[] {
-  const directory = path.join(root, 'branches');
-  const branches = existsSync(directory)
-    ? readdirSync(directory).map((name) => path.join(directory, name))
-    : [];
-  return branches.filter((branch) => {
-    const layout = clusterLayout(branch);
+function runningBranches(home: ClusterLayout): string[] {
+  return branchLayouts(home).flatMap((layout) => {
     // A branch that is just being made, or deleted, has no manifest.
-    if (!existsSync(layout.manifest)) return false;
-    const names = Cluster.use(branch, ({ manifest }) => manifest.computes.map(({ name }) => name));
-    return names.some((name) => computePid(layout, name) !== null);
+    if (!existsSync(layout.manifest)) return [];
+    const names = Cluster.use(layout.root, ({ manifest }) => manifest.computes.map(({ name }) => name));
+    return names.some((name) => computePid(layout, name) !== null) ? layout.root : [];
   });
 }
 
@@ -224,6 +223,7 @@ export async function stopCompute(
   options: Pick<StopOptions, 'mode' | 'timeoutMs' | 'wait'>,
 ): Promise<boolean> {
   const name = computeDaemonName(compute.name);
+  recordUnwanted(layout.run, name);
   const pid = runningPid(layout.run, name);
   if (pid === null) return false;
   const immediate = options.mode === 'immediate';

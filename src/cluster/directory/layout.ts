@@ -1,5 +1,7 @@
 /** Names of the files and directories in a cluster's directory. */
+import { readdirSync } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 
 /** Paths below a cluster's directory (`aurora initdb -D DIR`). */
@@ -40,6 +42,14 @@ export function clusterLayout(root: string): ClusterLayout {
  */
 export function branchDirectory({ root }: Pick<ClusterLayout, 'root'>, volumeId: string): string {
   return path.join(root, 'branches', volumeId.slice(0, 13));
+}
+
+/** Lists the directories of branches, also those that are being made or removed. */
+export function branchLayouts({ root }: Pick<ClusterLayout, 'root'>): ClusterLayout[] {
+  const directory = path.join(root, 'branches');
+  return unlessAbsentNow(() => readdirSync(directory), []).map((name) =>
+    clusterLayout(path.join(directory, name)),
+  );
 }
 
 /** The directory of the cluster that a branch's directory (branches/VOLUME) is in. */

@@ -29,7 +29,7 @@ export function runningPid(runDir: string, name: string): number | null {
 }
 
 /** Returns the pid of the process that restarts the daemon after its death; null when there is none. */
-export function successorPid(runDir: string, name: string): number | null {
+export function watchdogPid(runDir: string, name: string): number | null {
   return ifRunning(pidIn(watchdogFile(pidFile(runDir, name))), configFile(runDir, name));
 }
 
@@ -52,8 +52,12 @@ export function storagePid({ run }: Pick<ClusterLayout, 'run'>, id: string): num
   return runningPid(run, storageDaemonName(id));
 }
 
-/** Tells whether a storage node runs, or has died and is about to be restarted: either needs a stop. */
+/** Tells whether a daemon runs, or has died and is about to be restarted by its watchdog: either needs a stop. */
+export function isActive(runDir: string, name: string): boolean {
+  // The watchdog first, because it may become the daemon between the two checks.
+  return watchdogPid(runDir, name) !== null || runningPid(runDir, name) !== null;
+}
+
 export function isStorageActive({ run }: Pick<ClusterLayout, 'run'>, id: string): boolean {
-  // The watchdog first, because it may become the node between the two checks.
-  return successorPid(run, storageDaemonName(id)) !== null || storagePid({ run }, id) !== null;
+  return isActive(run, storageDaemonName(id));
 }

@@ -1,34 +1,25 @@
 /**
- * Restarts the daemons of this host that have died, main's and the branches'. A command that stops a daemon removes its
- * pid file, and a death leaves it. A storage node's own watchdog comes first.
+ * Restarts the daemons of this host that should run and do not, main's and the branches'. Commands record which should
+ * (net/daemon/wanted-file.ts). A storage node's own watchdog comes first.
  */
-import { existsSync, promises as fs } from 'node:fs';
-import path from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import { endDaemon } from '../../cluster/daemons/daemon-process.js';
 import { startCompute, startStorageNode } from '../../cluster/daemons/start.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
-import { clusterLayout, daemonLogFile, type ClusterLayout } from '../../cluster/directory/layout.js';
+import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
 import { whileStartingHere } from '../../cluster/directory/new-place.js';
-import {
-  computeDaemonName,
-  pidFile,
-  readPid,
-  runningPid,
-  storageDaemonName,
-  successorPid,
-} from '../../cluster/directory/running.js';
-import { LogFileTail } from '../../cluster/status/log-files.js';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
-import { withHint, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
+import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
+import { isWanted, recordUnwanted, recordWanted, wantedIn } from '../../net/daemon/wanted-file.js';
+import { withHint, type Say } from '../output.js';
 import { START_MS } from './start.js';
 
 const ROUND_MS = 1000;
 /** There may be hundreds of branches. */
 const BRANCH_ROUNDS = 3;
-/** The last line of a compute that another host has stopped, or from which another writer has taken over. */
-const ENDED_ON_PURPOSE = /"msg":"stopped"|"code":"EPOCH_FENCED"/;
+const END_MS = 30_000;
 
 interface Daemon {
   readonly layout: ClusterLayout;
@@ -36,14 +27,10 @@ interface Daemon {
 }
 
 interface Watched extends Daemon {
-  /** The pid whose end was dealt with. */
-  judged: number | null;
   deaths: number;
   startedMs: number;
-  /** Null: no restart is planned. */
+  /** Null: no restart is planned. Infinity: it has died too often. */
   dueMs: number | null;
-  /** The restart does not depend on a pid file, because a start has failed. */
-  hasFailed: boolean;
 }
 
 export class Supervisor {
@@ -58,64 +45,55 @@ export class Supervisor {
     this.home = clusterLayout(root);
   }
 
-  /** Call this after a start: it only warns of a daemon that the cluster can do without. */
+  /** Call this after the host's start, which only warns of a daemon that the cluster can do without. */
   expectAll(): void {
-    for (const name of daemonsOf(this.home)) {
-      const daemon = this.watch({ layout: this.home, name });
-      if (!isActive(daemon) && daemon.dueMs === null) this.plan(daemon, 'has not started', true);
+    const listed = Cluster.use(this.home.root, ({ manifest }) =>
+      manifest.cluster.branches.map(({ root }) => root),
+    );
+    for (const layout of [this.home, ...branchLayouts(this.home)]) {
+      // Another host may have made a branch main while this one was off.
+      const shouldRun = layout === this.home || (listed.includes(layout.root) && startsWithCluster(layout));
+      for (const name of daemonsOf(layout))
+        if (shouldRun) recordWanted(layout.run, name);
+        else if (!isActive(layout.run, name)) recordUnwanted(layout.run, name);
     }
   }
 
   /** Returns when the signal fires. Throws CLUSTER_DAEMON_DIED when one of main's daemons keeps dying. */
   async run(): Promise<void> {
     for (let round = 0; await pause(ROUND_MS, this.stop); round++) {
-      const directories = round % BRANCH_ROUNDS === 0 ? await branchLayouts(this.home.root) : [];
-      for (const layout of [this.home, ...directories]) await this.findDead(layout);
+      for (const layout of [this.home, ...(round % BRANCH_ROUNDS === 0 ? branchLayouts(this.home) : [])]) {
+        this.findDead(layout);
+        await setImmediate();
+      }
       for (const [key, daemon] of this.watched) {
-        if (!existsSync(daemon.layout.run)) this.watched.delete(key);
+        if (!isWanted(daemon.layout.run, daemon.name)) this.watched.delete(key);
         else if ((daemon.dueMs ?? Infinity) <= performance.now() && !this.stop.aborted)
           await this.restart(daemon);
       }
     }
   }
 
-  private watch({ layout, name }: Daemon): Watched {
-    const key = pidFile(layout.run, name);
-    if (!this.watched.has(key))
-      this.watched.set(key, {
-        layout,
-        name,
-        judged: null,
-        deaths: 0,
-        startedMs: 0,
-        dueMs: null,
-        hasFailed: false,
-      });
-    return this.watched.get(key)!;
-  }
-
-  private async findDead(layout: ClusterLayout): Promise<void> {
-    for (const file of await unlessAbsent(fs.readdir(layout.run), [])) {
-      const name = /^((?:storage|compute)-.+)\.pid$/.exec(file)?.[1];
-      if (name === undefined || isActive({ layout, name })) continue;
-      const daemon = this.watch({ layout, name });
-      const pid = readPid(layout.run, name);
-      if (pid === null || pid === daemon.judged || daemon.dueMs !== null) continue;
-      daemon.judged = pid;
-      if (daemonsOf(layout).includes(name) && !(await hasEndedOnPurpose(daemon)))
-        this.plan(daemon, 'has ended', false);
+  private findDead(layout: ClusterLayout): void {
+    for (const name of wantedIn(layout.run)) {
+      const key = pidFile(layout.run, name);
+      const daemon = this.watched.get(key) ?? { layout, name, deaths: 0, startedMs: 0, dueMs: null };
+      if (isActive(layout.run, name)) daemon.dueMs = null;
+      else if (daemon.dueMs === null && isMissing(daemon)) {
+        this.watched.set(key, daemon);
+        if (performance.now() - daemon.startedMs >= RECOVERED_MS) daemon.deaths = 0;
+        this.plan(daemon, 'has ended');
+      }
     }
   }
 
-  private plan(daemon: Watched, what: string, hasFailed: boolean): void {
-    const isRecovered = !hasFailed && performance.now() - daemon.startedMs >= RECOVERED_MS;
-    daemon.deaths = isRecovered ? 1 : daemon.deaths + 1;
-    daemon.hasFailed = hasFailed;
+  private plan(daemon: Watched, what: string): void {
     const isMain = daemon.layout === this.home;
     const title = isMain ? daemon.name : `${daemon.name} in ${daemon.layout.root}`;
-    if (daemon.deaths > DEATHS_MAX) {
+    if (++daemon.deaths > DEATHS_MAX) {
       const message = `${title} ${what}, ${daemon.deaths} times in a row: giving up`;
       if (isMain) throw new DbError('CLUSTER_DAEMON_DIED', message);
+      daemon.dueMs = Infinity;
       return this.say(message);
     }
     const seconds = pauseSeconds(daemon.deaths);
@@ -129,72 +107,62 @@ export class Supervisor {
     try {
       await whileStartingHere(layout, { timeoutMs: START_MS, hooks: { signal: this.stop } }, async () => {
         // A command may have stopped or started it meanwhile.
-        if (isActive(daemon) || !daemonsOf(layout).includes(name)) return;
-        if ((!daemon.hasFailed && readPid(layout.run, name) === null) || this.isStopped(daemon))
-          return this.say(`${name} stays down, because it was stopped`);
+        if (!isMissing(daemon)) return;
         daemon.startedMs = performance.now();
         await startOne(daemon, this.stop);
+        // A stop takes no lock, and may have found nothing to end.
+        if (!isWanted(layout.run, name)) await endDaemon(layout.run, name, 'SIGTERM', END_MS);
       });
     } catch (err) {
-      if (this.stop.aborted || isDbError(err, 'CLUSTER_TIMEOUT')) return;
-      this.plan(daemon, `has not started (${withHint(err)})`, true);
+      if (this.stop.aborted || isDbError(err, 'CLUSTER_TIMEOUT') || !isWanted(layout.run, name)) return;
+      this.plan(daemon, `has not started (${withHint(err)})`);
     }
-  }
-
-  /** Whether "aurora stop" has stopped all others. It leaves the pid file of a daemon that was dead already. */
-  private isStopped({ layout, name }: Daemon): boolean {
-    const others = daemonsOf(this.home).filter((other) => layout !== this.home || other !== name);
-    return others.length > 0 && others.every((other) => readPid(this.home.run, other) === null);
   }
 }
 
-export async function branchLayouts(root: string): Promise<ClusterLayout[]> {
-  const directory = path.join(root, 'branches');
-  const names = await unlessAbsent(fs.readdir(directory), []);
-  return names.map((name) => clusterLayout(path.join(directory, name)));
+/** The record is read last, because a stop removes it before the daemon ends. */
+function isMissing({ layout, name }: Daemon): boolean {
+  return !isActive(layout.run, name) && daemonsOf(layout).includes(name) && isWanted(layout.run, name);
+}
+
+function startsWithCluster(branch: ClusterLayout): boolean {
+  return inDirectory(branch, ({ manifest }) => manifest.volume.autostart !== undefined) ?? false;
 }
 
 /** The daemons that a start of this directory starts. */
-export function daemonsOf({ root }: ClusterLayout): string[] {
+export function daemonsOf(layout: ClusterLayout): string[] {
+  const names = inDirectory(layout, ({ manifest: { stored, computes } }) => {
+    const members = stored.membership.members.map(({ id }) => id);
+    const nodes = stored.storageNodes.filter(({ id, dir }) => dir !== '' && members.includes(id));
+    return [
+      ...nodes.map(({ id }) => storageDaemonName(id)),
+      ...computes.map(({ name }) => computeDaemonName(name)),
+    ];
+  });
+  return names ?? [];
+}
+
+/** Null if the branch was deleted. */
+function inDirectory<T>({ root }: ClusterLayout, read: (cluster: Cluster) => T): T | null {
   try {
-    return Cluster.use(root, ({ manifest: { volume, stored, computes } }) => {
-      if (volume.isBranch) return volume.autostart ? computes.map(({ name }) => computeDaemonName(name)) : [];
-      const members = stored.membership.members.map(({ id }) => id);
-      const nodes = stored.storageNodes.filter(({ id, dir }) => dir !== '' && members.includes(id));
-      return [
-        ...nodes.map(({ id }) => storageDaemonName(id)),
-        ...computes.map(({ name }) => computeDaemonName(name)),
-      ];
-    });
+    return Cluster.use(root, read);
   } catch (err) {
-    if (isDbError(err, 'CLUSTER_MISSING')) return []; // the branch was deleted
+    if (isDbError(err, 'CLUSTER_MISSING')) return null;
     throw err;
   }
-}
-
-/** The watchdog first, because it may become the daemon between the two checks. */
-export function isActive({ layout: { run }, name }: Daemon): boolean {
-  return successorPid(run, name) !== null || runningPid(run, name) !== null;
-}
-
-async function hasEndedOnPurpose({ layout, name }: Daemon): Promise<boolean> {
-  if (!name.startsWith('compute-')) return false;
-  const tail = new LogFileTail({ name, file: daemonLogFile(layout, name) });
-  const [last = ''] = await tail.last(1).finally(() => tail.close());
-  return ENDED_ON_PURPOSE.test(last);
 }
 
 function startOne({ layout: { root }, name }: Daemon, stop: AbortSignal): Promise<unknown> {
   return Cluster.use(root, ({ layout, manifest }) => {
     const { volume, computes, storageNodes } = manifest;
     const node = storageNodes.find(({ id }) => storageDaemonName(id) === name);
-    if (node) return startStorageNode(layout, manifest, volume, node, START_MS, stop);
+    if (node) return startStorageNode(layout, manifest, volume, node, START_MS, stop, true);
     const compute = computes.find((one) => computeDaemonName(one.name) === name)!;
-    // If it fails later, it leaves its pid file like one that has died.
     return startCompute(layout, manifest, volume, compute, {
       timeoutMs: START_MS,
       wait: false,
       asBefore: [compute],
+      isRestart: true,
     });
   });
 }

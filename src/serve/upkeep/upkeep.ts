@@ -2,6 +2,7 @@
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { keepHostSettings } from '../../cluster/directory/host-settings.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
+import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
 import { isDue, renewalCheckMs } from '../../net/renewal.js';
@@ -52,6 +53,9 @@ export class Upkeep {
       this.repeat('renew the certificate for clients', Math.min(checkMs, ROUND_MS), () =>
         this.certificate.refresh(),
       ),
+      this.repeat('finish an interrupted restore, upgrade or reset', ROUND_MS, async () => {
+        await new ClusterManager(root).finishReplacements({ progress: this.say, warn: this.say });
+      }),
       this.repeat('look for the primary', ROUND_MS, () => latePrimary.check()),
     ]);
     this.record(NOTHING_EXPECTED);

@@ -1,5 +1,6 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
 import { DbError } from '../../../engine/errors.js';
+import { recordUnwanted } from '../../../net/daemon/wanted-file.js';
 import { walDirectoryOf } from '../../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../../daemons/daemon-process.js';
 import type { StartHooks } from '../../directory/lock.js';
@@ -96,6 +97,7 @@ export async function stopStorageNodes(
   progress?: (line: string) => void,
 ): Promise<string[]> {
   return Cluster.use(root, async ({ layout, manifest }) => {
+    for (const node of chosen(manifest, id)) recordUnwanted(layout.run, storageDaemonName(node.id));
     const due = chosen(manifest, id).filter((node) => isStorageActive(layout, node.id));
     for (const node of due) {
       progress?.(`stopping storage node ${node.id}`);
