@@ -104,7 +104,7 @@ export class MembersRig {
   }
 
   /** As with TestCluster, a node that the command starts stays down when it is killed. */
-  private run(args: readonly string[], options: CliOptions = {}): Promise<CliResult> {
+  run(args: readonly string[], options: CliOptions = {}): Promise<CliResult> {
     return aurora(args, {
       ...options,
       env: { AURORA_HOME: this.cluster.layout.root, AURORA_RESTART: 'off' },
