@@ -7,7 +7,7 @@
  *   node bin/jobs.js bench|soak|long [[NAME] [ARGUMENT...] | --list]
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { SetUp, withoutYes } from './set-up.js';
 import { BENCHMARKS, LONG_TIER, SOAKS } from './tiers.js';
@@ -18,17 +18,27 @@ const ROOT = path.dirname(import.meta.dirname);
 async function run({ tests, program, command, env, args = [], needsSysbench }, given) {
   if (needsSysbench) await new SetUp('benchmark', withoutYes(given)).prepareSysbench();
   const what = tests ?? ['--run', ...(command ?? [process.execPath, '--import', 'tsx', program])];
+  const check = process.env.AURORA_POOL_CHECK;
+  if (check) rmSync(`${check}.counts`, { force: true }); // an earlier run's hits must not count
   const { status, error } = spawnSync(process.execPath, ['bin/test.js', ...what, ...args, ...given], {
     cwd: ROOT,
     stdio: 'inherit',
     env: { ...env, ...process.env },
   });
   if (error) throw error;
-  const check = process.env.AURORA_POOL_CHECK;
-  const differences = check && existsSync(check) ? readFileSync(check, 'utf8') : '';
-  if (differences === '') return status ?? 1;
-  console.error(`Pages from the pool differed from storage's (${check}):\n${differences}`);
-  return 1;
+  return check && !(await isPoolChecked(check)) ? 1 : (status ?? 1);
+}
+
+async function isPoolChecked(file) {
+  const { assertPoolChecked } = await import('../dist/src/engine/pages/pool/check.js');
+  try {
+    const { hits, droppedWrites } = assertPoolChecked(file);
+    console.log(`At least ${hits} hits of the pool and ${droppedWrites} dropped writes were right.`);
+    return true;
+  } catch (err) {
+    console.error(err.message);
+    return false;
+  }
 }
 
 const [kind, ...args] = process.argv.slice(2);

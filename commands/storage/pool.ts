@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
@@ -87,6 +87,16 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
     if (bytes !== null && bytes > mostBytes)
       this.printNotice(
         `warning: the pool will take only ${shortBytes(mostBytes)}, to leave room in its file system`,
+      );
+    // Under root, PostgreSQL runs as another account.
+    if (
+      directory &&
+      process.geteuid?.() === 0 &&
+      existsSync(directory) &&
+      !(statSync(directory).mode & 0o011)
+    )
+      this.printNotice(
+        `warning: PostgreSQL's account cannot read the pool until ${printable(directory)} has mode 0711`,
       );
     if (bytes === 0 && (provider || directory))
       this.printNotice('warning: there is no pool until it has a size: aurora storage pool --size auto');

@@ -18,6 +18,7 @@ const RESERVE_BYTES_MAX = 1024 ** 3;
 export function roomIn(directory: string | null): {
   totalBytes: number;
   mostBytes: number;
+  reserveBytes: number;
   isShort: boolean;
 } {
   const { blocks, bavail, bsize } = fs.statfsSync(directory ?? SHARED_MEMORY);
@@ -27,6 +28,7 @@ export function roomIn(directory: string | null): {
   return {
     totalBytes: totalBytes || Infinity,
     mostBytes: totalBytes - 2 * reserve || Infinity,
+    reserveBytes: reserve,
     isShort: bavail * bsize < reserve,
   };
 }

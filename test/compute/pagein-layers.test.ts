@@ -8,8 +8,21 @@ import { fileURLToPath } from 'node:url';
 import { circles } from '../helpers/imports.js';
 
 const LIBRARY = fileURLToPath(new URL('../../src/compute/pagein/library', import.meta.url));
+const POOL_READER = '../../../engine/pages/pool/reader';
 /** From the top; "." has layers.h. */
-const LAYERS = ['activator', 'calls', 'sleep', 'wal', 'files', 'cache', 'pool', 'agent', 'base', '.'];
+const LAYERS = [
+  'activator',
+  'calls',
+  'sleep',
+  'wal',
+  'files',
+  'cache',
+  'pool',
+  'agent',
+  'base',
+  '.',
+  POOL_READER,
+];
 
 interface Symbols {
   readonly used: string[];

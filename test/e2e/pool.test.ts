@@ -4,6 +4,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { statusText } from '../../src/cli/output/status-text.js';
+import { assertPoolChecked } from '../../src/engine/pages/pool/check.js';
 import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
@@ -12,7 +13,12 @@ import { withEnvironment } from '../helpers/storage-settings.js';
 
 const ROWS = 20_000;
 const DIGEST = `select md5(string_agg(id || ':' || n, ',' order by id)) as digest from t`;
-const SETTINGS = { shared_buffers: '2MB', autovacuum: 'off', max_parallel_workers_per_gather: '0' };
+const SETTINGS = {
+  allow_in_place_tablespaces: 'on',
+  shared_buffers: '2MB',
+  autovacuum: 'off',
+  max_parallel_workers_per_gather: '0',
+};
 
 describe('e2e: the page pool', function () {
   this.timeout(240_000);
@@ -80,6 +86,7 @@ describe('e2e: the page pool', function () {
     await second.sql('checkpoint');
     const added = (second.bytesOnDisk() - onDisk) / 8192;
     assert.ok(added < blocks / 2, `${added} of ${blocks} blocks went to the disk of the branch`);
+    assert.ok(assertPoolChecked(differences).droppedWrites > 0);
     assert.equal(await digest(first), before);
     await first.stop();
     assert.match(
@@ -117,6 +124,50 @@ describe('e2e: the page pool', function () {
     );
     assert.equal(await digest(branch), await digest(cluster));
     assert.equal(await hits(branch), 0);
+    await branch.stop();
+  });
+
+  it('keeps the rows of a database that is copied or moved to the files of an earlier one', async () => {
+    await cluster.sql('create database fixture template postgres');
+    await cluster.sql('create table small as select generate_series(1, 50) id', 'fixture');
+    await cluster.sql('vacuum small', 'fixture');
+    await cluster.sql('create database copied template fixture oid 50000');
+    await cluster.sql('create database moved template fixture');
+    await cluster.sql(`create tablespace other location ''`);
+    const counts = async (of: TestCluster): Promise<unknown[]> => {
+      const found = [];
+      for (const database of ['copied', 'moved'])
+        found.push(
+          (await of.sql('select count(*) from t; select count(*)::int from small', database))[0]!['count'],
+        );
+      return found;
+    };
+    // The first brings the pages into the pool.
+    const filling = await cluster.branch('filling');
+    await counts(filling);
+    await filling.stop();
+    const branch = await cluster.branch('copying');
+    await counts(branch);
+    await branch.sql('drop database copied');
+    await branch.sql('create database copied template fixture oid 50000');
+    for (const space of ['other', 'pg_default'])
+      await branch.sql(`alter database moved set tablespace ${space}`);
+    assert.deepEqual(await counts(branch), [50, 50]);
+    await branch.stop();
+    for (const name of ['fixture', 'copied', 'moved']) await cluster.sql(`drop database ${name}`);
+  });
+
+  it('does not give back the earlier page of a block that was changed and then evicted', async () => {
+    const cacheBytes = 4 * 1024 ** 2;
+    const branch = await withEnvironment({ AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes }) }, () =>
+      cluster.branch('evicting'),
+    );
+    await digest(branch);
+    await mostAreHits(branch);
+    // This changes every page of the table, which is larger than the disk.
+    await branch.sql('delete from t where id % 10 = 0; checkpoint');
+    await eventually('changed blocks are evicted', () => branch.bytesOnDisk() <= cacheBytes);
+    assert.deepEqual(await branch.sql('select count(*)::int from t'), [{ count: ROWS * 0.9 }]);
     await branch.stop();
   });
 
@@ -192,6 +243,12 @@ describe('e2e: the page pool', function () {
     assert.match((await configure('--size', '1GB', '--pool-dir', open)).stderr, /with mode 0711/);
     assert.match((await configure('--size', '1GB', '--fabric-host', '0.0.0.0')).stderr, /one address/);
     assert.match((await configure('--fabric-host', '127.0.0.1:7480')).stderr, /without a port/);
+    fs.chmodSync(open, 0o700);
+    const warned = /account cannot read the pool until .* has mode 0711/.test(
+      (await configure('--pool-dir', open)).stderr,
+    );
+    assert.equal(warned, process.geteuid!() === 0);
+    await configure('--pool-dir', path.join(scratch, 'pool'));
     // The settings cannot be written while this is in the way.
     const draft = path.join(cluster.layout.root, 'pool.json.new');
     fs.mkdirSync(draft);

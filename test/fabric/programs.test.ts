@@ -24,7 +24,7 @@ const ALL = PAGES.map((_, block) => block);
 const eventually = (failure: string, check: () => boolean): Promise<unknown> =>
   until(async () => check(), { failure, timeoutMs: 40_000 });
 
-/** The request of remote.h. */
+/** The request of requests.h. */
 function request(blocks: readonly number[], at: number): Buffer {
   const names = blocks.flatMap((block) => [
     NAME.space,
@@ -172,6 +172,27 @@ describe('the programs for remote memory', function () {
     process.kill(fabricChildren(process.pid, 'serve')[0]!, 'SIGKILL');
     await eventually('no new server', () => server.listening?.secret.equals(secret) === false);
     assert.deepEqual(await answer([1]), [1]);
+  });
+
+  it('serve a file without holes, from a read-only mapping, and only if it leaves the reserve free', async () => {
+    const file = path.join(dir, 'pool');
+    const { size, blocks } = fs.fstatSync(pool.fd);
+    assert.ok(blocks * 512 >= size);
+    const maps = fs.readFileSync(`/proc/${fabricChildren(process.pid, 'serve')[0]}/maps`, 'utf8').split('\n');
+    assert.deepEqual(
+      maps.filter((line) => line.endsWith(file)).map((line) => line.split(' ')[1]),
+      ['r--s'],
+    );
+
+    const sparse = path.join(dir, 'sparse');
+    fs.writeFileSync(sparse, '');
+    fs.truncateSync(sparse, size);
+    const options = { provider: 'tcp', host: '127.0.0.1', port: 0, file: sparse, dir, log };
+    const failing = new FabricServer({ ...options, reserveBytes: Number.MAX_SAFE_INTEGER });
+    await eventually('no reason', () => logged.includes('no room for the whole pool')).finally(() =>
+      failing.close(),
+    );
+    assert.equal(fs.statSync(sparse).blocks, 0);
   });
 
   it('say why they cannot serve', async () => {

@@ -19,6 +19,7 @@ export const OP = {
   group: 8,
   missed: 9,
   check: 10,
+  dropped: 11,
 } as const;
 export const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4, named: 5 } as const;
 
@@ -147,7 +148,7 @@ export class AgentConnection {
         bytes.readUInt32LE(at) !== REQUEST_MAGIC ||
         bytes[at + 4] !== VERSION ||
         op < OP.fetch ||
-        op > OP.check ||
+        op > OP.dropped ||
         nameBytes > NAME_BYTES_MAX ||
         contentBytes > CONTENT_BYTES_MAX
       ) {

@@ -25,6 +25,8 @@ const run = promisify(execFile);
 
 /** The file by which the source directory is recognized. */
 const LANDMARK = 'layers.h';
+/** The pool's format, which the fabric program shares; relative to the source directory. */
+const POOL_READER = '../../../engine/pages/pool/reader';
 const FLAGS = ['-O2', '-Wall', '-Wextra'];
 /** Where the package has the files that were compiled when it was built. */
 const PREBUILT_DIR = 'dist/pagein';
@@ -194,10 +196,14 @@ async function prebuiltName(sourceDir: string): Promise<string> {
   return `pagein-${process.platform}-${process.arch}-${await sourceHash(sourceDir, '')}.so`;
 }
 
-/** Lists the C files and headers, as paths below `sourceDir`, always in the same order. */
+/** Lists the C files and headers, as paths relative to `sourceDir`, always in the same order. */
 async function sourceFiles(sourceDir: string): Promise<string[]> {
-  const names = await fs.readdir(sourceDir, { recursive: true });
-  return names.filter((name) => /^\w[\w/-]*\.[ch]$/.test(name)).sort();
+  const list = async (dir: string): Promise<string[]> =>
+    (await fs.readdir(path.join(sourceDir, dir), { recursive: true }))
+      .filter((name) => /^\w[\w/-]*\.[ch]$/.test(name))
+      .map((name) => path.join(dir, name))
+      .sort();
+  return [...(await list('.')), ...(await list(POOL_READER))];
 }
 
 async function sourceHash(sourceDir: string, compiler: string): Promise<string> {

@@ -165,11 +165,11 @@ export class PageAgent {
   }
 
   get counters(): PageAgentCounters {
-    const { hits: poolHits = 0, misses: poolMisses = 0 } = this.options.pool ?? {};
+    const { pool } = this.options;
     return {
       connections: this.connections.size,
-      poolHits,
-      poolMisses,
+      poolHits: pool?.names.hits ?? 0,
+      poolMisses: pool?.misses ?? 0,
       ...this.options.remote?.counters,
       ...this.own,
       ...this.readAhead.counters,
@@ -185,7 +185,7 @@ export class PageAgent {
   /** To be called when the source has moved on to newer pages. */
   forget(): void {
     this.readAhead.forget();
-    this.options.pool?.forget();
+    this.options.pool?.names.forget();
   }
 
   /** To be called when blocks have been evicted. */
@@ -217,7 +217,7 @@ export class PageAgent {
   /** Stops listening and ends all connections; requests under way are not answered. May be repeated. */
   async close(): Promise<void> {
     for (const connection of this.connections) connection.destroy();
-    this.options.pool?.close();
+    this.options.pool?.names.close();
     this.forget();
     if (this.server.listening) await new Promise<void>((resolve) => this.server.close(() => resolve()));
     await this.options.remote?.close();
@@ -241,6 +241,7 @@ export class PageAgent {
         this.own.blocksServed += request.count;
         this.options.pool?.served(name, request.count);
       } else if (request.op === OP.check) parts = await this.check(request);
+      else if (request.op === OP.dropped) parts = this.dropped(request);
       else if (request.op === OP.directory) parts = await this.makeDirectory(request);
       else if (request.op === OP.copied) parts = this.copied(request);
       else if (request.op === OP.putFile) parts = await this.putFile(request);
@@ -311,6 +312,11 @@ export class PageAgent {
     const count = Math.floor(content.length / BLCKSZ);
     checkRange({ name, first, count });
     this.options.pool?.check(name, first, content, await this.fetchChecked(name, first, count));
+    return [];
+  }
+
+  private dropped({ name, first, count }: Request): Buffer[] {
+    this.options.pool?.checkDropped(name, first, count === 0);
     return [];
   }
 

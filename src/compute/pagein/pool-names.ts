@@ -1,7 +1,7 @@
 /**
  * The page agent's part in reading the pool. When PostgreSQL misses a block, it asks a storage node for the names of
- * that region's pages, and leaves them in a file for the page-in library (PROTOCOL.md). Names are valid for as long
- * as blocks that were read ahead are.
+ * that region's pages, and leaves them in the NameFile. This class decides when that is worth it, which
+ * affects only speed.
  */
 import fs from 'node:fs';
 import path from 'node:path';
@@ -9,29 +9,19 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
-import { differenceReporter } from '../../engine/pages/pool/check.js';
-import { PACKED_NAMES_BYTES, REGION_BLOCKS } from '../../engine/pages/pool/names.js';
+import { PoolCheck } from '../../engine/pages/pool/check.js';
+import { REGION_BLOCKS } from '../../engine/pages/pool/names.js';
 import { PoolFile } from '../../engine/pages/pool/pool-file.js';
 import { isPoolable } from '../../engine/pages/pooled-pages.js';
-import { crc32c } from '../../engine/wal/crc32c.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { NamedRegion } from '../../net/storage-client.js';
+import { reachableBy } from '../postgres/account.js';
 import type { FileOwner } from './files.js';
+import { NameFile, RECORDS } from './name-file.js';
 import { parseDataPath } from './page-path.js';
 import type { RemotePools } from './remote-pools.js';
 import { LatelyAsked } from './sweeper.js';
 
-const HITS_AT = 0;
-const PATH_AT = 8;
-const IN_USE_AT = 8190;
-const SHORT_AT = 8191;
-const RECORDS_AT = 8192;
-const RECORDS = 8192;
-const NAMES_AT = 128;
-const RECORD_BYTES = NAMES_AT + PACKED_NAMES_BYTES;
-const REL_AT = 44;
-const KEEPS_HITS = 1;
-const CHECKS_HITS = 2;
 /** A reader waits this long for names. They are still used if they come later. */
 const WAIT_MS = 500;
 /** A node whose pool is out of reach, or that has failed to answer, is not asked for so long. */
@@ -84,59 +74,34 @@ interface NamedFile {
 export class PoolNames {
   /** Blocks that could have come from a pool, and came from the agent. */
   misses = 0;
-  private fd: number | null;
+  readonly names: NameFile;
+  /** The era of `names` that the next three fields describe. */
+  private era = 0;
   private readonly files = new Map<string, NamedFile>();
   private regionCount = 0;
+  private keepsHits = false;
   private readonly pausedUntilMs = new Map<string, number>();
-  private readonly onDifference = differenceReporter();
+  private readonly checked = PoolCheck.fromEnvironment();
   private passed: LatelyAsked | null = null;
   /** The pool on this host that the library can open. */
   private localId: Buffer | null = null;
   private hasPool = false;
-  private knownHits = 0;
-  /** Counts the calls of forget(). */
-  private era = 0;
-  private hasRecords = false;
-  private keepsHits = false;
+  private hasWarned = false;
   /** The last question has turned a miss into a hit, so the next region's first miss is worth one. */
   private isWarm = false;
 
   /** Call it before PostgreSQL starts. Throws the file system's errors. */
   constructor(private readonly options: PoolNamesOptions) {
-    const file = path.join(options.mapsDir, 'pool');
-    fs.writeFileSync(file, Buffer.alloc(RECORDS_AT), { mode: 0o600 });
-    if (options.owner) fs.chownSync(file, options.owner.uid, options.owner.gid);
-    this.fd = fs.openSync(file, 'r+');
+    this.names = new NameFile(options.mapsDir, options.owner);
+    if (this.checked) this.names.set('isChecked');
     if (options.remote) options.remote.onConnected = (nodeId) => this.askSoon(nodeId);
-  }
-
-  /** Blocks that PostgreSQL has read from a pool. */
-  get hits(): number {
-    const count = Buffer.alloc(8);
-    if (this.fd !== null) fs.readSync(this.fd, count, 0, count.length, HITS_AT);
-    return (this.knownHits = Math.max(this.knownHits, Number(count.readBigUInt64LE(0))));
-  }
-
-  close(): void {
-    if (this.fd === null) return;
-    void this.hits;
-    fs.closeSync(this.fd);
-    this.fd = null;
-  }
-
-  /** Removes all names. If it throws, no changed block may be evicted. */
-  forget(): void {
-    this.era++;
-    this.files.clear();
-    this.regionCount = 0;
-    if (this.hasRecords && this.fd !== null) fs.ftruncateSync(this.fd, RECORDS_AT);
-    this.hasRecords = this.keepsHits = false;
   }
 
   /** Tells it that the disk is short of space, so that hits are no longer written there. */
   spareDisk(): void {
-    if (this.fd !== null) fs.writeSync(this.fd, Buffer.of(1), 0, 1, SHORT_AT);
-    if (this.keepsHits) this.forget();
+    this.names.set('isDiskShort');
+    this.followNames();
+    if (this.keepsHits) this.names.forget();
   }
 
   /**
@@ -146,7 +111,8 @@ export class PoolNames {
   missed(file: string, first: number, isScan: boolean): Promise<boolean> | null {
     const contents = parseDataPath(file);
     if (contents.kind !== 'relation' || !isPoolable(contents.rel, contents.fork)) return null;
-    if (this.regionCount >= RECORDS) this.forget();
+    if (this.regionCount >= RECORDS) this.names.forget();
+    this.followNames();
     const named = this.files.get(file) ?? { regions: new Map<number, Region>(), isShared: false };
     this.files.set(file, named);
     const number = Math.floor(first / REGION_BLOCKS);
@@ -186,9 +152,30 @@ export class PoolNames {
     for (let at = 0; at < stored.length; at += BLCKSZ) {
       if (pooled.compare(stored, at, at + BLCKSZ, at, at + BLCKSZ) === 0) continue;
       const what = `block ${first + at / BLCKSZ} of ${file} for ${this.options.mapsDir}`;
-      this.onDifference?.(what);
-      throw new DbError('COMPUTE_AGENT_REQUEST', `the pool has a wrong ${what}`);
+      this.fail(`the pool has a wrong ${what}`);
     }
+    this.checked?.count('hits', stored.length / BLCKSZ);
+  }
+
+  /** Records the library's check of a write that it was about to drop. Throws COMPUTE_AGENT_REQUEST unless `isRight`. */
+  checkDropped(file: string, block: number, isRight: boolean): void {
+    if (!isRight)
+      this.fail(`dropping the write of block ${block} of ${file} for ${this.options.mapsDir} would lose it`);
+    this.checked?.count('droppedWrites', 1);
+  }
+
+  private fail(difference: string): never {
+    this.checked?.differs(difference);
+    throw new DbError('COMPUTE_AGENT_REQUEST', difference);
+  }
+
+  /** Starts afresh if the names have been forgotten. */
+  private followNames(): void {
+    if (this.era === this.names.era) return;
+    this.era = this.names.era;
+    this.files.clear();
+    this.regionCount = 0;
+    this.keepsHits = false;
   }
 
   private async ask(
@@ -209,12 +196,14 @@ export class PoolNames {
       let pauseMs = FAILED_MS;
       try {
         const answer = await namer.name(rel, segmentStart + first, lsn);
-        if (era !== this.era) pauseMs = 0;
-        if (era !== this.era || this.fd === null) return false;
-        const source = answer && this.sourceOf(answer, nodeId);
+        const source = answer && (await this.sourceOf(answer, nodeId));
+        if (era !== this.names.era) {
+          pauseMs = 0;
+          return false;
+        }
         pauseMs = source !== null ? 0 : options.remote?.isWanted(nodeId) ? FAILED_MS : NO_POOL_MS;
         if (answer && source !== null)
-          return this.take(answer, source, { file, rel, segmentStart, first, isScan });
+          return this.take(answer, source, { era, file, rel, segmentStart, first, isScan });
       } catch (err) {
         options.log.debug({ err: errorMessage(err), nodeId }, 'a storage node did not name pages');
       } finally {
@@ -233,14 +222,15 @@ export class PoolNames {
   }
 
   /** The number by which the library finds the answer's pool: 0 for this host's. Null if it is out of reach. */
-  private sourceOf(answer: NamedRegion, nodeId: string): number | null {
+  private async sourceOf(answer: NamedRegion, nodeId: string): Promise<number | null> {
     const { remote } = this.options;
-    if (!remote?.isAlways && (this.localId?.equals(answer.poolId) || this.openToLibrary(answer))) return 0;
+    if (!remote?.isAlways && (this.localId?.equals(answer.poolId) || (await this.openToLibrary(answer))))
+      return 0;
     return remote?.sourceOf(nodeId, answer.isServed, this.localId !== null) ?? null;
   }
 
   /** False if that pool is not on this host, or not this account's. */
-  private openToLibrary({ path: file, poolId }: NamedRegion): boolean {
+  private async openToLibrary({ path: file, poolId }: NamedRegion): Promise<boolean> {
     let fd: number;
     try {
       fd = fs.openSync(file, fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW | fs.constants.O_NONBLOCK);
@@ -253,8 +243,9 @@ export class PoolNames {
       if (owner) {
         fs.fchownSync(fd, -1, owner.gid);
         fs.fchmodSync(fd, 0o640);
+        if (!(await this.isInReach(file, owner))) return false;
       }
-      fs.writeSync(this.fd!, `${file}\0`, PATH_AT);
+      this.names.setPath(file);
       this.localId = Buffer.from(poolId);
       return true;
     } finally {
@@ -262,41 +253,47 @@ export class PoolNames {
     }
   }
 
+  private async isInReach(file: string, owner: FileOwner): Promise<boolean> {
+    if (await reachableBy(owner, file)) return true;
+    if (!this.hasWarned)
+      this.options.log.warn(
+        `PostgreSQL cannot read the page pool, because its account cannot pass through "${path.dirname(file)}" or a directory above it; give them mode 0711`,
+      );
+    this.hasWarned = true;
+    return false;
+  }
+
   /** Gives the library the names, unless that would slow a scan. Returns whether the missed block is in the pool. */
   private take(
     answer: NamedRegion,
     source: number,
-    miss: { file: string; rel: RelFileLocator; segmentStart: number; first: number; isScan: boolean },
+    miss: {
+      era: number;
+      file: string;
+      rel: RelFileLocator;
+      segmentStart: number;
+      first: number;
+      isScan: boolean;
+    },
   ): boolean {
-    const { file, rel, first, isScan } = miss;
+    const { file, first, isScan } = miss;
     const number = Math.floor(first / REGION_BLOCKS);
     const named = this.files.get(file)!;
     const region = named.regions.get(number)!;
     const isSparse = answer.pooled < answer.blocks * DENSE_SHARE;
     const isShared = answer.inherited > answer.blocks / 2;
     named.isShared = isShared && source === 0;
-    if (!this.hasPool) fs.writeSync(this.fd!, Buffer.of(1), 0, 1, IN_USE_AT);
+    if (!this.hasPool) this.names.set('isInUse');
     this.hasPool = true;
     this.isWarm = answer.isPooled && !(isScan && isSparse);
-    if ((isScan && isSparse) || answer.names.length !== PACKED_NAMES_BYTES) return false;
+    if (isScan && isSparse) return false;
     // The volume's own pages also go to the disk, which a warm start keeps.
     const keeps = !named.isShared && this.options.keeps(file, number * REGION_BLOCKS, answer.blocks);
-    const record = Buffer.alloc(RECORD_BYTES);
-    record.writeUInt32LE(source, 4);
-    answer.poolId.copy(record, 8, 0, 8);
-    const flags = (keeps ? KEEPS_HITS : 0) | (this.onDifference ? CHECKS_HITS : 0);
-    const firstBlock = miss.segmentStart + number * REGION_BLOCKS;
-    const words = [answer.sets, flags, rel.spcOid, rel.dbOid, rel.relNumber, firstBlock, number];
-    words.forEach((word, i) => record.writeUInt32LE(word, 16 + 4 * i));
-    record.write(file, REL_AT, NAMES_AT - REL_AT - 1, 'latin1');
-    answer.names.copy(record, NAMES_AT);
-    record.writeUInt32LE(crc32c(record.subarray(4)), 0);
-    this.hasRecords = true;
+    if (!this.names.add({ ...miss, region: number, source, keepsHits: keeps, answer })) return false;
     this.keepsHits ||= keeps;
     region.isSparse = isSparse;
     // With these names the library also finds pages that come into the pool later.
     if (source === 0) region.left = region.gap = Math.max(region.gap, GAP_NAMED);
-    fs.writeSync(this.fd!, record, 0, RECORD_BYTES, recordAt(file, number));
     return answer.isPooled;
   }
 
@@ -307,16 +304,12 @@ export class PoolNames {
       region.isSparse = false;
       region.left = 1;
       try {
-        fs.writeSync(this.fd!, Buffer.alloc(NAMES_AT), 0, NAMES_AT, recordAt(file, number));
+        this.names.remove(file, number);
       } catch (err) {
         this.options.log.debug({ err: errorMessage(err) }, 'could not remove the names of pages');
       }
     }
   }
-}
-
-function recordAt(file: string, region: number): number {
-  return RECORDS_AT + ((crc32c(Buffer.from(file, 'latin1')) + region) % RECORDS) * RECORD_BYTES;
 }
 
 /** Resolves to false if `answer` takes longer. */

@@ -49,7 +49,7 @@ export function otherGroups({ name }: RunAs, file = '/etc/group'): number[] {
  * Whether an account that owns nothing here may read `file`: search permission on each directory above it,
  * read on the file.
  */
-export async function reachableBy(account: RunAs, file: string): Promise<boolean> {
+export async function reachableBy(account: Pick<RunAs, 'uid' | 'gid'>, file: string): Promise<boolean> {
   const may = (st: { mode: number; uid: number; gid: number }, bit: number): boolean => {
     if (st.uid === account.uid) return (st.mode & (bit << 6)) !== 0;
     if (st.gid === account.gid) return (st.mode & (bit << 3)) !== 0;

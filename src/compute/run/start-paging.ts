@@ -102,7 +102,7 @@ export async function startAgent(
     log,
   };
   const pool = config.switches.pagePool ? await onDisk(context, () => new PoolNames(poolOptions)) : null;
-  onFailure(() => pool?.close());
+  onFailure(() => pool?.names.close());
   const refusals = new RefusalLog(log, 'page request');
   const agent = new PageAgent(source, {
     socketPath: dirs.agentSocket,

@@ -105,7 +105,7 @@ export class PooledPages {
     const run = { rel, first, names: this.names.of(rel, first, count, at) };
     const hits = this.attempt(() => file.read(run, out));
     if (hits === null) return store.readPages(rel, fork, first, count, at, out, isTimeUp);
-    const claimed = pool.onDifference && Buffer.from(out.subarray(0, count * BLCKSZ));
+    const claimed = pool.checked && Buffer.from(out.subarray(0, count * BLCKSZ));
     const versions: Lsn[] = [];
     const has = claimed ? [] : hits;
     const done = store.readPages(rel, fork, first, count, at, out, isTimeUp, { has, versions });
@@ -114,7 +114,9 @@ export class PooledPages {
       const page = out.subarray(index * BLCKSZ, (index + 1) * BLCKSZ);
       if (!hits[index]) built.push(toPool(index, page, versions[index]!, run.names[index]!));
       else if (claimed && claimed.compare(page, 0, BLCKSZ, index * BLCKSZ, (index + 1) * BLCKSZ) !== 0)
-        pool.onDifference(`block ${first + index} of ${rel.dbOid}/${rel.relNumber} at ${formatLsn(at)}`);
+        pool.checked.differs(
+          `the pool has a wrong block ${first + index} of ${rel.dbOid}/${rel.relNumber} at ${formatLsn(at)}`,
+        );
     }
     counters.pageCacheHits += done - built.length;
     // A scan of a large relation would push out everything else, and its own beginning too.

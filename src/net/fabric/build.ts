@@ -10,11 +10,7 @@ import { packageRoot } from '../../engine/package-root.js';
 
 const run = promisify(execFile);
 
-const PROGRAM_DIR = 'src/net/fabric/program';
-/** The files of the page-in library that are part of the program too. */
-const SHARED = ['layers.h', 'base/layouts.h', 'pool/format.h', 'pool/format.c', 'pool/remote.h'].map(
-  (file) => `src/compute/pagein/library/${file}`,
-);
+const SOURCE_DIRS = ['src/net/fabric/program', 'src/engine/pages/pool/reader'];
 const PREBUILT_DIR = 'dist/fabric';
 
 /**
@@ -50,10 +46,9 @@ function compilerCommand(): string[] {
 
 /** The program's name has a hash of the sources. */
 async function findSources(): Promise<{ sources: string[]; name: string }> {
-  const own = (await fs.readdir(path.join(packageRoot(), PROGRAM_DIR))).sort();
-  const files = [...own.map((file) => `${PROGRAM_DIR}/${file}`), ...SHARED].map((file) =>
-    path.join(packageRoot(), file),
-  );
+  const files: string[] = [];
+  for (const dir of SOURCE_DIRS.map((one) => path.join(packageRoot(), one)))
+    files.push(...(await fs.readdir(dir)).sort().map((file) => path.join(dir, file)));
   const hash = createHash('sha256');
   for (const file of files) hash.update(await fs.readFile(file));
   const name = `fabric-${process.platform}-${process.arch}-${hash.digest('hex').slice(0, 16)}`;

@@ -1,6 +1,8 @@
 /** A storage node's side of remote memory: keeps a server running for its pool's file. */
 import { randomBytes } from 'node:crypto';
+import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
+import { DbError } from '../../engine/errors.js';
 import { usableFabric } from './build.js';
 import { keepTrying, runFabric, SECRET_BYTES } from './process.js';
 
@@ -18,7 +20,10 @@ export interface ServerOptions {
   readonly host: string;
   /** 0 = any free port. */
   readonly port: number;
+  /** The server allocates all of it. */
   readonly file: string;
+  /** It does not start if that would leave less free in the file system. */
+  readonly reserveBytes?: number;
   /** The program is compiled into this directory if necessary. */
   readonly dir: string;
   readonly log: Logger;
@@ -43,8 +48,10 @@ export class FabricServer {
   private async run(): Promise<void> {
     const { provider, host, port, file, dir, log } = this.options;
     const secret = randomBytes(SECRET_BYTES);
+    const program = await usableFabric(dir);
+    await assertRoom(file, this.options.reserveBytes ?? 0);
     await runFabric({
-      program: await usableFabric(dir),
+      program,
       args: ['serve', provider, host, port, file],
       secret,
       signal: this.stopping.signal,
@@ -58,4 +65,15 @@ export class FabricServer {
       },
     }).finally(() => (this.listening = null));
   }
+}
+
+async function assertRoom(file: string, reserveBytes: number): Promise<void> {
+  const [{ size, blocks }, system] = await Promise.all([fs.stat(file), fs.statfs(file)]);
+  const holeBytes = size - blocks * 512;
+  // A tmpfs without a limit has no blocks.
+  if (holeBytes <= 0 || system.blocks === 0 || system.bavail * system.bsize - holeBytes >= reserveBytes)
+    return;
+  throw new DbError('FABRIC_FAILED', 'the file system has no room for the whole pool', {
+    hint: 'Free some space there, or choose a smaller pool with: aurora storage pool --size SIZE',
+  });
 }

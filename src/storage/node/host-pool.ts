@@ -11,7 +11,7 @@ import type { Logger } from 'pino';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
 import { ownRelease } from '../../engine/package-root.js';
-import { differenceReporter } from '../../engine/pages/pool/check.js';
+import { PoolCheck } from '../../engine/pages/pool/check.js';
 import type { Pool } from '../../engine/pages/pool/names.js';
 import { PoolFile, setsFor } from '../../engine/pages/pool/pool-file.js';
 import type { StorageConfig } from '../config.js';
@@ -48,7 +48,7 @@ export class HostPool implements Pool {
   /** Only members of the cluster can work the name out, and other accounts cannot list the directory. */
   readonly path: string;
   readonly isKept: boolean;
-  readonly onDifference = differenceReporter();
+  readonly checked = PoolCheck.fromEnvironment();
   hasRoom = true;
   /** Called when this node has begun to use another file, or none. */
   onReplaced: (() => void) | null = null;
@@ -83,6 +83,11 @@ export class HostPool implements Pool {
   /** Eight bytes; null while there is no file. */
   get id(): Buffer | null {
     return this.current?.id ?? null;
+  }
+
+  /** The space that it leaves free in its file system. */
+  get reserveBytes(): number {
+    return this.attempt(() => roomIn(this.config.pool.directory).reserveBytes) ?? 0;
   }
 
   /** The memory that the pool takes now, and the most that it will take. */

@@ -69,6 +69,7 @@ export class ServedPool {
         host: host || config.host,
         port,
         file: pool.path,
+        reserveBytes: pool.reserveBytes,
         dir,
         log,
       });

@@ -25,6 +25,8 @@
  *   base/    The C library's own functions, paths, and PostgreSQL's symbols and layouts. It knows nothing of
  *            storage.
  *
+ * Below all of them is the format of the pool, in src/engine/pages/pool/reader.
+ *
  * activator/ is not part of the library. It is a separate program, which holds a sleeping compute's port.
  *
  * The definitions below are shared by all layers.

@@ -1,7 +1,8 @@
 /** The pool as a page store sees it, and the names by which readers find pages there. */
 import { writeLsn, type Lsn } from '../../lsn.js';
 import type { RelFileLocator } from '../../wal/types.js';
-import type { PageName, PoolFile } from './pool-file.js';
+import type { PoolCheck } from './check.js';
+import type { PoolFile, WantedVersion } from './pool-file.js';
 
 /** A compute asks for the names of this many blocks at once, from a multiple of it on. */
 export const REGION_BLOCKS = 512;
@@ -21,7 +22,7 @@ export interface Pool {
   /** Whether the file can outlast this process. */
   readonly isKept: boolean;
   /** If set, every hit is compared with the page that is built, and a difference is reported here. */
-  readonly onDifference: ((what: string) => void) | null;
+  readonly checked: Pick<PoolCheck, 'differs'> | null;
   /** Told how many pages were written. */
   added(pages: number): void;
   /** Gives up all pages, because some may be wrong. */
@@ -36,7 +37,7 @@ export interface PoolOptions {
 }
 
 /** `depth`: 0 for the volume's own space, 1 for its parent's, and so on. */
-export interface StoredName extends PageName {
+export interface StoredName extends WantedVersion {
   readonly depth: number;
 }
 

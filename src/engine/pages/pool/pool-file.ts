@@ -1,6 +1,6 @@
 /**
  * The file of a page pool. Several processes write it without a lock, and any of them may die at any moment, so
- * only checksums are believed. src/compute/pagein/library/pool/format.h has the layout, and the reader in C.
+ * only checksums are believed. reader/format.h has the layout, and the reader in C.
  */
 import { randomBytes } from 'node:crypto';
 import { ftruncateSync, readSync, writeSync, writevSync } from 'node:fs';
@@ -31,7 +31,7 @@ const UNMARKED = 1;
 const VERSIONS_MAX = 2;
 
 /** The page that a reader needs is the one that its block had in `space` at every LSN from `since` to `at`. */
-export interface PageName {
+export interface WantedVersion {
   /** Eight bytes that stand for a volume. */
   readonly space: Buffer;
   readonly since: Lsn;
@@ -42,7 +42,7 @@ export interface PageName {
 export interface NamedRun {
   readonly rel: RelFileLocator;
   readonly first: number;
-  readonly names: readonly PageName[];
+  readonly names: readonly WantedVersion[];
 }
 
 /** A page that its block has had from an LSN until its name's `at`. */
@@ -254,7 +254,7 @@ export class PoolFile {
     return NONE;
   }
 
-  private isHit(entry: number, { since, at }: PageName): boolean {
+  private isHit(entry: number, { since, at }: WantedVersion): boolean {
     return this.lsn(entry + AT.from) <= at && this.lsn(entry + AT.to) >= since;
   }
 

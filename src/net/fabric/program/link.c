@@ -8,7 +8,7 @@
 
 #define CONNECT_MS 5000
 /* Small, because an ordinary account may lock only 8 MiB. */
-#define BUFFER_BYTES (32 * BLOCK_SIZE)
+#define BUFFER_BYTES (32 * POOL_BLOCK)
 /* A sleep ends up to this much too late. */
 #define SLEEP_ERROR_US 100
 
@@ -43,16 +43,19 @@ static void connect_link(struct link *link, struct fi_info *info, const uint8_t 
     memcpy(&link->region, event.entry.data, sizeof link->region);
 }
 
-/* Waits until at least one read is complete, and returns how many are. */
-static int await_reads(struct link *link, int64_t deadline_us)
+/*
+ * Waits until at least one read is complete, and returns how many are. If none is `pending`, it only lets the
+ * provider make progress.
+ */
+static int await_reads(struct link *link, int pending, int64_t deadline_us)
 {
     struct fi_cq_entry entries[READS_MAX];
     for (;;) {
         /* After the deadline it still looks once, because the delay may have been this process's own. */
         int64_t left_us = deadline_us - now_us();
-        ssize_t count = left_us > 0 ? fi_cq_sread(link->domain.completions, entries, READS_MAX, NULL,
-                                                  (int) (left_us / 1000) + 1)
-                                    : fi_cq_read(link->domain.completions, entries, READS_MAX);
+        ssize_t count = left_us > 0 && pending > 0 ? fi_cq_sread(link->domain.completions, entries, READS_MAX,
+                                                                 NULL, (int) (left_us / 1000) + 1)
+                                                   : fi_cq_read(link->domain.completions, entries, READS_MAX);
         if (count > 0) return (int) count;
         if (count == -FI_EAVAIL) {
             struct fi_cq_err_entry error = {0};
@@ -61,6 +64,7 @@ static int await_reads(struct link *link, int64_t deadline_us)
         }
         if (count != -FI_EAGAIN && count != -FI_EINTR && count != -FI_ETIMEDOUT) must(count, "read");
         if (left_us <= 0) die("no answer within %d ms", link->timing.timeout_ms);
+        if (pending == 0) return 0;
     }
 }
 
@@ -92,10 +96,10 @@ static void read_batch(struct link *link, const struct pool_extent *extents, int
                                      .rma_iov_count = length};
         ssize_t result;
         while ((result = fi_readmsg(link->endpoint, &message, FI_COMPLETION)) == -FI_EAGAIN)
-            pending -= await_reads(link, deadline_us);
+            pending -= await_reads(link, pending, deadline_us);
         must(result, "read");
     }
-    while (pending > 0) pending -= await_reads(link, deadline_us);
+    while (pending > 0) pending -= await_reads(link, pending, deadline_us);
     at = link->buffer;
     for (int i = 0; i < count; at += extents[i++].size) memcpy(extents[i].into, at, extents[i].size);
 }
@@ -126,7 +130,7 @@ static bool read_extents(void *context, const struct pool_extent *extents, int c
 struct pool_source open_link(struct fi_info *info, const uint8_t *secret, struct timing timing)
 {
     struct link *link = malloc(sizeof *link);
-    char *buffer = aligned_alloc(BLOCK_SIZE, BUFFER_BYTES);
+    char *buffer = aligned_alloc(POOL_BLOCK, BUFFER_BYTES);
     if (!link || !buffer) die("out of memory");
     *link = (struct link){.domain = open_domain(info), .timing = {CONNECT_MS, 0}, .buffer = buffer};
     link->extents_max = info->tx_attr->rma_iov_limit > 1 ? (int) info->tx_attr->rma_iov_limit : 1;

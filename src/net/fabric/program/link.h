@@ -2,7 +2,7 @@
 #ifndef OPENAURORA_FABRIC_LINK_H
 #define OPENAURORA_FABRIC_LINK_H
 
-#include "../../../compute/pagein/library/pool/format.h"
+#include "../../../engine/pages/pool/reader/format.h"
 #include "fabric.h"
 
 struct timing {

@@ -15,7 +15,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "../../../compute/pagein/library/pool/remote.h"
+#include "../../../engine/pages/pool/reader/requests.h"
 
 /* Each has a connection, and answers one request at a time. */
 #define THREADS 4
@@ -46,13 +46,13 @@ static bool answer(int session, const struct pool_source *source, char *pages)
     struct remote_request request;
     struct remote_reply reply = {0};
     ssize_t size = recv(session, &request, sizeof request, MSG_DONTWAIT);
-    if (size < (ssize_t) remote_request_size(1) || request.count > RUN_MAX ||
+    if (size < (ssize_t) remote_request_size(1) || request.count > POOL_RUN ||
         (size_t) size != remote_request_size(request.count))
         return false;
     char *into = request.wants_pages ? pages : NULL;
     uint32_t found = pool_read(source, request.names, request.count, into, reply.found);
     if (into) count(request.count, found);
-    struct iovec parts[1 + RUN_MAX] = {{&reply, sizeof reply}};
+    struct iovec parts[1 + POOL_RUN] = {{&reply, sizeof reply}};
     size_t length = remote_pages(&reply, request.count, into, parts + 1), total = 0;
     for (size_t i = 0; i <= length; i++) total += parts[i].iov_len;
     return writev(session, parts, (int) length + 1) == (ssize_t) total;
@@ -60,7 +60,7 @@ static bool answer(int session, const struct pool_source *source, char *pages)
 
 static void *work(void *source)
 {
-    char *pages = malloc(RUN_MAX * BLOCK_SIZE);
+    char *pages = malloc(POOL_RUN * POOL_BLOCK);
     if (!pages) die("out of memory");
     for (;;) {
         struct epoll_event event;

@@ -1,6 +1,6 @@
 /*
  * The compute's side: looks pages up in one node's pool for the processes of PostgreSQL, which ask over a
- * unix socket (remote.h in the page-in library). They get only checked pages whose names they know, and never
+ * unix socket (the pool's requests.h). They get only checked pages whose names they know, and never
  * the secret.
  */
 #ifndef OPENAURORA_FABRIC_READER_H

@@ -7,6 +7,8 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -21,6 +23,19 @@ struct server {
     const uint8_t *secret;
 };
 
+/*
+ * Registered memory must be backed (FI_MR_ALLOCATED). Otherwise a peer that reads a hole would allocate it,
+ * or raise SIGBUS in a full file system. The daemon has checked that there is room.
+ */
+static void fill_holes(const char *file)
+{
+    struct stat status;
+    int fd = open(file, O_RDWR);
+    if (fd < 0 || fstat(fd, &status) < 0) die("could not open \"%s\": %m", file);
+    if ((errno = posix_fallocate(fd, 0, status.st_size)) != 0) die("could not allocate \"%s\": %m", file);
+    close(fd);
+}
+
 static void *map_file(const char *file, bool is_writable, size_t *size)
 {
     struct stat status;
@@ -33,18 +48,22 @@ static void *map_file(const char *file, bool is_writable, size_t *size)
     return memory;
 }
 
-/* Peers may only read. If possible the mapping is read-only too. */
+/*
+ * Peers may only read. The access flags say so, and the mapping is read-only too, which holds whatever a
+ * provider makes of those flags.
+ */
 static struct region register_file(const struct domain *domain, const struct fi_info *info, const char *file)
 {
     struct fid_mr *registered;
     size_t size;
     void *memory = map_file(file, false, &size);
     int result = register_memory(domain, info, memory, size, FI_REMOTE_READ, &registered);
-    /* Linux before 6.2 pins only writable mappings for an RDMA card. */
-    if (result == -EFAULT) {
+    /* Linux before 6.2 pins only writable mappings for an RDMA card. The card then enforces the flags. */
+    if (result == -EFAULT && strcmp(info->fabric_attr->prov_name, "verbs") == 0) {
         munmap(memory, size);
         memory = map_file(file, true, &size);
         result = register_memory(domain, info, memory, size, FI_REMOTE_READ, &registered);
+        if (mprotect(memory, size, PROT_READ) < 0) die("could not protect \"%s\": %m", file);
     }
     if (result < 0)
         die("could not register \"%s\": %s; verbs must lock all of it in memory (ulimit -l), and cannot on "
@@ -93,7 +112,10 @@ static void handle_events(struct server *server)
         if (size == -FI_EAVAIL) {
             struct fi_eq_err_entry error = {0};
             must(fi_eq_readerr(server->domain.events, &error, 0), "read an error");
-            if (error.fid && error.fid->fclass == FI_CLASS_EP) fi_close(error.fid);
+            /* An error of anything but one connection, such as the listener, needs a new server. */
+            if (!error.fid || error.fid->fclass != FI_CLASS_EP)
+                die("could not listen: %s", fi_strerror(error.err));
+            fi_close(error.fid);
             continue;
         }
         must(size, "read an event");
@@ -110,6 +132,13 @@ static void make_progress(struct fid_cq *completions)
     if (fi_cq_read(completions, &entry, 1) == -FI_EAVAIL) fi_cq_readerr(completions, &error, 0);
 }
 
+static bool may_wait(const struct domain *domain, struct fid *queue)
+{
+    int result = fi_trywait(domain->fabric, &queue, 1);
+    if (result != -FI_EAGAIN) must(result, "prepare to wait");
+    return result == 0;
+}
+
 static int port_of(struct fid_pep *listener)
 {
     struct sockaddr_in6 name; /* its port is where that of an IPv4 address is */
@@ -120,7 +149,10 @@ static int port_of(struct fid_pep *listener)
 
 void serve(struct address address, const uint8_t *secret, const char *file)
 {
+    /* libfabric's cache of registrations ignores their access flags: it registers everything as writable. */
+    if (setenv("FI_MR_CACHE_MAX_COUNT", "0", 1) < 0) die("could not turn off libfabric's cache: %m");
     struct fi_info *info = find_provider(address, true);
+    fill_holes(file);
     struct server server = {.domain = open_domain(info), .secret = secret};
     struct domain *domain = &server.domain;
     server.region = register_file(domain, info, file);
@@ -133,12 +165,13 @@ void serve(struct address address, const uint8_t *secret, const char *file)
     must(fi_control(completions, FI_GETWAIT, &waits[2].fd), "wait for completions");
     signal(SIGALRM, on_stall);
     printf("ready %d\n", port_of(server.listener));
-    for (bool has_events = true; !waits[0].revents; has_events = waits[1].revents) {
-        if (has_events) do
-                handle_events(&server);
-            while (fi_trywait(domain->fabric, &events, 1) == -FI_EAGAIN);
+    for (bool has_events = true; !waits[0].revents;) {
+        if (has_events) handle_events(&server);
         make_progress(domain->completions);
-        bool is_busy = fi_trywait(domain->fabric, &completions, 1) == -FI_EAGAIN;
+        /* It may block only right after fi_trywait() has allowed that for both queues. */
+        has_events = !may_wait(domain, events);
+        bool is_busy = has_events || !may_wait(domain, completions);
         if (poll(waits, 3, is_busy ? 0 : -1) < 0 && errno != EINTR) die("could not wait: %m");
+        has_events = has_events || waits[1].revents;
     }
 }

@@ -27,7 +27,8 @@ enum {
     OP_SEGMENT = 7,
     OP_GROUP = 8,
     OP_MISSED = 9,
-    OP_CHECK = 10
+    OP_CHECK = 10,
+    OP_DROPPED = 11
 };
 enum { FLAG_PASS = 1 };
 enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4, STATUS_NAMED = 5 };
@@ -322,6 +323,12 @@ int agent_check(const char *rel, uint32_t first, uint32_t count, const char *poo
 {
     struct request req = make_request(OP_CHECK, rel, first, count * BLOCK_SIZE);
     return call(&req, rel, pooled, agent_deadline(), why, why_size);
+}
+
+int agent_dropped(const char *rel, uint32_t block, bool is_right, char *why, size_t why_size)
+{
+    struct request req = make_request(OP_DROPPED, rel, block, !is_right);
+    return call(&req, rel, NULL, agent_deadline(), why, why_size);
 }
 
 char *agent_fetch_group(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms)

@@ -47,6 +47,9 @@ char *agent_fetch_or_name(const char *rel, uint32_t first, uint32_t count, int64
 int agent_check(const char *rel, uint32_t first, uint32_t count, const char *pooled, char *why,
                 size_t why_size);
 
+/* Reports the check of a write that was to be dropped. Otherwise like agent_check(). */
+int agent_dropped(const char *rel, uint32_t block, bool is_right, char *why, size_t why_size);
+
 /*
  * Like agent_fetch(), for blocks of which only one is needed. NULL if the cache has no space for them, or any
  * cannot be read now; the caller then fetches that block alone.

@@ -377,16 +377,41 @@ static int write_vectors(int fd, const struct iovec *iov, int count, off_t offse
     return 0;
 }
 
+/*
+ * The checked mode: whether a read would return this page, except for its hints, if its write were dropped.
+ * The agent is told the result. False also if storage cannot be asked now.
+ */
+static bool is_drop_right(const struct tracked *t, int fd, struct range r, const char *page)
+{
+    char why[512];
+    int lock_fd = lock_blocks(t, fd, r);
+    if (lock_fd < 0) return false;
+    bool keep, is_known = state_of(t, r.first) == REMOTE, is_right = false;
+    agent_lock();
+    if (is_known && r.first < length_of(t, fd)) {
+        char *stored = agent_fetch(t->rel, r.first, 1, agent_deadline(), &keep, why, sizeof why);
+        is_known = stored && apply_fixups(lock_fd, r, (uint8_t *) stored);
+        is_right = is_known && hints_alone_differ(page, stored);
+    }
+    if (is_known && agent_dropped(t->rel, r.first, is_right, why, sizeof why) < 0)
+        complain("%s: block %u: %s", t->rel, r.first, why);
+    agent_unlock();
+    return unlock(lock_fd, is_right);
+}
+
 ssize_t write_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     size_t size = total_size(iov, count);
     struct range r = blocks_of(t, offset, size);
     if (r.first == r.end) return real.pwritev(fd, iov, count, offset);
-    if (count == 1 && size == BLOCK_SIZE && offset % BLOCK_SIZE == 0 && hints_drop(t, r.first, iov->iov_base))
+    /* If this write extends the file, no other process does meanwhile: PostgreSQL has a lock for that. */
+    uint32_t length = length_of(t, fd);
+    if (count == 1 && size == BLOCK_SIZE && offset % BLOCK_SIZE == 0 &&
+        hints_drop(t, length, r.first, iov->iov_base) &&
+        (!pool_is_checked() || is_drop_right(t, fd, r, iov->iov_base)))
         return BLOCK_SIZE;
     int64_t deadline_ms = agent_deadline();
-    /* No other process extends the file meanwhile, because PostgreSQL has a lock for that. */
-    struct range changed = with_marks_ahead(t, r, length_of(t, fd));
+    struct range changed = with_marks_ahead(t, r, length);
     int lock_fd = lock_blocks(t, fd, changed);
     if (lock_fd == LOCK_DROPPED) return real.pwritev(fd, iov, count, offset);
     if (lock_fd < 0) return -1;

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "../../../../engine/pages/pool/reader/format.h"
 #include "../cache/page-rule.h"
-#include "../pool/format.h"
 #include "../pool/pool.h"
 
 #define PLACES (1u << 17)
@@ -54,9 +54,18 @@ void hints_note(const struct tracked *t, struct range run, const char *pages)
     }
 }
 
-bool hints_drop(const struct tracked *t, uint32_t block, const char *page)
+bool hints_alone_differ(const char *page, const char *other)
 {
-    if (!notes || state_of(t, block) != REMOTE) return false;
+    uint8_t copies[2][BLOCK_SIZE];
+    memcpy(copies[0], page, BLOCK_SIZE);
+    memcpy(copies[1], other, BLOCK_SIZE);
+    return clear_heap_hints(copies[0]) && clear_heap_hints(copies[1]) &&
+           memcmp(copies[0], copies[1], BLOCK_SIZE) == 0;
+}
+
+bool hints_drop(const struct tracked *t, uint32_t length, uint32_t block, const char *page)
+{
+    if (!notes || block >= length || state_of(t, block) != REMOTE) return false;
     uint32_t file = file_of(t);
     uint64_t *place = &notes[(file + block) % PLACES], noted = __atomic_load_n(place, __ATOMIC_RELAXED);
     if (noted <= WAS_DROPPED || (noted & ~(uint64_t) WAS_DROPPED) != note_of(file, block, page)) return false;

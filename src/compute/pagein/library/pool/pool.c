@@ -9,16 +9,17 @@
 
 #include "../agent/agent.h"
 #include "../base/real.h"
-#include "format.h"
 #include "remote.h"
+
+_Static_assert(POOL_BLOCK == BLOCK_SIZE && POOL_RUN == RUN_MAX, "a run is read from the pool at once");
 
 #define REGION_BLOCKS 512
 #define RECORDS 8192
 #define SPACES_MAX 8
 #define DEPTH_SHIFT 56
 /* The offsets in MAPS/pool. */
-enum { HITS_AT = 0, PATH_AT = 8, IN_USE_AT = 8190, SHORT_AT = 8191, RECORDS_AT = 8192 };
-enum { KEEPS_HITS = 1, CHECKS_HITS = 2 };
+enum { HITS_AT = 0, PATH_AT = 8, CHECKED_AT = 8189, IN_USE_AT = 8190, SHORT_AT = 8191, RECORDS_AT = 8192 };
+enum { KEEPS_HITS = 1 };
 /* The count of hits in the file is at most this old while there are hits. */
 #define REPORT_MS 20
 
@@ -40,9 +41,10 @@ struct record {
     char rel[84];
     struct packed_names names;
 };
-_Static_assert(sizeof(struct record) == 4352, "written by pool-names.ts");
+_Static_assert(sizeof(struct record) == 4352, "written by name-file.ts");
 
 static int names_fd = -1;
+static char is_checked;
 /* Shared by the server's processes. A mapping of the file could raise SIGBUS on a full disk. */
 static uint64_t *hits;
 static int64_t report_at_ms;
@@ -66,8 +68,11 @@ bool pool_configure(const char *maps)
     if (shared == MAP_FAILED) return false;
     hits = shared;
     names_fd = real.open(path, O_RDWR | O_CLOEXEC);
+    if (names_fd >= 0 && real.pread(names_fd, &is_checked, 1, CHECKED_AT) != 1) is_checked = 0;
     return names_fd >= 0;
 }
+
+bool pool_is_checked(void) { return is_checked; }
 
 /* The agent never clears such a byte. */
 static bool is_set(char *known, off_t at)
@@ -150,7 +155,7 @@ static uint32_t look_up(const char *rel, uint32_t first, uint32_t count, char *i
     static struct pool_name names[RUN_MAX];
     uint32_t total = 0;
     memset(found, 0, count * sizeof *found);
-    flags = KEEPS_HITS | CHECKS_HITS;
+    flags = KEEPS_HITS;
     for (uint32_t done = 0, n; done < count; done += n) {
         uint32_t within = (first + done) % REGION_BLOCKS;
         n = count - done < REGION_BLOCKS - within ? count - done : REGION_BLOCKS - within;
@@ -197,8 +202,7 @@ char *pool_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadli
     struct range missing;
     for (bool may_name = true;; may_name = false) {
         uint32_t pooled = look_up(rel, first, count, pages);
-        if (pooled > 0 && (flags & CHECKS_HITS) && !are_hits_right(rel, first, count, why, why_size))
-            return NULL;
+        if (pooled > 0 && is_checked && !are_hits_right(rel, first, count, why, why_size)) return NULL;
         /* One request costs less than two, so hits between misses are fetched too. */
         missing = (struct range){0, count};
         while (missing.first < missing.end && found[missing.first]) missing.first++;

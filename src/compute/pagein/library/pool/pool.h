@@ -16,6 +16,8 @@
  * agent. */
 bool pool_configure(const char *maps);
 
+/* Whether hits and dropped writes are compared with storage, for tests. */
+bool pool_is_checked(void);
 /* Whether a storage node has offered a pool in this run. */
 bool pool_is_in_use(void);
 /* Whether blocks have been evicted from the disk in this run. */

@@ -70,8 +70,8 @@ static uint32_t set_of(struct pool_key key, uint32_t sets)
 
 static uint64_t page_offset(uint32_t sets, uint32_t set, uint32_t way)
 {
-    uint64_t directory_blocks = ((uint64_t) sets * SET_BYTES + BLOCK_SIZE - 1) / BLOCK_SIZE;
-    return (1 + directory_blocks + (uint64_t) way * sets + set) * BLOCK_SIZE;
+    uint64_t directory_blocks = ((uint64_t) sets * SET_BYTES + POOL_BLOCK - 1) / POOL_BLOCK;
+    return (1 + directory_blocks + (uint64_t) way * sets + set) * POOL_BLOCK;
 }
 
 static bool is_hit(const struct pool_entry *entry, const struct pool_name *name)
@@ -106,8 +106,8 @@ static bool read_with_guess(const struct pool_source *source, const struct pool_
     struct pool_entry entries[POOL_WAYS];
     uint32_t set = set_of(name->key, source->sets), way = 0;
     bool guesses = source->guess->trust > TRUST_MAX / 2;
-    struct pool_extent extents[] = {{BLOCK_SIZE + (uint64_t) set * SET_BYTES, SET_BYTES, entries},
-                                    {page_offset(source->sets, set, source->guess->way), BLOCK_SIZE, page}};
+    struct pool_extent extents[] = {{POOL_BLOCK + (uint64_t) set * SET_BYTES, SET_BYTES, entries},
+                                    {page_offset(source->sets, set, source->guess->way), POOL_BLOCK, page}};
     if (!source->read(source->context, extents, guesses ? 2 : 1)) return false;
     while (way < POOL_WAYS && !is_hit(&entries[way], name)) way++;
     bool has_page = guesses && way == source->guess->way;
@@ -115,22 +115,22 @@ static bool read_with_guess(const struct pool_source *source, const struct pool_
     if (way == POOL_WAYS) return false;
     extents[1].offset = page_offset(source->sets, set, way);
     return (has_page || source->read(source->context, &extents[1], 1)) &&
-           pool_crc(page, BLOCK_SIZE) == entries[way].page_crc;
+           pool_crc(page, POOL_BLOCK) == entries[way].page_crc;
 }
 
 uint32_t pool_read(const struct pool_source *source, const struct pool_name *names, uint32_t count,
                    char *pages, bool *found)
 {
-    struct pool_entry entries[RUN_MAX][POOL_WAYS];
-    struct pool_extent extents[RUN_MAX];
-    uint32_t sets[RUN_MAX], crcs[RUN_MAX], hits = 0;
+    struct pool_entry entries[POOL_RUN][POOL_WAYS];
+    struct pool_extent extents[POOL_RUN];
+    uint32_t sets[POOL_RUN], crcs[POOL_RUN], hits = 0;
     int length = 0;
     memset(found, 0, count * sizeof *found);
     if (source->sets == 0 || count == 0) return 0;
     if (source->guess && count == 1 && pages) return *found = read_with_guess(source, names, pages);
     for (uint32_t i = 0; i < count; i++) {
         sets[i] = set_of(names[i].key, source->sets);
-        struct pool_extent extent = {BLOCK_SIZE + (uint64_t) sets[i] * SET_BYTES, SET_BYTES, entries[i]};
+        struct pool_extent extent = {POOL_BLOCK + (uint64_t) sets[i] * SET_BYTES, SET_BYTES, entries[i]};
         length = add_extent(extents, length, extent);
     }
     if (!source->read(source->context, extents, length)) return 0;
@@ -142,14 +142,14 @@ uint32_t pool_read(const struct pool_source *source, const struct pool_name *nam
             hits++;
             if (!pages) continue;
             crcs[i] = entries[i][way].page_crc;
-            struct pool_extent extent = {page_offset(source->sets, sets[i], way), BLOCK_SIZE,
-                                         pages + (size_t) i * BLOCK_SIZE};
+            struct pool_extent extent = {page_offset(source->sets, sets[i], way), POOL_BLOCK,
+                                         pages + (size_t) i * POOL_BLOCK};
             length = add_extent(extents, length, extent);
         }
     if (length == 0) return hits;
     bool is_read = source->read(source->context, extents, length);
     for (uint32_t i = 0; i < count; i++) {
-        if (!found[i] || (is_read && pool_crc(pages + (size_t) i * BLOCK_SIZE, BLOCK_SIZE) == crcs[i]))
+        if (!found[i] || (is_read && pool_crc(pages + (size_t) i * POOL_BLOCK, POOL_BLOCK) == crcs[i]))
             continue;
         found[i] = false;
         hits--;

@@ -6,24 +6,22 @@
  *   directory   `sets` times POOL_WAYS entries, up to a multiple of a block
  *   pages       POOL_WAYS times `sets` pages, so that those of one way in adjacent sets are adjacent
  *
- * A reader takes no lock and believes only checksums, so the file may hold any bytes. This unit needs nothing
- * else of the library, and other programs may link it.
+ * A reader takes no lock and believes only checksums, so the file may hold any bytes. The page-in library and
+ * the fabric program both link this unit.
  */
-#ifndef OPENAURORA_PAGEIN_POOL_FORMAT_H
-#define OPENAURORA_PAGEIN_POOL_FORMAT_H
+#ifndef OPENAURORA_POOL_FORMAT_H
+#define OPENAURORA_POOL_FORMAT_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-
-#include "../base/layouts.h"
-#include "../layers.h"
 
 #pragma GCC visibility push(hidden)
 
 #define POOL_MAGIC 0x4c50414fu /* "OAPL" */
 #define POOL_VERSION 1
 #define POOL_WAYS 8
+#define POOL_BLOCK 8192
 /* This many blocks, from a multiple of it on, lie in consecutive sets. */
 #define POOL_RUN 128
 
@@ -72,7 +70,7 @@ struct pool_guess {
     uint32_t way, trust;
 };
 
-/* A way to a pool file. `read` fills 1 to RUN_MAX independent extents, and returns false if it could not. */
+/* A way to a pool file. `read` fills 1 to POOL_RUN independent extents, and returns false if it could not. */
 struct pool_source {
     uint32_t sets;
     bool (*read)(void *context, const struct pool_extent *extents, int count);
@@ -83,8 +81,8 @@ struct pool_source {
 uint32_t pool_crc(const void *bytes, size_t size);
 
 /*
- * Looks for `count` (1..RUN_MAX) pages, with at most two calls of source->read. Sets found[i], and returns
- * how many there are. Page i goes to pages + i * BLOCK_SIZE; the others there are undefined. Without `pages`
+ * Looks for `count` (1..POOL_RUN) pages, with at most two calls of source->read. Sets found[i], and returns
+ * how many there are. Page i goes to pages + i * POOL_BLOCK; the others there are undefined. Without `pages`
  * it only consults the directory.
  */
 uint32_t pool_read(const struct pool_source *source, const struct pool_name *names, uint32_t count,
