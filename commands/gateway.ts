@@ -168,7 +168,9 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
   };
 
   async run(): Promise<void> {
-    const { flags } = await this.parse(Gateway);
+    const { flags, raw } = await this.parse(Gateway);
+    if (flags['sql-port'] === undefined && workerRestarts() === null)
+      this.warnOfIgnored(raw, ['sql-pool-size', 'sql-max-size'], 'without --sql-port');
     if (workerRestarts() === null && isRestartOn()) {
       const warn = (line: string): void => this.printNotice(timed(`warning: ${line}`));
       const dir = flags.join === undefined ? this.requireCluster(flags.pgdata) : null;

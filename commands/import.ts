@@ -54,7 +54,9 @@ while pages are read, and are off in the new cluster: storage nodes have their o
   static override enableJsonFlag = true;
 
   async run(): Promise<CreatedCluster | ImportSurvey> {
-    const { args, flags } = await this.parse(Import);
+    const { args, flags, raw } = await this.parse(Import);
+    const ofCluster = Object.keys(newClusterFlags).filter((name) => !['pg-bindir', 'run-as'].includes(name));
+    if (flags.check) this.warnOfIgnored(raw, [...ofCluster, 'username'], 'with --check');
     if (flags.check)
       return this.check(args.pgdata, (postgresMajor) =>
         findPostgres({ postgresMajor, bindir: flags['pg-bindir'], user: flags['run-as'] }),

@@ -115,6 +115,8 @@ Unencrypted backups do not contain the files that settings refer to, such as key
         hint: 'The previous states of branches are branches themselves: aurora branch list',
       });
     if (args.url === undefined) {
+      const ofBackups = ['target-time', 'target-lsn', 'target', 'base', 'other-host'];
+      this.warnOfIgnored(raw, [...Object.keys(newClusterFlags), ...ofBackups], 'without the URL of backups');
       const cluster = this.cluster(flags.pgdata);
       if (flags.to === undefined) return this.keptStates(cluster, flags['give-up']);
       const inPlace = { timeoutMs: flags.timeout * 1000, progress: (line: string) => this.log(line) };
@@ -142,6 +144,11 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     const { volume } = archive.catalog;
     const history = await archive.mainHistory();
     if (!target) {
+      this.warnOfIgnored(
+        raw,
+        [...Object.keys(newClusterFlags), 'base', 'other-host'],
+        'without -D or a target',
+      );
       const survey = await archive.list();
       const { volumeId } = volume;
       const { postgresMajor } = majorOf(volume);

@@ -4,6 +4,9 @@ import { clusterFlag } from '../src/cli/command.js';
 import { statusText } from '../src/cli/output/status-text.js';
 import type { ClusterReport } from '../src/cluster/status/status.js';
 import { isDbError } from '../src/engine/errors.js';
+import { defaultServer } from '../src/cluster/default-server.js';
+import { shellWord } from '../src/cluster/shell-word.js';
+import type { DefaultServer } from '../src/pgwire/client/options.js';
 
 /** pg_ctl status: 0 running, 3 not running, 4 no accessible data directory. */
 const EXIT_NOT_RUNNING = 3;
@@ -17,6 +20,7 @@ export default class Status extends ClusterCommand {
   static override examples = [
     '<%= config.bin %> status -D ./aurora-data',
     '<%= config.bin %> status -D ./aurora-data --json',
+    'eval "$(<%= config.bin %> status -D ./aurora-data --env)"',
   ];
   static override enableJsonFlag = true;
   static override flags = {
@@ -26,6 +30,10 @@ export default class Status extends ClusterCommand {
         'exit with status 1 when a copy is missing, commits are not possible, a page cannot be read, backups are failing, or following is interrupted',
     }),
     dsn: Flags.boolean({ description: 'print only the connection string' }),
+    env: Flags.boolean({
+      description: "print only the shell command that points PostgreSQL's programs at this host's compute",
+      exclusive: ['dsn', 'json'],
+    }),
     to: Flags.option({
       options: ['writer', 'reader', 'any'] as const,
       default: 'writer',
@@ -36,16 +44,18 @@ export default class Status extends ClusterCommand {
   };
 
   async run(): Promise<ClusterReport> {
-    const { flags } = await this.parse(Status);
+    const { flags, raw } = await this.parse(Status);
+    if (!flags.dsn) this.warnOfIgnored(raw, ['to'], 'without --dsn');
     let report: ClusterReport;
     try {
-      report = await this.cluster(flags.pgdata).status({ cacheHits: !flags.dsn });
+      report = await this.cluster(flags.pgdata).status({ cacheHits: !flags.dsn && !flags.env });
     } catch (err) {
       if (isDbError(err, 'CLUSTER_MISSING') || isDbError(err, 'CLUSTER_DENIED'))
         this.failureStatus = EXIT_NO_CLUSTER;
       throw err;
     }
-    this.log(flags.dsn ? report.endpoints[flags.to] : statusText(report));
+    if (flags.env) this.log(exportLine(defaultServer(flags.pgdata)!));
+    else this.log(flags.dsn ? report.endpoints[flags.to] : statusText(report));
     const isWell =
       report.cannotCommit === null &&
       report.missingCopies.length === 0 &&
@@ -58,4 +68,8 @@ export default class Status extends ClusterCommand {
     process.exitCode = !report.running ? EXIT_NOT_RUNNING : flags.check && !isWell ? EXIT_CHECK_FAILED : 0;
     return report;
   }
+}
+
+function exportLine({ host, port, user }: DefaultServer): string {
+  return `export PGHOST=${shellWord(host)} PGPORT=${port} PGUSER=${shellWord(user)}`;
 }

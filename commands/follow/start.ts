@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
@@ -8,6 +9,7 @@ import { clusterOptions, newClusterFlags } from '../../src/cli/flags/new-cluster
 import type { Following } from '../../src/cluster/manager/follow.js';
 import { MAJORS_TEXT } from '../../src/engine/majors.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
 
 export default class FollowStart extends ClusterCommand {
   static override summary = 'Copy a running PostgreSQL server, and follow its WAL.';
@@ -50,9 +52,17 @@ In a cluster that follows, it replaces the URL or the password, or continues aft
   static override enableJsonFlag = true;
 
   async run(): Promise<Following> {
-    const { args, flags } = await this.parse(FollowStart);
+    const { args, flags, raw } = await this.parse(FollowStart);
     const root = this.requireCluster(flags.pgdata);
     const say = this.printer(flags);
+    const ofCopy = [
+      ...Object.keys(newClusterFlags),
+      'checkpoint',
+      'max-rate',
+      'source-secret',
+      'ignore-collations',
+    ];
+    if (existsSync(clusterLayout(root).manifest)) this.warnOfIgnored(raw, ofCopy, 'in a cluster that exists');
     const following = await this.cluster(root).follow.start(args.url, {
       ...sourceOptions(args.url),
       ...clusterOptions(root, flags, say),

@@ -7,12 +7,13 @@ import { givenTls } from '../../src/cli/flags/new-cluster-flags.js';
 import { addressOf, volumeFlags, walDirFlag } from '../../src/cli/flags/storage-flags.js';
 import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
+import { addressText } from '../../src/net/routes.js';
 
 export default class StorageStart extends ClusterCommand {
   static override summary = 'Start storage nodes of a cluster, or a standalone node on another host.';
   static override description = `With a cluster's directory, starts the node ID, or all nodes that are not running.
 
-With --join, starts a standalone node in its own directory (-D). It gets the list of members from the nodes that it joins, follows them, and becomes a member with "aurora storage add ID --address ADDR:PORT". The directory remembers these options, so -D is enough for later starts.`;
+With --join, starts a standalone node in its own directory (-D). It gets the list of members from the nodes that it joins, follows them, and becomes a member with "aurora storage add ID --address ADDR:PORT". The directory remembers these options, so -D is enough for later starts, and a later --join changes only those that are given.`;
   static override examples = [
     '<%= config.bin %> storage start 2 -D ./aurora-data',
     '<%= config.bin %> storage start -D ./node4 --node 4 --join 10.0.0.1:5431,10.0.0.2:5431 --listen 10.0.0.4:5440 --secret-file ./secret --volume 0d5f...',
@@ -64,21 +65,26 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
     const walDir = flags['wal-dir'];
     const standalone = new StandaloneNode(dir, { handleSignals: true });
     if (flags.join !== undefined) {
-      const needed = (name: 'listen' | 'secret-file' | 'volume' | 'node'): string => {
-        const value = flags[name];
+      const kept = await standalone.options();
+      const needed = (
+        name: 'listen' | 'secret-file' | 'volume' | 'node',
+        before: string | undefined,
+      ): string => {
+        const value = flags[name] ?? before;
         if (value !== undefined) return value;
         throw new DbError('USAGE_JOIN', `--join needs --${name}, too`);
       };
-      const { host, port } = addressOf(needed('listen'));
+      const listen = needed('listen', kept && addressText(kept));
+      // An address that only repeated --listen follows it.
+      const advertised = kept && kept.advertise !== addressText(kept) ? kept.advertise : listen;
       const node = {
-        volumeId: needed('volume'),
-        nodeId: needed('node'),
-        host,
-        port,
-        advertise: flags.advertise ?? needed('listen'),
+        volumeId: needed('volume', kept?.volumeId),
+        nodeId: needed('node', kept?.nodeId),
+        ...addressOf(listen),
+        advertise: flags.advertise ?? advertised,
         join: flags.join.split(','),
-        secretFile: path.resolve(needed('secret-file')),
-        tls: givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']),
+        secretFile: path.resolve(needed('secret-file', kept?.secretFile)),
+        tls: givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']) ?? kept?.tls ?? null,
       };
       const { pid } = await standalone.join(node, { timeoutMs, walDir });
       say(`storage node started (PID: ${pid})`);

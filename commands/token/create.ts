@@ -38,5 +38,9 @@ Without --storage or --compute the host gets both: a storage node with a copy of
       ttlMs: flags.ttl * 1000,
     });
     this.log(`aurora join ${token}`);
+    if (process.stdout.isTTY)
+      this.printNotice(
+        'Save this line in a file on the other host, and run there: aurora join --token-file FILE -D DIR',
+      );
   }
 }

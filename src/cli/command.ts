@@ -194,6 +194,13 @@ export abstract class AuroraCommand extends Command {
     process.stderr.write(`${this.forBranch(line)}\n`);
   }
 
+  /** Warns of each of these flags that is on the command line. `raw` is from parse(). */
+  protected warnOfIgnored(raw: Interfaces.ParserOutput['raw'], names: readonly string[], why: string): void {
+    for (const name of names)
+      if (raw.some((token) => token.type === 'flag' && token.flag === name))
+        this.printNotice(`warning: --${name} has no effect ${why}`);
+  }
+
   /** For a client command that has failed: says how to name the cluster, if the user has tried -D. */
   protected hintAtHome(args: readonly string[]): void {
     const hint = directoryHint(this.id!, args);

@@ -7,7 +7,7 @@ import { errnoWords, failureMessage } from '../engine/errors.js';
 import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
 import { proposal } from './hints/proposal.js';
-import { checkEnvironment } from './inputs/environment.js';
+import { checkDaemonSettings, checkEnvironment } from './inputs/environment.js';
 import { printWarning } from './inputs/warning.js';
 
 /** Commands that run the PostgreSQL program of the same name (postgres-program.ts). */
@@ -27,6 +27,7 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   process.on('uncaughtException', exitOn);
   const args = asOclif(argv);
   checkEnvironment(process.env, args[0] === 'serve').forEach(printWarning);
+  (await checkDaemonSettings(process.env)).forEach(printWarning);
   await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args });
 }
 

@@ -1,12 +1,11 @@
 /** The compute daemon's configuration file: its fields, defaults and checks. */
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { DEFAULT_FAILOVER_TIMES } from '../engine/computes/policy.js';
 import { computeSwitches, COMPUTE_SWITCHES, type ComputeSwitches } from '../engine/lab/switches.js';
 import { COMPUTE_ROLES, type ComputeRole } from '../engine/computes/types.js';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { majorOf, UNRECORDED_MAJOR } from '../engine/majors.js';
-import { environmentSettings } from '../net/daemon/environment.js';
+import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
 import { isRoutes, routed, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
 import { requireTls, tlsFilesOf, type TlsFiles } from '../net/tls.js';
@@ -15,6 +14,7 @@ import { MAX_SOCKET_DIR } from './dirs.js';
 import type { StorageNodeEndpoint } from './nodes/links.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { timerMs } from '../engine/timers.js';
+import { readUserText } from '../engine/user-file.js';
 
 /** Limits of back-pressure; see shipping/back-pressure.ts. */
 export interface BackPressureOptions {
@@ -209,6 +209,28 @@ const DEFAULTS = {
   switches: COMPUTE_SWITCHES,
 };
 
+const GROUPS = ['failover', 'backPressure', 'quorum'];
+
+/** Lists the names that are no settings of a compute. They are not refused, because another release may have written them. */
+export function unknownComputeSettings(given: object): string[] {
+  const known: Record<keyof ComputeConfig, unknown> = {
+    ...DEFAULTS,
+    ...{
+      volumeId: '',
+      name: '',
+      dir: '',
+      socketDir: '',
+      port: 0,
+      secretFile: '',
+      storage: [],
+      superuser: '',
+    },
+    failover: DEFAULT_FAILOVER,
+    quorum: { voters: 0, write: 0, read: 0 },
+  };
+  return unknownSettings(given, known, GROUPS);
+}
+
 /**
  * Reads and checks the file. For experiments, AURORA_COMPUTE_SETTINGS (a JSON object) overrides its fields.
  * Throws USAGE_CONFIG, naming the file and the field.
@@ -216,7 +238,7 @@ const DEFAULTS = {
 export function loadComputeConfig(file: string): ComputeConfig {
   let raw: unknown;
   try {
-    raw = JSON.parse(readFileSync(file, 'utf8'));
+    raw = JSON.parse(readUserText(file));
   } catch (cause) {
     throw new DbError('USAGE_CONFIG', `cannot read the configuration ${file}: ${errorMessage(cause)}`, {
       cause,
@@ -228,8 +250,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
   const config = {
     ...DEFAULTS,
     ...warmStartDefaults(),
-    ...raw,
-    ...environmentSettings('AURORA_COMPUTE_SETTINGS'),
+    ...overlaid(raw, environmentSettings('AURORA_COMPUTE_SETTINGS'), [...GROUPS, 'settings', 'switches']),
   } as ComputeConfig;
   config.backPressure = { ...DEFAULTS.backPressure, ...config.backPressure };
   config.failover = { ...DEFAULT_FAILOVER, ...config.failover };

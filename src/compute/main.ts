@@ -12,7 +12,7 @@ import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js
 import { SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
 import { recordUnwanted } from '../net/daemon/wanted-file.js';
-import { loadComputeConfig, type ComputeConfig } from './config.js';
+import { loadComputeConfig, unknownComputeSettings, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
 import { endRemovals } from './dirs.js';
 import type { PointInTimeDaemon } from './point-in-time-daemon.js';
@@ -36,6 +36,7 @@ export async function run(args: readonly string[]): Promise<number> {
     writeOwnPid();
     const config = activator.resumed(loadComputeConfig(configFile));
     log.level = config.logLevel;
+    for (const name of unknownComputeSettings(config)) log.warn(`unknown setting "${name}" has no effect`);
     const start = async (config: ComputeConfig): Promise<ComputeDaemon | PointInTimeDaemon> =>
       config.past === null
         ? (await import('./daemon.js')).ComputeDaemon.create(config, log, activator)

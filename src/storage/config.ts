@@ -1,18 +1,18 @@
 /** The storage node's configuration file: its fields, defaults and checks. */
-import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { formatLsn, parseLsn } from '../engine/lsn.js';
 import { storageSwitches, STORAGE_SWITCHES, type StorageSwitches } from '../engine/lab/switches.js';
 import type { PageStoreOptions } from '../engine/pages/types.js';
-import { environmentSettings } from '../net/daemon/environment.js';
+import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
 import { PAGES_MAX } from '../net/messages.js';
 import { isRoutes, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
 import { requireTls, tlsFilesOf, type TlsFiles } from '../net/tls.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { timerMs } from '../engine/timers.js';
+import { readUserText } from '../engine/user-file.js';
 
 export interface PeerConfig {
   id: string;
@@ -513,7 +513,7 @@ export function redoVerifySetting(configured: boolean | undefined): boolean {
 export function loadStorageConfig(file: string): StorageConfig {
   let input: StorageConfigInput;
   try {
-    input = JSON.parse(readFileSync(file, 'utf8')) as StorageConfigInput;
+    input = JSON.parse(readUserText(file)) as StorageConfigInput;
   } catch (cause) {
     throw new DbError(
       'USAGE_CONFIG',
@@ -521,15 +521,42 @@ export function loadStorageConfig(file: string): StorageConfig {
       { cause },
     );
   }
-  return storageConfig(
-    {
-      ...input,
-      pool: { ...input.pool, ...poolEnvironment() },
-      fabric: { ...input.fabric, ...fabricEnvironment() },
-      ...environmentSettings('AURORA_STORAGE_SETTINGS'),
-    },
-    path.dirname(path.resolve(file)),
-  );
+  const withPool = overlaid(input, { pool: poolEnvironment(), fabric: fabricEnvironment() }, GROUPS);
+  const all = overlaid(withPool, environmentSettings('AURORA_STORAGE_SETTINGS'), [...GROUPS, 'switches']);
+  return storageConfig(all as StorageConfigInput, path.dirname(path.resolve(file)));
+}
+
+const GROUPS = [
+  'quorum',
+  'pages',
+  'pool',
+  'fabric',
+  'ingest',
+  'rebuild',
+  'gossip',
+  'retention',
+  'vacuum',
+  'disk',
+  'scrub',
+  'branches',
+];
+
+/** Lists the names that are no settings of a node. They are not refused, because another release may have written them. */
+export function unknownStorageSettings(given: object): string[] {
+  const pages: Record<keyof PageStoreOptions, null> = {
+    coalesce: null,
+    replay: null,
+    blockCacheBytes: null,
+    memtableBytes: null,
+    maxOpenFiles: null,
+    pageCachePages: null,
+    relationCacheEntries: null,
+    redoContext: null,
+    onFault: null,
+  };
+  const required = { volumeId: '', nodeId: '', dir: '', secretFile: '' };
+  const known: Record<keyof StorageConfig, unknown> = { ...STORAGE_DEFAULTS, ...required, pages };
+  return unknownSettings(given, known, GROUPS);
 }
 
 const REPLAY =

@@ -19,7 +19,7 @@ import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
 import { writeOwnPid, PID_FILE_VARIABLE } from '../net/daemon/pid-file.js';
-import { loadStorageConfig } from './config.js';
+import { loadStorageConfig, unknownStorageSettings } from './config.js';
 import { NODE_PID_FILE } from './directories.js';
 import { StorageNode } from './node/node.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
@@ -54,6 +54,7 @@ export async function run(args: readonly string[]): Promise<number> {
     const config = loadStorageConfig(args[0]!);
     logger = daemonLogger('storage', config.logLevel, { node: config.nodeId }, new LogOutput(config.logFile));
     logCrashes(logger);
+    for (const name of unknownStorageSettings(config)) logger.warn(`unknown setting "${name}" has no effect`);
     // A start would recreate the directory, perhaps where a disk is no longer mounted.
     if (isRestart && !existsSync(path.join(config.dir, IDENTITY_FILE)))
       throw new DbError('USAGE_DIR', `the node is not restarted: its data in ${config.dir} is gone`, {

@@ -421,6 +421,11 @@ describe('over the lifecycle of a cluster,', function () {
     assert.equal(status, 130, stderr);
     assert.match(stderr, /finishing the restart without waiting for the server/);
     await until('the server is ready', async () => (await report()).computes[0]!.state === 'running');
+    assert.equal(
+      await ok('psql', '-At', '-U', 'alice', '-c', 'show work_mem', 'postgres'),
+      '7MB\n',
+      'it keeps -o',
+    );
   });
 
   it('stop --no-wait stops all of it in the end', async () => {

@@ -167,6 +167,23 @@ describe('the recipes for moving in and out', function () {
       await moveOut(heading);
     });
 
+  it('"Logical replication" fails before it copies anything if row security hides rows', async () => {
+    await execute(old, 'postgres', ['create role tenant login', 'create database secured owner tenant']);
+    await execute(old, 'secured', [
+      'set role tenant',
+      'create table invoice as select 1 as id',
+      'alter table invoice enable row level security, force row level security',
+    ]);
+    const OLD = urlOf(old, 'secured').replace('postgres@', 'tenant@');
+    try {
+      await assert.rejects(shell(blocksUnder('Logical replication')[0]!, { OLD }), {
+        stderr: /query would be affected by row-level security policy for table "invoice"/,
+      });
+    } finally {
+      await execute(old, 'postgres', ['drop database secured', 'drop role tenant']);
+    }
+  });
+
   // In CI: commands/import.
   thorough('"From a data directory" moves everything but what it names first', async () => {
     const butUnlogged = ['--exclude-table-data=carts*'];

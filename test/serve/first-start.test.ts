@@ -1,7 +1,7 @@
 /** The first start of `aurora serve` with what users give PostgreSQL's container image: variables, scripts and arguments. */
 import assert from 'node:assert/strict';
 import { execFileSync, type ChildProcess } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { gzipSync } from 'node:zlib';
 import pg from 'pg';
@@ -11,6 +11,7 @@ import { aurora, processesWith, tempDirectory, type CliResult } from '../command
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 
 const PASSWORD = 'sécret of the first start';
+const STARTED = /^serve \| \S+ started$/m;
 const utf16 = (text: string): Buffer => Buffer.from(`\uFEFF${text}`, 'utf16le');
 const insert = (text: string): string => `insert into step (what) values ('${text}');`;
 
@@ -86,7 +87,8 @@ describe('the first start of aurora serve', function () {
       string,
       string,
     ];
-    mkdirSync(scratch, { mode: 0o711 });
+    mkdirSync(scratch);
+    chmodSync(scratch, 0o1777);
     env = {
       AURORA_HOME: root,
       AURORA_INIT_DIR: scripts,
@@ -166,7 +168,7 @@ describe('the first start of aurora serve', function () {
       current_setting('timezone'), current_setting('work_mem'), current_setting('lock_timeout'), current_setting('wal_level') from step`;
     const expected = ['Émile,wide ü,gz,xz,zst,owner,exported B.sh', true, 'UTF8', 'Asia/Tokyo', '5MB', '7s'];
     void serve(['--', '-c', 'wal_level=logical', '-c', 'fsync=off'], { PGDATA: '/elsewhere' });
-    await says(/ started$/m);
+    await says(STARTED);
     assert.deepEqual(await row(state), [...expected, 'logical']);
     await assert.rejects(row('select', 'guess'), /password authentication failed/);
     for (const line of [/included is not run/, /begin empty: "a=b"\.public\.cart/, /PGDATA has no effect/])
@@ -184,7 +186,7 @@ describe('the first start of aurora serve', function () {
   it('lets clients in without a password if POSTGRES_HOST_AUTH_METHOD says so, and warns', async () => {
     rmSync(root, { recursive: true, force: true });
     void serve([], { POSTGRES_HOST_AUTH_METHOD: 'trust', POSTGRES_PASSWORD_FILE: '' });
-    await says(/ started$/m);
+    await says(STARTED);
     assert.match(output, /warning: with POSTGRES_HOST_AUTH_METHOD=trust/);
     assert.deepEqual(await row('select current_user::text', ''), ['owner']);
   });

@@ -6,8 +6,10 @@ import { DbError, errnoWords, type ErrorCode } from '../../engine/errors.js';
 import { asUtf8, readUserFile } from '../../engine/user-file.js';
 import { printWarning } from '../inputs/warning.js';
 
+const STANDARD_INPUT = 0;
+
 /** Throws an error with `code`. */
-export function textIn(file: string, code: ErrorCode): string {
+export function textIn(file: string | typeof STANDARD_INPUT, code: ErrorCode): string {
   let bytes: Buffer;
   try {
     bytes = readUserFile(file);
@@ -28,6 +30,14 @@ export function passwordIn(file: string): string {
     printWarning(`the password in "${file}" begins or ends with a space, which counts`);
   if (others.some((other) => other.trim() !== '')) printWarning(`only the first line of "${file}" counts`);
   return line;
+}
+
+/** The last word, because the file may have the whole line of "aurora token create". Throws USAGE_TOKEN. */
+export function tokenIn(file: string): string {
+  return textIn(file === '-' ? STANDARD_INPUT : file, 'USAGE_TOKEN')
+    .trim()
+    .split(/\s+/)
+    .at(-1)!;
 }
 
 /** From AURORA_API_KEY_FILE, or else AURORA_API_KEY. Throws USAGE_SECRET. */

@@ -1,5 +1,6 @@
 /** Checks our environment variables before any command reads them. */
 import { existsSync } from 'node:fs';
+import { jsonOrNull } from '../../engine/absent-files.js';
 import { BYTE_ORDER_MARK } from '../../engine/user-file.js';
 import { editDistance } from '../hints/proposal.js';
 import { variablesOf } from './variables.js';
@@ -59,5 +60,25 @@ function checkValue(env: NodeJS.ProcessEnv, name: string, value: string, isServe
   // "docker run --env-file" keeps quotes. They are not removed, because a password or a path may be in use with them.
   if (/^(["'])(?:(?!\1).)*\1$/s.test(line) && (name !== 'POSTGRES_INITDB_ARGS' || /\s-/.test(line)))
     warnings.push(`${name} is in quotes, which count as part of its value`);
+  return warnings;
+}
+
+const DAEMON_SETTINGS = {
+  AURORA_COMPUTE_SETTINGS: async () => (await import('../../compute/config.js')).unknownComputeSettings,
+  AURORA_STORAGE_SETTINGS: async () => (await import('../../storage/config.js')).unknownStorageSettings,
+};
+
+/** Returns warnings of what the daemons would name only in their logs. They refuse text that is not JSON themselves. */
+export async function checkDaemonSettings(env: NodeJS.ProcessEnv): Promise<string[]> {
+  const warnings: string[] = [];
+  for (const [variable, load] of Object.entries(DAEMON_SETTINGS)) {
+    const given = jsonOrNull<unknown>(env[variable] ?? null);
+    if (given === null) continue;
+    if (typeof given !== 'object')
+      warnings.push(`${variable} has no effect, because it is not a JSON object`);
+    else
+      for (const name of (await load())(given))
+        warnings.push(`unknown setting "${name}" in ${variable} has no effect`);
+  }
   return warnings;
 }

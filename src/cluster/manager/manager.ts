@@ -235,7 +235,10 @@ export class ClusterManager {
   async restart(options: RestartOptions = {}): Promise<Started> {
     const operation = begin(this.scope, options);
     const { root, timeoutMs, progress, cancellation } = operation;
-    const { mode, port, logFile, settings, wait = true } = options;
+    const { mode, port, logFile, wait = true } = options;
+    const { Cluster } = await import('../directory/cluster.js');
+    const settings =
+      options.settings ?? Cluster.use(root, ({ manifest }) => manifest.volume.autostart?.settings);
     const { Interrupt } = await import('../daemons/interrupt.js');
     const { startCluster } = await import('../daemons/start.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');

@@ -32,6 +32,11 @@ export class StandaloneNode {
     return (await implementation()).isLoneNode(this.scope.root);
   }
 
+  /** The options of its last start; undefined if there is no such node. Throws CLUSTER_NODE. */
+  async options(): Promise<LoneNode | undefined> {
+    return (await this.exists()) ? (await implementation()).readLoneNode(this.scope.root) : undefined;
+  }
+
   /**
    * Creates the node, or changes its addresses, and starts it. If a new node fails to start or the call is
    * cancelled, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE, CLUSTER_RUNNING.

@@ -19,6 +19,29 @@ export function environmentSettings(variable: string): Record<string, unknown> {
   }
 }
 
+type Settings = Readonly<Record<string, unknown>>;
+
+const isGroup = (value: unknown): value is Settings =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+/** Lays `over` on `base`. In each of `groups`, the settings that `over` does not name stay. */
+export function overlaid(base: object, over: Settings, groups: readonly string[]): Settings {
+  const merged = groups.flatMap((name) => {
+    const [before, given] = [(base as Settings)[name], over[name]];
+    return isGroup(before) && isGroup(given) ? [[name, { ...before, ...given }] as const] : [];
+  });
+  return { ...base, ...over, ...Object.fromEntries(merged) };
+}
+
+/** Lists the names in `given` that `known` lacks, at the top and in `groups`, as in "retention.timeMS". */
+export function unknownSettings(given: object, known: Settings, groups: readonly string[]): string[] {
+  return Object.entries(given).flatMap(([name, value]) => {
+    if (!Object.hasOwn(known, name)) return name;
+    if (!groups.includes(name) || !isGroup(value)) return [];
+    return unknownSettings(value, known[name] as Settings, []).map((inner) => `${name}.${inner}`);
+  });
+}
+
 // A daemon and its PostgreSQL inherit the environment of the starting process, except the variables meant for
 // PostgreSQL's clients. libpq, which is in every walreceiver, and node-postgres follow those (PGSSLMODE,
 // PGSERVICE, PGTARGETSESSIONATTRS, ...), so a shell's setting would decide whether a replica finds its WAL.
