@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Parser } from '@oclif/core';
-import { prepareVolume, volumeKey, type VolumeFacts } from '../../src/archive/format/volume.js';
+import { prepareVolume, volumeKey } from '../../src/archive/format/volume.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import { s3Access } from '../../src/archive/stores/s3/credentials.js';
 import { passphrase } from '../../src/cli/flags/backup-flags.js';
@@ -344,9 +344,11 @@ describe('the table of files', () => {
       const store = openStore(storePlace(`file://${temp.dir}`));
       const volume = {
         volumeId: VOLUME_ID.replace(/.$/, String(i)),
-        systemId: '1',
+        systemIdentifier: '1',
         superuser: 's',
-      } as VolumeFacts;
+        timeline: 1,
+        segmentSize: 2 ** 24,
+      };
       const { facts, key } = await prepareVolume(store, volume, { encrypt: true, passphrase: former });
       assert.deepEqual(await volumeKey(facts, WORD), key);
       if (i === 0) await assert.rejects(volumeKey(facts, 'another'), { code: 'BACKUP_KEY' });
