@@ -18,6 +18,7 @@ export const ERROR_CODES = {
     ROLE_UNKNOWN: 'The role does not exist.',
     UPGRADE_NO_UNDO: 'No state of an earlier major version is kept.',
     USAGE_NODE: 'The cluster has no storage node of that name.',
+    USAGE_NO_HOST: 'The cluster has no host of that address.',
     USAGE_NO_NODE: 'The storage node that an operation names does not exist.',
   },
   /** The request is well formed, but the current state forbids it. */
@@ -44,6 +45,7 @@ export const ERROR_CODES = {
     CLUSTER_DAEMON_RUNNING: 'The daemon is already running.',
     CLUSTER_ELSEWHERE: 'The compute is on another host.',
     CLUSTER_FORMAT: "The cluster's files have a format that this release cannot read.",
+    CLUSTER_NOT_ADMITTED: 'The cluster does not expect the host that asks to join it.',
     CLUSTER_NOT_EMPTY: 'The directory exists but is not empty.',
     CLUSTER_NOT_RUNNING: 'The cluster, or a daemon that the operation needs, is not running.',
     CLUSTER_NO_CA: 'This host has no usable certificate authority for the cluster.',
@@ -202,6 +204,7 @@ export const ERROR_CODES = {
   unavailable: {
     API_QUEUE_FULL: 'Too many requests are already waiting for their turn.',
     API_RATE_LIMIT: 'The client has sent too many requests within a minute.',
+    API_UNCHECKED: "The key is the superuser's password, which cannot be checked while main does not answer.",
     BACKUP_STORE_AWAY: 'The destination of the backups cannot be reached or used at present.',
     BACKUP_STORE_FULL: 'The destination of the backups is full.',
     CLUSTER_BUSY: 'Another command or process is working on the cluster or branch.',

@@ -16,6 +16,7 @@ import { quorumOf } from '../engine/quorum/membership.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { ConnectionKeeper } from '../net/connection-keeper.js';
 import { MainTracker } from '../net/main-tracker.js';
+import { walRefusal } from '../net/node-problems.js';
 import type { MainBranchStatus } from '../net/node-status.js';
 import type { Endpoint, StorageClient } from '../net/storage-client.js';
 import type { TlsCredentials } from '../net/tls.js';
@@ -63,6 +64,8 @@ interface Answer {
   readonly count: number;
   /** The node is no learner, and neither main, a branch nor its share of the pages is being rebuilt. */
   readonly isWhole: boolean;
+  /** Why the node accepts no WAL; null: it does. */
+  readonly refusal: string | null;
   /** The node knows a placement, so it needs no vote to be of use. */
   readonly isSpread: boolean;
   /** The node has the WAL that was known to be committed when it was asked. */
@@ -174,6 +177,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     return own.flatMap(({ id, voter }) => {
       const answer = this.answers.get(id);
       if (!answer || performance.now() - answer.atMs > FRESH_MS) return `storage node ${id} does not answer`;
+      if (answer.refusal !== null) return `storage node ${id}: ${answer.refusal}`;
       if (!(voter || answer.isSpread) || !answer.isWhole)
         return `storage node ${id} is being rebuilt from its peers`;
       return answer.hasCaughtUp ? [] : `storage node ${id} is catching up with the WAL`;
@@ -287,7 +291,13 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     try {
       const before = this.answers.get(nodeId);
       const count = before?.via === client ? before.count : 0;
-      let { isWhole = false, isSpread = false, hasCaughtUp = false, commitLsn = 0 } = before ?? {};
+      let {
+        isWhole = false,
+        isSpread = false,
+        hasCaughtUp = false,
+        commitLsn = 0,
+        refusal = null,
+      } = before ?? {};
       if (count % MEMBERS_EVERY === 0) {
         const committed = Math.max(0, ...[...this.answers.values()].map((answer) => answer.commitLsn));
         const status = await client.status(ANSWER_MS);
@@ -295,6 +305,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         // At a connection's first status the other nodes may not have answered yet.
         hasCaughtUp = count > 0 && status.scl >= committed;
         commitLsn = status.commitLsn;
+        refusal = walRefusal(status);
         isWhole = voter && rebuild === null && !branchesToCopy && !lacksVoteIn && !moves?.isRefilling;
         isSpread = status.placementVersion !== undefined;
         const { configuration } = membership;
@@ -315,6 +326,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         via: client,
         count: count + 1,
         isWhole,
+        refusal,
         isSpread,
         hasCaughtUp,
         commitLsn,

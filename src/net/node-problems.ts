@@ -120,6 +120,11 @@ export function nodeProblems(status: NodeStatus): NodeProblem[] {
   });
 }
 
+/** Returns why a node accepts no WAL, or null. */
+export function walRefusal(status: NodeStatus): string | null {
+  return [...UNAVAILABLE].map((kind) => JUDGES[kind](status)).find((text) => text !== null) ?? null;
+}
+
 export function nodeHealth(problems: readonly NodeProblem[]): NodeHealth {
   if (problems.every(({ kind }) => WARNINGS.has(kind))) return 'ok';
   return problems.some(({ kind }) => UNAVAILABLE.has(kind)) ? 'unavailable' : 'degraded';

@@ -5,6 +5,7 @@ import { clusterLayout } from '../cluster/directory/layout.js';
 import { whileServing } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/directory/new-directory.js';
 import { isActive } from '../cluster/directory/running.js';
+import { isRemoved } from '../cluster/hosts/record/host-list.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
@@ -22,6 +23,7 @@ import { Systemd } from './host/systemd.js';
 import { restoreModes } from './host/volume.js';
 import { withHint, type Output } from './output.js';
 import type { ServeSettings } from './settings.js';
+import { leave, REMOVED } from './upkeep/follow-record.js';
 import { Upkeep } from './upkeep/upkeep.js';
 
 export class Host {
@@ -112,6 +114,8 @@ export class Host {
       if (!hasCluster || !this.stopping.signal.aborted) throw err;
     });
     this.obstacle = 'this host is starting';
+    // It knows members that are long gone.
+    if (peers) peers.isWaiting = isRemoved(root);
     if (!hasCluster) await settleDirectory(settings, say);
     return forming.self;
   }
@@ -152,6 +156,11 @@ export class Host {
       await startDaemons(settings, network, say, stop);
       supervisor.expectAll();
     };
+    if (isRemoved(root)) {
+      await leave(root, say);
+      this.obstacle = REMOVED;
+      return this.systemd.started(REMOVED);
+    }
     await this.upkeep.prepare();
     const joining = unfinishedJoin(settings);
     if (!joining) await start();
@@ -163,7 +172,7 @@ export class Host {
       await finishJoin(joining, { settings, peers: this.peers, start, say, stop });
     }
     stop.throwIfAborted();
-    this.keep(this.upkeep.run());
+    this.keep(this.upkeep.run(self));
     this.gateway?.run().catch((error: unknown) => this.fail(error));
     await new ClusterManager(root)
       .finishReplacements({ progress: say, warn: say, signal: stop })
@@ -200,10 +209,17 @@ export class Host {
     if (this.stopping.signal.aborted) return ['this host is stopping'];
     if (this.obstacle !== null) return [this.obstacle];
     const layout = clusterLayout(this.settings.root);
-    const down = daemonsOf(layout).filter((name) => !isActive(layout.run, name));
+    if (isRemoved(layout.root)) return [REMOVED];
+    const daemons = daemonsOf(layout);
+    if (daemons.length === 0)
+      return ['this host has no storage node and no compute; to let it join again, empty its directory'];
+    const down = daemons.filter((name) => !isActive(layout.run, name));
     return [
       ...down.map((name) => `${name} is not running`),
       ...(this.upkeep.hasCheckedPrimary ? [] : ["the primary's release is being checked"]),
+      ...(this.upkeep.hasFollowedRecord
+        ? []
+        : ["the cluster's record of this host's branches is being read"]),
       ...(this.isApiAwaited ? ['the API is starting'] : []),
     ];
   }

@@ -1,5 +1,6 @@
 /** The settings of `aurora serve`, with their defaults filled in. */
 import { isIP } from 'node:net';
+import type { GivenKey } from '../api/server/keyring.js';
 import { nameOfHost, networkOf, type Network } from '../cluster/network.js';
 import { DbError } from '../engine/errors.js';
 import type { Endpoint } from '../net/storage-client.js';
@@ -111,7 +112,7 @@ export interface GatewaySettings {
 export interface ApiSettings {
   readonly port: number;
   /** A key besides those of `aurora api key create`. */
-  readonly key: string | undefined;
+  readonly key: GivenKey | undefined;
 }
 
 /** Parses HOST[:PORT],... Throws USAGE_ADDRESS. */

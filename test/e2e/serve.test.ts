@@ -189,6 +189,20 @@ describe('aurora serve on one host', function () {
       );
   });
 
+  it('takes the password as a key only while the superuser has it', async () => {
+    const headers = { authorization: `Bearer ${Buffer.from(PASSWORD).toString('latin1')}` };
+    const status = async (): Promise<number> =>
+      (await fetch(url('AURORA_API_PORT', '/api/v2/projects'), { headers })).status;
+    for (const [password, expected] of [
+      ['changed', 401],
+      [PASSWORD, 200],
+    ] as const) {
+      const alter = `alter role current_user password '${password}'`;
+      assert.equal((await aurora(['psql', '-D', root, '-c', alter, 'postgres'])).status, 0);
+      assert.equal(await status(), expected);
+    }
+  });
+
   it('takes over the daemons of one that was killed, and ends them all at SIGTERM with status 0', async () => {
     const compute = pidOf('compute-compute1');
     child!.kill('SIGKILL');

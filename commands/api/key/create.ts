@@ -1,11 +1,12 @@
 import { Args, Flags } from '@oclif/core';
-import { ApiKeys, type NewApiKey } from '../../../src/api/store/keys.js';
+import { createKey } from '../../../src/api/store/cluster-keys.js';
+import type { NewApiKey } from '../../../src/api/store/keys.js';
 import { lifetimeFlag } from '../../../src/cli/flags/branch-flags.js';
 import { AuroraCommand, directoryFlag } from '../../../src/cli/command.js';
 
 export default class ApiKeyCreate extends AuroraCommand {
   static override summary = 'Create a key for the HTTP API, and print it.';
-  static override description = `Only a hash is stored, so the key cannot be shown again. It is valid for the API server on this host.
+  static override description = `Only a hash is stored, so the key cannot be shown again. It is valid on all hosts of the cluster.
 
 A key without --restricted can do everything that the database superuser can. Give CI jobs a restricted one: it can create branches from any branch and so read all data, but it cannot change main, its kept states or protected branches, and gets no superuser's password.`;
   static override examples = [
@@ -25,7 +26,9 @@ A key without --restricted can do everything that the database superuser can. Gi
   async run(): Promise<NewApiKey> {
     const { args, flags } = await this.parse(ApiKeyCreate);
     const options = { isRestricted: flags.restricted, expiresAt: flags.expires };
-    const created = ApiKeys.use(this.requireCluster(flags.pgdata), (keys) => keys.create(args.name, options));
+    const created = await createKey(this.requireCluster(flags.pgdata), args.name, options, (line) =>
+      this.printNotice(line),
+    );
     this.log(created.key);
     return created;
   }

@@ -1,4 +1,5 @@
-import { ApiKeys, type ApiKey } from '../../../src/api/store/keys.js';
+import { listKeys } from '../../../src/api/store/cluster-keys.js';
+import type { ApiKey } from '../../../src/api/store/keys.js';
 import { AuroraCommand, directoryFlag } from '../../../src/cli/command.js';
 import { localTime } from '../../../src/cluster/point-in-time/start.js';
 import { tableText, type Column } from '../../../src/terminal/table.js';
@@ -21,7 +22,7 @@ export default class ApiKeyList extends AuroraCommand {
 
   async run(): Promise<{ keys: ApiKey[] }> {
     const { flags } = await this.parse(ApiKeyList);
-    const keys = ApiKeys.use(this.requireCluster(flags.pgdata), (all) => all.list());
+    const keys = await listKeys(this.requireCluster(flags.pgdata), (line) => this.printNotice(line));
     this.log(keys.length === 0 ? 'There is no API key.' : tableText(COLUMNS, keys));
     return { keys };
   }

@@ -3,29 +3,32 @@
  * has, so a route cannot forget it.
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { rateLimit } from '../../net/framework.js';
-import type { ApiKey, ApiKeys } from '../store/keys.js';
+import type { ApiKey } from '../store/keys.js';
+import type { Keyring } from './keyring.js';
 
 /** For each address. They are counted apart, so that they cannot use up the rate of a valid key. */
 const REFUSALS_A_MINUTE = 60;
 const MINUTE_MS = 60_000;
 
 /** `rate`: requests a minute for each key. */
-export async function admitByKey(app: FastifyInstance, keys: ApiKeys, rate: number): Promise<void> {
+export async function admitByKey(app: FastifyInstance, keys: Keyring, rate: number): Promise<void> {
   await app.register(rateLimit, { global: false, timeWindow: MINUTE_MS });
   const countRefusal = app.createRateLimit({ max: REFUSALS_A_MINUTE });
   const countUse = app.createRateLimit({ max: rate, keyGenerator: ({ caller }) => caller.key.id });
 
   app.decorateRequest('caller');
   app.addHook('onRequest', async (request, reply) => {
-    const key = keyOf(request, keys);
+    const gone = new AbortController();
+    reply.raw.once('close', () => gone.abort(new DbError('INTERRUPTED', 'interrupted by the client')));
+    const found = await keyOf(request, keys).catch((err: unknown) => {
+      if (isDbError(err, 'API_UNAUTHORIZED')) return err;
+      throw err;
+    });
+    const key = isDbError(found) ? undefined : found;
     const isActive = key?.state === 'active';
-    if (isActive) {
-      const gone = new AbortController();
-      reply.raw.once('close', () => gone.abort(new DbError('INTERRUPTED', 'interrupted by the client')));
-      request.caller = { key, signal: gone.signal };
-    }
+    if (isActive) request.caller = { key, signal: gone.signal };
     const count = await (isActive ? countUse : countRefusal)(request);
     if (!count.isAllowed && count.isExceeded) {
       reply.header('retry-after', count.ttlInSeconds);
@@ -35,6 +38,7 @@ export async function admitByKey(app: FastifyInstance, keys: ApiKeys, rate: numb
     }
     if (isActive) return keys.recordUse(key);
     reply.header('www-authenticate', 'Bearer');
+    if (isDbError(found)) throw found;
     throw new DbError(
       'API_UNAUTHORIZED',
       key ? `the API key is ${key.state}` : 'the request has no valid API key',
@@ -43,8 +47,8 @@ export async function admitByKey(app: FastifyInstance, keys: ApiKeys, rate: numb
   });
 }
 
-function keyOf({ headers }: FastifyRequest, keys: ApiKeys): ApiKey | undefined {
+async function keyOf({ headers }: FastifyRequest, keys: Keyring): Promise<ApiKey | undefined> {
   const [, key] = /^Bearer +([^ ].*)$/is.exec(headers.authorization ?? '') ?? [];
   // Node.js reads a header as Latin-1, and curl sends a password in UTF-8.
-  return key === undefined ? undefined : (keys.find(key) ?? keys.find(Buffer.from(key, 'latin1').toString()));
+  return key === undefined ? undefined : keys.find([key, Buffer.from(key, 'latin1').toString()]);
 }

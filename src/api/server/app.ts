@@ -8,7 +8,7 @@ import { fastify, swagger } from '../../net/framework.js';
 import type { Project } from '../project/project.js';
 import { notSupported } from '../project/refusals.js';
 import { addRoutes } from '../routes/all.js';
-import type { ApiKeys } from '../store/keys.js';
+import type { Keyring } from './keyring.js';
 import { admitByKey } from './admission.js';
 import { asDbError, statusOf, validationError } from './errors.js';
 import { withoutNulls, type Shape } from './nulls.js';
@@ -21,7 +21,7 @@ const QUEUE_RETRY_SECONDS = 5;
 
 export interface AppOptions {
   readonly project: Project;
-  readonly keys: ApiKeys;
+  readonly keys: Keyring;
   /** Requests a minute for each key. */
   readonly rate: number;
   readonly tls: Pick<ServerOptions, 'cert' | 'key'> | null;

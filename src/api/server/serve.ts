@@ -11,9 +11,9 @@ import { addressText } from '../../net/routes.js';
 import { isLoopback } from '../../net/tls.js';
 import { Project, type ProjectOptions } from '../project/project.js';
 import { openApiDatabase } from '../store/database.js';
-import { ApiKeys } from '../store/keys.js';
 import { Operations } from '../store/operations.js';
 import { createApp } from './app.js';
+import { Keyring, type GivenKey } from './keyring.js';
 import { readUserFile } from '../../engine/user-file.js';
 
 export interface CertificateFiles {
@@ -28,8 +28,7 @@ export interface ServeOptions extends ProjectOptions {
   readonly tls: CertificateFiles | null;
   /** Any address may be served without TLS, as in a container whose port is published on loopback. */
   readonly isPlainAllowed?: boolean;
-  /** An unrestricted key besides the stored ones. */
-  readonly givenKey?: string | undefined;
+  readonly givenKey?: GivenKey | undefined;
   /** Requests a minute for each key. */
   readonly rate: number;
   readonly log: Logger;
@@ -61,11 +60,12 @@ export async function serveApi<T>(
   const home = homeOf(options.root);
   return whileServingApi(clusterLayout(home), async () => {
     const db = openApiDatabase(home);
+    const keys = new Keyring(home, db, options.givenKey, log);
     try {
       const project = new Project(new ClusterManager(home), new Operations(db), log, options);
       const app = await createApp({
         project,
-        keys: new ApiKeys(db, options.givenKey),
+        keys,
         rate,
         tls: tls && load(tls),
         log,
@@ -94,6 +94,7 @@ export async function serveApi<T>(
         await project.idle();
       }
     } finally {
+      await keys.close();
       db.close();
     }
   });

@@ -1,4 +1,4 @@
-/** api.db in the cluster's directory: the API's keys and its recent operations. It belongs to this host. */
+/** api.db in the cluster's directory: this host's copy of the API's keys, and its recent operations. */
 import { closeSync, openSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
@@ -36,9 +36,14 @@ const TABLES = `
   create index operation_branch on operation (branch_name);
   pragma user_version = ${FORMAT};`;
 
+/** The keys that other hosts know (shared-keys.ts). Earlier releases ignore the table. */
+const TOLD_KEYS = 'create table if not exists told_key (hash blob primary key) strict';
+
+export const apiDatabaseFile = (home: string): string => path.join(home, 'api.db');
+
 /** Creates the file at its first use. Throws CLUSTER_MISSING, CLUSTER_FORMAT. */
 export function openApiDatabase(root: string): Database.Database {
-  const file = path.join(homeOf(root), 'api.db');
+  const file = apiDatabaseFile(homeOf(root));
   closeSync(openSync(file, 'a', 0o600));
   const db = openSqlite(file);
   try {
@@ -50,6 +55,7 @@ export function openApiDatabase(root: string): Database.Database {
         throw new DbError('CLUSTER_FORMAT', `"${file}" was written by a newer release`, {
           hint: 'Use that release, or a newer one.',
         });
+      db.exec(TOLD_KEYS);
     }).immediate();
     return db;
   } catch (err) {

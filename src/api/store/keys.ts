@@ -6,6 +6,7 @@ import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
 import { openApiDatabase } from './database.js';
+import { secondName } from './shared-keys.js';
 
 export interface ApiKey {
   readonly id: number;
@@ -41,7 +42,7 @@ const PREFIX = 'aurora_key_';
 const USE_RECORDED_EVERY_MS = 60_000;
 
 /** The record of a key from the server's settings. Stored keys are numbered from 1. */
-const GIVEN: ApiKey = {
+export const GIVEN: ApiKey = {
   id: 0,
   name: '(settings)',
   isRestricted: false,
@@ -94,12 +95,18 @@ export class ApiKeys {
     return this.db.prepare<[], Row>('select * from api_key order by id').all().map(keyOf);
   }
 
-  /** Can be repeated. Throws API_KEY_UNKNOWN. */
+  /** Also revokes the keys that had this name on other hosts. Can be repeated. Throws API_KEY_UNKNOWN. */
   revoke(name: string): void {
-    const { changes } = this.db
-      .prepare('update api_key set revoked_at = coalesce(revoked_at, ?) where name = ?')
-      .run(now(), name);
-    if (changes === 0)
+    const named = this.db
+      .prepare<[], { id: number; name: string; hash: Buffer }>('select id, name, hash from api_key')
+      .all()
+      .filter((key) => [name, secondName(name, key.hash.toString('hex'))].includes(key.name));
+    this.db
+      .prepare(
+        'update api_key set revoked_at = coalesce(revoked_at, ?) where id in (select value from json_each(?))',
+      )
+      .run(now(), JSON.stringify(named.map(({ id }) => id)));
+    if (named.length === 0)
       throw new DbError('API_KEY_UNKNOWN', `there is no API key "${name}"`, {
         reaction: 'usage',
         hint: 'List them with: aurora api key list',

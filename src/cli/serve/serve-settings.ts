@@ -116,7 +116,7 @@ export const serveFlags = {
   ),
   'api-port': port(
     'AURORA_API_PORT',
-    `port of the HTTP API, whose key is AURORA_API_KEY or else the password; 0: none (default: ${API_PORT} with a password and without --peers)`,
+    `port of the HTTP API, whose key is AURORA_API_KEY or else the password, until that is changed; 0: none (default: ${API_PORT} with a password and without --peers)`,
     0,
   ),
   'sql-port': port(
@@ -238,10 +238,7 @@ export function serveSettings(
           drainMs: flags.drain * 1000,
         }
       : null,
-    api:
-      apiPort === null
-        ? null
-        : { port: apiPort, key: apiKey() ?? (isAlone ? creation.password : null) ?? undefined },
+    api: apiPort === null ? null : { port: apiPort, key: givenKey(isAlone ? creation.password : null) },
     isPlainHttp,
     ssl,
     backups: backupWish(flags),
@@ -292,4 +289,10 @@ function isOn(flag: boolean | undefined, variable: string): boolean | undefined 
   if (/^(on|true|yes|1)$/i.test(said)) return true;
   if (/^(off|false|no|0)$/i.test(said)) return false;
   throw new DbError('USAGE_CONFIG', `environment variable ${variable} must be on or off, not "${said}"`);
+}
+
+function givenKey(password: string | null): NonNullable<ServeSettings['api']>['key'] {
+  const own = apiKey();
+  if (own !== undefined) return { text: own, isPassword: false };
+  return password === null ? undefined : { text: password, isPassword: true };
 }

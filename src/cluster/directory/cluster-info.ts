@@ -56,6 +56,8 @@ export interface VolumeInfo {
   readonly isBranch?: boolean;
   /** Stored only in a branch's file. Absent if the branch was never started, or was stopped explicitly. */
   readonly autostart?: Autostart | undefined;
+  /** Stored only in a branch's file: it was stopped, and other hosts may not know that yet. */
+  readonly isStopUntold?: boolean | undefined;
   /** Stored in a cluster's file only: the volume that is main since a restore; absent: `volumeId`. */
   readonly mainId?: string;
   /**

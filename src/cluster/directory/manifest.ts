@@ -163,11 +163,16 @@ export class Manifest {
     const { isBranch, autostart: before } = this.file.info;
     if (!isBranch || JSON.stringify(before) === JSON.stringify(autostart)) return;
     try {
-      this.file.atomically(() => this.file.update({ autostart }));
+      this.file.atomically(() => this.file.update({ autostart, isStopUntold: autostart ? undefined : true }));
     } catch (err) {
       // A stop must work on a full disk.
       if (!isDiskFull(err)) throw err;
     }
+  }
+
+  /** Records that the cluster knows of the branch's stop. */
+  forgetStop(): void {
+    this.file.atomically(() => this.file.update({ isStopUntold: undefined }));
   }
 
   /** Null: never. */

@@ -17,10 +17,11 @@ import {
 import { DOCUMENT_FEATURE, lacking } from '../../net/features.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
+import { Cluster } from '../directory/cluster.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { VolumeRecord } from '../directory/volume-record.js';
 import { wayOutWithoutQuorum } from '../status/lost-nodes.js';
-import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
 import { adoptDocument, homeOf } from '../directory/members-document.js';
 
 const ATTEMPTS = 10;
@@ -60,6 +61,39 @@ export function readDocument(access: DocumentAccess): Promise<Kept> {
  */
 export function changeDocument(access: DocumentAccess, apply: Apply): Promise<Kept> {
   return run(access, apply);
+}
+
+/** Runs `work` with the document of the cluster in `home`, which all its hosts share. Does nothing without a network. */
+export async function withDocument(
+  home: string,
+  work: (access: DocumentAccess) => Promise<void>,
+): Promise<void> {
+  await Cluster.use(home, async ({ layout, manifest: { cluster } }) => {
+    if (!cluster.transport.network) return;
+    const record = cluster.firstVolume;
+    await withNodes(home, { clientId: 'branches', volumeId: record.volumeId }, (nodes) =>
+      work({ layout, record, nodes }),
+    );
+  });
+}
+
+/** Returns a list that commands keep in the document, whose entries all have the text `key`. Throws DOCUMENT_UNREADABLE. */
+export function listIn<Entry>(
+  document: MembersDocument | null,
+  field: 'branches' | 'hostList' | 'apiKeys',
+  key: keyof Entry,
+): readonly Entry[] {
+  const list = (document as Partial<Record<typeof field, unknown>> | null)?.[field] ?? [];
+  if (Array.isArray(list) && list.every((entry: Partial<Entry> | null) => typeof entry?.[key] === 'string'))
+    return list as Entry[];
+  throw new DbError(
+    'DOCUMENT_UNREADABLE',
+    `the storage nodes keep a list "${field}" that this release cannot read`,
+    {
+      reaction: 'usage',
+      hint: 'Use the release that wrote it, or a newer one.',
+    },
+  );
 }
 
 async function run(access: DocumentAccess, apply: Apply | null): Promise<Kept> {

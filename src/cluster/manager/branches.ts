@@ -8,7 +8,7 @@ import type { RestoreBranchOptions, RestoredBranch } from '../restore/of-branch.
 import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
 import type { ShownBranch } from '../branches/registry/shown.js';
-import { begin, type OperationOptions, type Scope } from './operation.js';
+import { announceBranch, begin, type OperationOptions, type Scope } from './operation.js';
 
 export type { BranchDetails, NewBranch };
 
@@ -91,7 +91,7 @@ export class Branches {
         warn,
       });
     };
-    return newBranch({
+    const created = await newBranch({
       upgrade: postgresMajor === undefined ? undefined : await upgradeTo(postgresMajor),
       root,
       name,
@@ -111,6 +111,8 @@ export class Branches {
       cancellation,
       onDirectory,
     });
+    await announceBranch(created.root, warn);
+    return created;
   }
 
   /** Lists all branches except main, after deleting those that have expired. */
@@ -228,6 +230,16 @@ export class Branches {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { onDirectory, initSqlSignal } = options;
     const { restoreBranch } = await import('../restore/of-branch.js');
-    return restoreBranch({ ...wanted, root, timeoutMs, progress, cancellation, onDirectory, initSqlSignal });
+    const restored = await restoreBranch({
+      ...wanted,
+      root,
+      timeoutMs,
+      progress,
+      cancellation,
+      onDirectory,
+      initSqlSignal,
+    });
+    await announceBranch(restored.root, progress);
+    return restored;
   }
 }

@@ -7,7 +7,7 @@ import type { ComputeInfo, ComputeOptions } from '../directory/manifest.js';
 import type { StartedPointInTime } from '../point-in-time/start.js';
 import type { AnyCompute } from '../status/all-computes.js';
 import type { ClusterReport, ComputeReport } from '../status/status.js';
-import { begin, type OperationOptions, type Scope } from './operation.js';
+import { announceBranch, begin, type OperationOptions, type Scope } from './operation.js';
 
 export interface StartComputeOptions extends OperationOptions {
   /** Fail with USAGE_ROLE if the compute has another role. */
@@ -85,6 +85,7 @@ export class Computes {
       () => endingNewDaemons(root, (hooks) => addReplica({ ...wanted, hooks }), cancellation),
       name,
     );
+    await announceBranch(root, options.warn);
     if (start) await warnAfterStart(root, options, name);
     return added;
   }
@@ -102,6 +103,7 @@ export class Computes {
       () => endingNewDaemons(root, (hooks) => startComputeNamed({ ...wanted, hooks }), cancellation),
       name,
     );
+    await announceBranch(root, options.warn);
     await warnAfterStart(root, options, name);
     return compute;
   }
@@ -131,6 +133,7 @@ export class Computes {
     const { root, timeoutMs } = begin(this.scope, options);
     const { stopComputeNamed } = await import('../computes/computes.js');
     await stopComputeNamed({ root, name, mode: options.mode ?? 'fast', timeoutMs, warn: options.warn });
+    await announceBranch(root, options.warn);
   }
 
   /**
@@ -143,7 +146,9 @@ export class Computes {
 
   /** Sets the idle time after which a compute sleeps; null: never. */
   async setSuspendAfter(name: string, ms: number | null): Promise<AnyCompute> {
-    return (await import('../computes/sleep.js')).setSuspendAfter(this.scope.root, name, ms);
+    const compute = await (await import('../computes/sleep.js')).setSuspendAfter(this.scope.root, name, ms);
+    await announceBranch(this.scope.root);
+    return compute;
   }
 
   /**
@@ -163,6 +168,7 @@ export class Computes {
     const { root, timeoutMs } = begin(this.scope, options);
     const { removeReplica } = await import('../computes/computes.js');
     await removeReplica({ root, name, mode: options.mode ?? 'fast', timeoutMs });
+    await announceBranch(root, options.warn);
   }
 
   /** Stores changed configuration files in the volume, and makes all running computes read them. */

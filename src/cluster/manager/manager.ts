@@ -33,7 +33,7 @@ import { Databases } from './databases.js';
 import { Follow } from './follow.js';
 import { Hosts } from './hosts.js';
 import { Logs } from './logs.js';
-import { begin, type OperationOptions, type Scope } from './operation.js';
+import { announceBranch, begin, type OperationOptions, type Scope } from './operation.js';
 import { Roles } from './roles.js';
 import { Settings } from './settings.js';
 import { Storage } from './storage.js';
@@ -123,11 +123,13 @@ export class ClusterManager {
    */
   async forRunningBranch(
     name: string,
-    options: Pick<BranchOptions, 'onDirectory' | 'signal'> = {},
+    options: Pick<BranchOptions, 'onDirectory' | 'signal' | 'warn'> = {},
   ): Promise<ClusterManager> {
     const { root, cancellation } = begin(this.scope, options);
     const { ensureRunning } = await import('../branches/start.js');
-    return new ClusterManager(await ensureRunning(root, name, options.onDirectory, cancellation), this.scope);
+    const found = await ensureRunning(root, name, options.onDirectory, cancellation);
+    await announceBranch(found, options.warn);
+    return new ClusterManager(found, this.scope);
   }
 
   /** Whether `root` is the directory of a branch other than main. False if it is no readable cluster. */
@@ -215,6 +217,7 @@ export class ClusterManager {
       },
     );
     await this.finishReplacements(options);
+    await announceBranch(root, options.warn);
     if (wait) await warnAfterStart(root, options);
     return started;
   }
@@ -225,7 +228,9 @@ export class ClusterManager {
     const { mode = 'fast', wait = true } = options;
     const { stopCluster } = await import('../daemons/stop.js');
     const { nameOfRoot: nameOfBranch } = await import('../branches/registry/branch-directory.js');
-    await stopCluster({ root, mode, timeoutMs, wait, progress, warn: options.warn, nameOfBranch });
+    await stopCluster({ root, mode, timeoutMs, wait, progress, warn: options.warn, nameOfBranch }).finally(
+      () => announceBranch(root, options.warn),
+    );
   }
 
   /**
@@ -259,6 +264,7 @@ export class ClusterManager {
       const started = await watchingStart(operation, () => startCluster(wanted));
       interrupt.check(`The server is up on port ${started.port}.`);
       await this.finishReplacements(options);
+      await announceBranch(root, options.warn);
       if (wait) await warnAfterStart(root, options);
       return started;
     } catch (err) {

@@ -1,5 +1,5 @@
 /** The options that all operations of a ClusterManager share, and their defaults. */
-import { DbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import type { Progress } from '../../terminal/progress.js';
 import type { Cancellation } from '../daemons/interrupt.js';
 
@@ -53,6 +53,15 @@ export function begin({ root, handleSignals }: Scope, options: OperationOptions)
     meter: options.meter ?? { report: ignore, end: ignore },
     cancellation: options.signal ?? (handleSignals ? 'process' : new AbortController().signal),
   };
+}
+
+/** Tells the other hosts that the branch in `root` was started or stopped here. Does nothing for main. */
+export async function announceBranch(root: string, warn: OperationOptions['warn'] = ignore): Promise<void> {
+  const { announceHost } = await import('../branches/branch-hosts.js');
+  await announceHost(root).catch((err: unknown) => {
+    if (!isDbError(err, 'CLUSTER_MISSING'))
+      warn(`warning: the cluster's record of where the branch runs is not changed yet: ${errorMessage(err)}`);
+  });
 }
 
 /** Throws INTERRUPTED. */

@@ -72,10 +72,10 @@ export async function changeBranch(
   await copyComputes(oldRoot, made.root);
 
   const lineId = isOwnHistory ? (old.lineId ?? old.volumeId) : undefined;
-  const { name, settings, expiresAt } = old;
+  const { name, settings, expiresAt, hosts } = old;
   const existsSince =
     old.existsSince ?? BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, old).createdAt);
-  const takenOver = { name, lineId, identity: identityOf(old), existsSince, settings, expiresAt };
+  const takenOver = { name, lineId, identity: identityOf(old), existsSince, settings, expiresAt, hosts };
   await changeBranches(home, (registry) =>
     registry.change([
       {
@@ -85,6 +85,7 @@ export async function changeBranch(
         identity: randomUUID(),
         existsSince: new Date().toISOString(),
         isPutAside: true,
+        hosts: undefined,
         formerly: [...(old.formerly ?? []), { identity: identityOf(old), until: new Date().toISOString() }],
       },
       { volumeId: made.branch.volumeId, ...takenOver },

@@ -5,20 +5,25 @@
 import path from 'node:path';
 import { readIfThere } from '../../engine/absent-files.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
-import type { ClusterLayout } from '../directory/layout.js';
+import { wantedIn } from '../../net/daemon/wanted-file.js';
+import { Cluster } from '../directory/cluster.js';
+import { removedPeers } from '../directory/known-hosts.js';
+import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
+import { isActive } from '../directory/running.js';
 
 export interface Expected {
-  /** The number of hosts, each with a storage node. */
-  readonly hosts: number;
+  /** The hosts, each with a storage node, unless it was removed. */
+  readonly peers: readonly string[];
+  readonly isServed: boolean;
   /** The destination of backups that this host has yet to configure, and why it has not. */
   readonly pendingBackups: { readonly url: string; readonly problem: string } | null;
 }
 
-export const NOTHING_EXPECTED: Expected = { hosts: 1, pendingBackups: null };
+export const NOTHING_EXPECTED: Expected = { peers: [], isServed: false, pendingBackups: null };
 
 const fileOf = ({ run }: ClusterLayout): string => path.join(run, 'expected.json');
 
-export function readExpected(layout: ClusterLayout): Expected {
+function readExpected(layout: ClusterLayout): Expected {
   return { ...NOTHING_EXPECTED, ...(JSON.parse(readIfThere(fileOf(layout)) ?? '{}') as Partial<Expected>) };
 }
 
@@ -29,9 +34,12 @@ export function writeExpected(layout: ClusterLayout, expected: Expected): void {
 
 /** `nodes`: the fields of StorageNodeReport that matter here. */
 export function shortfallsOf(
-  { hosts, pendingBackups }: Expected,
+  layout: ClusterLayout,
   nodes: readonly { readonly id: string; readonly member: string }[],
 ): string[] {
+  const { peers, isServed, pendingBackups } = readExpected(layout);
+  const removed = removedPeers(layout);
+  const hosts = peers.filter((peer) => !removed.includes(peer)).length;
   const members = nodes.filter(({ member }) => member !== 'leaving');
   const joining = members.filter(({ member }) => member === 'joining');
   return [
@@ -39,10 +47,20 @@ export function shortfallsOf(
     ...(members.length < hosts
       ? [`only ${members.length} of the ${hosts} hosts in --peers have a storage node`]
       : []),
+    ...(isServed ? deadBranches(layout) : []).map(
+      (name) => `branch "${name}" should run on this host, and does not`,
+    ),
     ...(pendingBackups
       ? [
           `backups to ${pendingBackups.url} are not configured as this host's settings ask: ${pendingBackups.problem}`,
         ]
       : []),
   ];
+}
+
+function deadBranches({ root }: ClusterLayout): string[] {
+  return Cluster.use(root, ({ manifest }) => manifest.cluster.branches).flatMap(({ name, root }) => {
+    const { run } = clusterLayout(root);
+    return wantedIn(run).every((daemon) => isActive(run, daemon)) ? [] : name;
+  });
 }

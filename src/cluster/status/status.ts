@@ -29,7 +29,7 @@ import { certificateWarnings } from '../tls/tool.js';
 import { Computes, type AnyCompute } from './all-computes.js';
 import { backupReport, type BackupReport } from './backup.js';
 import { withClock, wrongClocks, type WrongClock } from './clocks.js';
-import { readExpected, shortfallsOf } from './expected.js';
+import { shortfallsOf } from './expected.js';
 import { takeOverMembers } from './sync-members.js';
 import { historyOf, wholeHistory, type HistoryReport } from './history.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
@@ -294,8 +294,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
-  const shortfalls =
-    live.length > 0 ? [...shortfallsOf(readExpected(layout), reports), ...missingVotes(live)] : [];
+  const shortfalls = live.length > 0 ? [...shortfallsOf(layout, reports), ...missingVotes(live)] : [];
   return {
     directory: layout.root,
     running,

@@ -22,6 +22,8 @@ export type Holding =
       readonly isCopy: boolean;
       /** It has yet to get its storage node or compute. */
       readonly isJoining: boolean;
+      /** It has not been allowed to start, and so cannot admit anybody. Absent in release 0.7. */
+      readonly isWaiting?: boolean;
     };
 
 export interface PeerReport {
@@ -36,7 +38,12 @@ export interface PeerReport {
 
 export type PeerAnswer =
   | { readonly peer: string; readonly report: PeerReport }
-  | { readonly peer: string; readonly report: null; readonly problem: string };
+  | {
+      readonly peer: string;
+      readonly report: null;
+      readonly problem: string;
+      readonly hasOtherSecret?: boolean;
+    };
 
 export type Decision =
   | { readonly step: 'wait'; readonly reason: string }
@@ -71,7 +78,11 @@ export function decide(
   if (!first) return decideCreation(own, answers, before);
   const stranger = members.find(({ id }) => id !== first.id);
   if (stranger) return wait(`${first.peer} and ${stranger.peer} have different clusters`);
-  return { step: 'join', through: members.map(({ peer }) => peer) };
+  // A host that asks is busy, and one that has all copies waits for those that are.
+  const through = members.filter(({ isWaiting }) => !isWaiting).map(({ peer }) => peer);
+  return through.length > 0
+    ? { step: 'join', through }
+    : wait(`${first.peer} has the cluster, and is not running yet`);
 }
 
 /**
@@ -114,6 +125,32 @@ export function obstacleOfCopy(
   );
   if (absent.length <= copies.length) return null;
   return `this directory is a copy, and may lack commits that only ${absent.join(' or ')} has; if it is up to date, run "aurora start"`;
+}
+
+/** A host that asks a member for an invitation. */
+export interface Applicant {
+  /** Its address, as the list of hosts would have it. */
+  readonly address: string;
+  /** Its list of peers, and the entry that leads to itself. Empty and null from release 0.7. */
+  readonly peers: readonly string[];
+  readonly self: string | null;
+}
+
+/**
+ * Returns why a member refuses a host that knows the secret, or null. Several clusters may share a secret, and one
+ * wrong name in a list of peers must not join them. `hosts`: the states in the cluster's list, by address.
+ */
+export function obstacleOfJoin(
+  { address, peers, self }: Applicant,
+  ownPeers: readonly string[],
+  hosts: ReadonlyMap<string, 'invited' | 'member' | 'removed'>,
+): string | null {
+  const allow = `to allow it, run there: aurora host add ${address}`;
+  if (hosts.get(address) === 'removed') return `this host was removed from its cluster; ${allow}`;
+  if (hosts.has(address) || (self !== null && ownPeers.includes(self))) return null;
+  // So a cluster grows, or replaces a host, before its members have the new list.
+  if (2 * ownPeers.filter((peer) => peers.includes(peer)).length > ownPeers.length) return null;
+  return `its cluster has other hosts (${ownPeers.join(', ')}), and does not expect this one; check --peers, or ${allow}`;
 }
 
 /** The peers that answer, and have not finished joining. */

@@ -13,6 +13,7 @@ import { computesDirectory } from '../../cluster/directory/compute-directories.j
 import { DEFAULT_COMPUTE } from '../../cluster/directory/manifest.js';
 import { IN_THE_WAY } from '../../cluster/hosts/join/join.js';
 import { HOST_PARTS } from '../../cluster/hosts/join/token.js';
+import { recordOwnHost } from '../../cluster/hosts/record/host-list.js';
 import { withComputes } from '../../cluster/status/all-computes.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { DEATHS_MAX, pauseSeconds } from '../../net/daemon/restart-policy.js';
@@ -60,6 +61,9 @@ export async function finishJoin(joining: Joining, options: JoinOptions): Promis
   for (let failures = 0; ;) {
     try {
       await attempt(joining, options);
+      await recordOwnHost(settings.root, { hasJoined: true }).catch((err: unknown) => {
+        if (!isDbError(err, 'CLUSTER_OLD_NODES')) throw err;
+      });
       break;
     } catch (err) {
       stop.throwIfAborted();

@@ -6,6 +6,7 @@ import { adoptDocument } from '../../cluster/directory/members-document.js';
 import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
 import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';
+import { isRemoved } from '../../cluster/hosts/record/host-list.js';
 import type { Network } from '../../cluster/network.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
@@ -18,7 +19,6 @@ import { assertNoBackups } from '../upkeep/backups.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
 import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
-import { OTHER_SECRET } from './peer-link.js';
 import type { PeerMembers, Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
 import { TokenFiles } from './token-files.js';
@@ -56,6 +56,7 @@ export class Forming {
   /** Throws the stop's reason, and what createCluster throws. */
   async run(): Promise<void> {
     const { settings, peers, hasCluster, say, onWait, stop } = this.options;
+    if (hasCluster && isRemoved(settings.root)) return;
     if (peers && hasCluster) adoptFromOwnNodes(settings.root);
     const sayOnce = withoutRepeats(say);
     for (let outcome = await this.round(); outcome !== 'formed'; outcome = await this.round()) {
@@ -120,7 +121,7 @@ export class Forming {
       return { reason: 'this directory is a copy, so the other hosts may elect a primary first' };
     // A member needs no secret to start, so the mistake would show only when a volume is replaced.
     for (const one of answers)
-      if (!one.report && one.problem.includes(OTHER_SECRET)) say(`warning: ${one.peer} ${one.problem}`);
+      if (!one.report && one.hasOtherSecret) say(`warning: ${one.peer} ${one.problem}`);
     forgetCopy(root);
     return 'formed';
   }
@@ -161,11 +162,11 @@ export class Forming {
 
   private async joinThrough(peers: Peers, members: readonly string[]): Promise<Outcome> {
     const { settings, stop } = this.options;
-    const { advertise } = ownNetwork(settings, this.self)!;
+    const network = ownNetwork(settings, this.self)!;
     const problems: string[] = [];
     for (const peer of members) {
       const answer = await orProblem(
-        peers.askInvitation(peer, advertise, settings.port ?? DEFAULT_PORT, stop),
+        peers.askInvitation(peer, network, settings.port ?? DEFAULT_PORT, this.self, stop),
       );
       if (typeof answer !== 'string') return this.join(answer);
       problems.push(`${peer} ${answer}`);

@@ -14,7 +14,6 @@ import type { Endpoint } from '../../net/storage-client.js';
 
 /** The only suite, so that no certificate can stand in for the key. TLS 1.3 would allow that. */
 const TLS = { ciphers: 'ECDHE-PSK-CHACHA20-POLY1305', minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' } as const;
-export const OTHER_SECRET = 'has another secret';
 const IDENTITY = 'openaurora-peer';
 const KEY_BYTES = 32;
 const BODY_BYTES_MAX = 1024 * 1024;
@@ -116,10 +115,15 @@ async function textOf(response: IncomingMessage): Promise<string> {
   return text;
 }
 
+/** Whether the cause of a failed request is the TLS alert for a wrong key. Node.js has no code for it in all versions. */
+export function isOtherSecret(cause: unknown): boolean {
+  return /bad record mac|decrypt error/i.test(errorMessage(cause));
+}
+
 function problemOf(err: unknown): string {
   const { code } = err as NodeJS.ErrnoException;
   const message = errorMessage(err);
-  if (/bad record mac|decrypt error/i.test(message)) return OTHER_SECRET;
+  if (isOtherSecret(err)) return 'has another secret';
   if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return 'has no address';
   if (code === 'EPROTO') return 'is not the peer port of "aurora serve"';
   return code === undefined ? `answers: ${message}` : 'does not answer';

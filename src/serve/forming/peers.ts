@@ -1,17 +1,22 @@
 /** This host among its peers: it tells them what it holds, asks them the same, and admits them to its cluster. */
 import { randomUUID } from 'node:crypto';
 import { Cluster } from '../../cluster/directory/cluster.js';
+import type { Network } from '../../cluster/network.js';
+import { addressOfHost, knownHosts, removedPeers } from '../../cluster/directory/known-hosts.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
 import { makeInvitation } from '../../cluster/hosts/join/invite.js';
 import { HOST_PARTS, type Invitation } from '../../cluster/hosts/join/token.js';
+import { syncHosts } from '../../cluster/hosts/record/host-list.js';
 import { readRoster } from '../../compute/failover/roster.js';
+import { jsonOrNull } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { quorumOf, type Configuration } from '../../engine/quorum/index.js';
 import { addressText } from '../../net/routes.js';
 import { endpointOf } from '../../storage/config.js';
 import type { PeerSettings } from '../settings.js';
 import { isMarkedCopy } from './copy.js';
-import type { Holding, PeerAnswer, PeerReport } from './decide.js';
-import { PeerLink } from './peer-link.js';
+import { obstacleOfJoin, type Applicant, type Holding, type PeerAnswer, type PeerReport } from './decide.js';
+import { isOtherSecret, PeerLink } from './peer-link.js';
 import { readProgress } from './progress.js';
 
 /** A member usually starts after the first round, which a lost peer should not hold up for long. */
@@ -28,6 +33,8 @@ export interface PeerMembers {
 }
 
 export class Peers {
+  /** Until this host may start, and has. */
+  isWaiting = true;
   private readonly instance = randomUUID();
   private readonly link: PeerLink;
   private readonly names: string[];
@@ -56,13 +63,19 @@ export class Peers {
 
   get report(): PeerReport {
     const { instance, changes, names: peers, holds: kind } = this;
-    return { instance, changes, peers, holding: kind === 'cluster' ? holdingOf(this.root) : { kind } };
+    return {
+      instance,
+      changes,
+      peers,
+      holding: kind === 'cluster' ? holdingOf(this.root, this.isWaiting) : { kind },
+    };
   }
 
+  /** Leaves out the hosts that were removed from this one's cluster. */
   askAll(stop: AbortSignal): Promise<PeerAnswer[]> {
     const timeoutMs = this.rounds++ === 0 ? FIRST_REPORT_MS : REPORT_MS;
     return Promise.all(
-      this.names.map(async (peer): Promise<PeerAnswer> => {
+      this.expected.map(async (peer): Promise<PeerAnswer> => {
         try {
           return {
             peer,
@@ -70,10 +83,15 @@ export class Peers {
           };
         } catch (err) {
           if (!isDbError(err, 'NET_CONNECT')) throw err;
-          return { peer, report: null, problem: err.message };
+          return { peer, report: null, problem: err.message, hasOtherSecret: isOtherSecret(err.cause) };
         }
       }),
     );
+  }
+
+  private get expected(): string[] {
+    const removed = removedPeers(clusterLayout(this.root));
+    return this.names.filter((name) => !removed.includes(name));
   }
 
   /** Throws NET_CONNECT. */
@@ -82,8 +100,19 @@ export class Peers {
   }
 
   /** Its `name` is that of the compute that the cluster had at this address, if any. Throws NET_CONNECT. */
-  askInvitation(peer: string, host: string, port: number, stop: AbortSignal): Promise<Invitation> {
-    const query = new URLSearchParams({ host, port: String(port) });
+  askInvitation(
+    peer: string,
+    network: Network,
+    port: number,
+    self: string | null,
+    stop: AbortSignal,
+  ): Promise<Invitation> {
+    const applicant: Applicant = { address: addressOfHost(network), peers: this.names, self };
+    const query = new URLSearchParams({
+      host: network.advertise,
+      port: String(port),
+      as: JSON.stringify(applicant),
+    });
     return this.link.ask(endpointOf(peer)!, `/invitation?${query.toString()}`, INVITATION_MS, stop);
   }
 
@@ -97,14 +126,34 @@ export class Peers {
         return { configuration: stored.configuration, settled, retired };
       });
     if (path !== '/invitation') return undefined;
+    await this.assertAdmitted(query);
     const former = Cluster.use(root, ({ manifest }) => readRoster(manifest.volume.socketDir)).find(
       ({ host, port }) => host === query.get('host') && String(port) === query.get('port'),
     );
     return makeInvitation({ root, parts: HOST_PARTS, name: former?.name ?? null });
   }
+
+  /** Throws CLUSTER_NOT_ADMITTED. */
+  private async assertAdmitted(query: URLSearchParams): Promise<void> {
+    const { root, expected } = this;
+    const host = query.get('host') ?? '';
+    const self = expected.find((peer) => endpointOf(peer)!.host === host) ?? null;
+    const applicant = jsonOrNull<Applicant>(query.get('as')) ?? { address: host, peers: [], self };
+    // A host that has lost its volume may be needed for the quorum.
+    await syncHosts(root).catch((err: unknown) => {
+      if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
+    });
+    const hosts = new Map(knownHosts(clusterLayout(root)).map(({ address, state }) => [address, state]));
+    // Hosts of release 0.7 have not entered themselves.
+    const { members } = Cluster.use(root, ({ manifest }) => manifest.stored.configuration);
+    const hasNode = members.some((member) => [member.host, addressText(member)].includes(applicant.address));
+    if (hasNode && !hosts.has(applicant.address)) hosts.set(applicant.address, 'member');
+    const obstacle = obstacleOfJoin(applicant, expected, hosts);
+    if (obstacle !== null) throw new DbError('CLUSTER_NOT_ADMITTED', obstacle);
+  }
 }
 
-function holdingOf(root: string): Holding {
+function holdingOf(root: string, isWaiting: boolean): Holding {
   return Cluster.use(root, ({ manifest: { stored } }) => {
     const { voters, electQuorum, generation } = quorumOf(stored.configuration);
     const own = stored.storageNodes.filter(({ id, dir }) => dir !== '' && voters.includes(id));
@@ -116,6 +165,7 @@ function holdingOf(root: string): Holding {
       isSelfSufficient,
       isCopy: isMarkedCopy(root),
       isJoining: readProgress(root)?.step === 'joining',
+      isWaiting,
     };
   });
 }

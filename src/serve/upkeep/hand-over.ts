@@ -14,7 +14,7 @@ import { followedBy, type KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { Say } from '../output.js';
-import { HostComputes, servedHere, type Served } from './host-computes.js';
+import { HostComputes, servedHere, type HostedBranch } from './host-computes.js';
 
 const POLL_MS = 100;
 const UNLOGGED_MS = 1000;
@@ -25,7 +25,7 @@ const BRANCHES_AT_ONCE = 4;
 
 /** Returns when all is done that can be, or when `enough` fires. A failure is only reported. */
 export async function handOverAll(home: string, enough: AbortSignal, say: Say): Promise<void> {
-  const queue: Served[] = [];
+  const queue: HostedBranch[] = [];
   const work = async (): Promise<void> => {
     for (let served = queue.shift(); served; served = queue.shift()) {
       const { root, title } = served;

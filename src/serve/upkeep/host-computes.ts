@@ -11,14 +11,14 @@ import { quorumOf } from '../../engine/quorum/index.js';
 const ASK_MS = 3000;
 
 /** Main or a branch. */
-export interface Served {
+export interface HostedBranch {
   readonly root: string;
   /** For messages: `main`, or `branch "dev"`. */
   readonly title: string;
 }
 
 /** Lists those that have a compute running or asleep on this host, main first. */
-export function servedHere(home: string): Served[] {
+export function servedHere(home: string): HostedBranch[] {
   const branches = Cluster.use(home, ({ manifest }) => manifest.cluster.branches);
   const all = [
     { root: home, title: 'main' },

@@ -8,7 +8,7 @@ import { DEFAULT_FAILOVER_TIMES, isHeard, primaryOf } from '../../engine/compute
 import { followedBy } from '../../engine/computes/types.js';
 import { HEAP_MAPS_FEATURE, lacking } from '../../net/features.js';
 import type { Say } from '../output.js';
-import { HostComputes, type Served } from './host-computes.js';
+import { HostComputes, type HostedBranch } from './host-computes.js';
 
 const POLL_MS = 250;
 /** The longest wait for this host's replica to start. */
@@ -21,7 +21,11 @@ const LATE_PRIMARY_MS = 30_000;
  * A primary of an older release does not hand over when its host stops, so in a rolling update the first new host
  * takes over from it. Throws as promote().
  */
-export async function takeOverFromOlder({ root, title }: Served, stop: AbortSignal, say: Say): Promise<void> {
+export async function takeOverFromOlder(
+  { root, title }: HostedBranch,
+  stop: AbortSignal,
+  say: Say,
+): Promise<void> {
   const name = await HostComputes.use(root, (host) => successorOfOlder(host, stop));
   if (name === null || stop.aborted) return;
   say(`${title}: the primary's release cannot hand over when its host stops, so "${name}" takes over now`);

@@ -1,4 +1,4 @@
-/** The work of `aurora serve` beside its daemons: certificates, backups, and a primary that needs a successor. */
+/** The work of `aurora serve` beside its daemons: the cluster's record, certificates, backups, and a primary that needs a successor. */
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { keepHostSettings } from '../../cluster/directory/host-settings.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
@@ -6,6 +6,7 @@ import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
 import { isDue, renewalCheckMs } from '../../net/renewal.js';
+import { addressText } from '../../net/routes.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { warnOfSqlAscii } from '../first-start/encoding.js';
 import { withHint, withoutRepeats, type Say } from '../output.js';
@@ -13,10 +14,12 @@ import { pause } from '../../engine/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
 import { ClientCertificate } from './client-certificate.js';
+import { RecordFollower } from './follow-record.js';
 import { servedHere } from './host-computes.js';
 import { LatePrimaryWatch, takeOverFromOlder } from './take-over.js';
 
 const ROUND_MS = 5000;
+const RECORD_MS = 1000;
 /** The pause between attempts to configure backups doubles up to this. */
 const RETRY_MS_MAX = 60_000;
 
@@ -24,6 +27,7 @@ export class Upkeep {
   readonly certificate: ClientCertificate;
   /** Until then the host is not ready, or a rolling update might stop a primary that cannot hand over. */
   hasCheckedPrimary = false;
+  private follower: RecordFollower | null = null;
 
   constructor(
     private readonly settings: ServeSettings,
@@ -40,12 +44,20 @@ export class Upkeep {
     this.expect(null);
   }
 
-  /** Returns at the stop. A failure is reported and tried again, because none is a reason to end the host. */
-  async run(): Promise<void> {
+  get hasFollowedRecord(): boolean {
+    return this.follower?.hasFollowed ?? false;
+  }
+
+  /** `self`: this host's entry in its peers. Returns at the stop. A failure is reported and tried again, because none is a reason to end the host. */
+  async run(self: string | null): Promise<void> {
     const { root, backups } = this.settings;
     const checkMs = renewalCheckMs();
     const latePrimary = new LatePrimaryWatch(root, this.say);
+    const follower = (this.follower = new RecordFollower(root, self, this.say, this.stop));
     await Promise.all([
+      this.repeat("follow the cluster's record", RECORD_MS, () => follower.check()).finally(() =>
+        follower.close(),
+      ),
       this.checkPrimaries(),
       warnOfSqlAscii(root, this.say, this.stop),
       backups && this.configureBackups(backups),
@@ -109,7 +121,7 @@ export class Upkeep {
 
   private expect(pendingBackups: Expected['pendingBackups']): void {
     const { peers } = this.settings;
-    this.record({ hosts: peers?.hosts.length ?? 1, pendingBackups });
+    this.record({ peers: peers?.hosts.map(addressText) ?? [], pendingBackups, isServed: true });
   }
 
   /** A full disk must not end the host. */

@@ -8,7 +8,13 @@ import { DbError, isDbError } from '../../../engine/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
 import { MainTracker } from '../../../net/main-tracker.js';
 import { checkBranchId } from '../../../storage/branch-row.js';
-import { changeDocument, readDocument, type DocumentAccess } from '../../hosts/document.js';
+import {
+  changeDocument,
+  listIn,
+  readDocument,
+  withDocument,
+  type DocumentAccess,
+} from '../../hosts/document.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { whileNaming } from '../../directory/lock.js';
@@ -43,6 +49,11 @@ export async function syncBranches(home: string): Promise<void> {
       if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
     }
   });
+}
+
+/** As syncBranches(), which it spares the storage nodes if this host agrees with a document that was just seen. */
+export async function syncBranchesWith(home: string, seen: MembersDocument | null): Promise<void> {
+  if (!isCurrent(home, branchesIn(seen))) await syncBranches(home);
 }
 
 /**
@@ -205,29 +216,7 @@ function differenceOf(before: readonly Branch[], after: readonly Branch[]): Diff
 
 /** Throws DOCUMENT_UNREADABLE, USAGE_BRANCH. */
 function branchesIn(document: MembersDocument | null): readonly Branch[] {
-  const { branches = [] } = (document ?? {}) as Partial<WithBranches>;
-  if (
-    !Array.isArray(branches) ||
-    branches.some((branch: Partial<Branch>) => typeof branch?.name !== 'string')
-  )
-    throw new DbError(
-      'DOCUMENT_UNREADABLE',
-      'the storage nodes keep a list of branches that this release cannot read',
-      {
-        reaction: 'usage',
-        hint: 'Use the release that wrote it, or a newer one.',
-      },
-    );
-  for (const { volumeId } of branches as readonly Branch[]) checkBranchId(volumeId);
-  return branches as readonly Branch[];
-}
-
-async function withDocument(home: string, work: (access: DocumentAccess) => Promise<void>): Promise<void> {
-  await Cluster.use(home, async ({ layout, manifest: { cluster } }) => {
-    if (!cluster.transport.network) return;
-    const record = cluster.firstVolume;
-    await withNodes(home, { clientId: 'branches', volumeId: record.volumeId }, (nodes) =>
-      work({ layout, record, nodes }),
-    );
-  });
+  const branches = listIn<Branch>(document, 'branches', 'name');
+  for (const { volumeId } of branches) checkBranchId(volumeId);
+  return branches;
 }

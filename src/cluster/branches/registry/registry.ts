@@ -8,7 +8,7 @@ import type { MainPeriod, MainReason } from '../../../engine/main-periods.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../../../engine/majors.js';
 import { connect } from '../../directory/connections.js';
 import { MAIN } from '../../../storage/branch-row.js';
-import type { VolumeInfo } from '../../directory/cluster-info.js';
+import type { ComputeOptions, VolumeInfo } from '../../directory/cluster-info.js';
 import { FORMAT_MAIN, FORMAT_SET_UP } from '../../directory/format.js';
 import { branchDirectory, clusterLayout, type ClusterLayout } from '../../directory/layout.js';
 import { shellWord } from '../../shell-word.js';
@@ -41,6 +41,18 @@ export interface Lasting {
   readonly initSqlDigest?: string | undefined;
 }
 
+/** How a branch runs on one host. */
+export interface BranchOnHost {
+  /** The primary first. Absent `options`: the defaults. */
+  readonly computes: readonly {
+    readonly name: string;
+    readonly port: number;
+    readonly options?: ComputeOptions;
+  }[];
+  /** For PostgreSQL's command line. */
+  readonly settings?: Readonly<Record<string, string>>;
+}
+
 export interface Branch extends Lasting, OfMajorVersion {
   readonly name: string;
   readonly volumeId: string;
@@ -61,6 +73,8 @@ export interface Branch extends Lasting, OfMajorVersion {
   readonly isProtected: boolean;
   /** creating, deleting: a command is at it, or was ended in the middle. */
   readonly state: 'creating' | 'ready' | 'deleting';
+  /** The hosts on which it should run, by address (branch-hosts.ts). Absent in a cluster with one host. */
+  readonly hosts?: Readonly<Record<string, BranchOnHost>> | undefined;
   /** It is in the document that other hosts read. */
   readonly isTold?: boolean;
   /** Until then it was the main branch, ISO 8601; absent: it never was. */
@@ -206,6 +220,7 @@ export class BranchRegistry {
       this.put({
         ...next,
         ...NOTHING_LASTING,
+        hosts: undefined,
         name: MAIN,
         existsSince: main.existsSince ?? main.createdAt,
         updatedAt: now,

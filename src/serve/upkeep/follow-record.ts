@@ -1,0 +1,137 @@
+/** Keeps this host in step with the cluster's record of what should run: its hosts, their branches, and the API's keys. */
+import { setImmediate } from 'node:timers/promises';
+import { shareKeys } from '../../api/store/cluster-keys.js';
+import { adoptBranch, announceHost } from '../../cluster/branches/branch-hosts.js';
+import { syncBranchesWith } from '../../cluster/branches/registry/hosts.js';
+import { BranchRegistry } from '../../cluster/branches/registry/registry.js';
+import { startCluster } from '../../cluster/daemons/start.js';
+import { stopCluster } from '../../cluster/daemons/stop.js';
+import { Cluster } from '../../cluster/directory/cluster.js';
+import { FORMAT_HOSTS } from '../../cluster/directory/format.js';
+import { storeKnownHosts } from '../../cluster/directory/known-hosts.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
+import { computeDaemonName } from '../../cluster/directory/running.js';
+import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
+import { hostsIn, isRemoved, ownHost, recordOwnHost } from '../../cluster/hosts/record/host-list.js';
+import { isDbError } from '../../engine/errors.js';
+import type { MembersDocument } from '../../engine/register/index.js';
+import { recordWanted, wantedIn } from '../../net/daemon/wanted-file.js';
+import { withHint, type Say } from '../output.js';
+
+/** A command that could not announce its change does not tell this process, so it also looks without a cause. */
+const AGAIN_MS = 60_000;
+const START_MS = 60_000;
+const STOP_MS = 20_000;
+
+export const REMOVED =
+  'this host was removed from the cluster; to bring it back, run "aurora host add" on a member, and empty its directory';
+
+export class RecordFollower {
+  /** The record has been read once, and the branches that it gives this host were started, or have failed to. */
+  hasFollowed: boolean;
+  private readonly watch: DocumentWatch;
+  private announcedMs = -Infinity;
+
+  /** `peer`: this host's entry in its peers. */
+  constructor(
+    private readonly home: string,
+    private readonly peer: string | null,
+    private readonly say: Say,
+    private readonly stop: AbortSignal,
+  ) {
+    this.watch = new DocumentWatch(home, 'serve');
+    this.hasFollowed = !this.isAmongOthers;
+  }
+
+  /** Call it every few seconds. Throws DOCUMENT_*. */
+  async check(): Promise<void> {
+    // After "aurora stop" nothing is to start.
+    if (!this.isAmongOthers || wantedIn(clusterLayout(this.home).run).length === 0) return;
+    const isDue = performance.now() - this.announcedMs > AGAIN_MS;
+    if (isDue) this.watch.forget();
+    await this.watch.ifChanged((document) => this.follow(document, isDue));
+  }
+
+  close(): void {
+    this.watch.close();
+  }
+
+  private get isAmongOthers(): boolean {
+    if (ownHost(this.home) === null) return false;
+    return Cluster.use(
+      this.home,
+      ({ manifest: { stored } }) => this.peer !== null || stored.storageNodes.some(({ dir }) => dir === ''),
+    );
+  }
+
+  private async follow(document: MembersDocument | null, announcesBranches: boolean): Promise<void> {
+    const { home } = this;
+    storeKnownHosts(clusterLayout(home), hostsIn(document));
+    if (isRemoved(home)) return leave(home, this.say);
+    await syncBranchesWith(home, document);
+    const { address } = ownHost(home)!;
+    const given = BranchRegistry.use(home, (registry) =>
+      registry.all.flatMap((one) =>
+        one.hosts?.[address] ? { name: one.name, root: registry.directory(one) } : [],
+      ),
+    );
+    for (const { name, root } of given) {
+      // One that runs has nothing to take over.
+      if (!this.stop.aborted && wantedIn(clusterLayout(root).run).length === 0)
+        await this.startIfGiven(name, root);
+      await setImmediate();
+    }
+    // The rest only writes, which a full disk or document may prevent without harm to clients.
+    this.hasFollowed = true;
+    await recordOwnHost(home, { peer: this.peer ?? undefined });
+    await shareKeys(home, document);
+    if (!announcesBranches) return;
+    for (const { root } of Cluster.use(home, ({ manifest }) => manifest.cluster.branches)) {
+      await announceHost(root).catch(unlessDeleted);
+      await setImmediate();
+    }
+    this.announcedMs = performance.now();
+  }
+
+  private async startIfGiven(name: string, root: string): Promise<void> {
+    const say = (line: string): void => this.say(`branch "${name}": ${line}`);
+    try {
+      if (!(await adoptBranch(root, say))) return;
+      say("the cluster's record gives it to this host: starting it");
+      const settings = Cluster.use(root, ({ manifest }) => manifest.volume.autostart?.settings);
+      await startCluster({ root, settings, timeoutMs: START_MS, wait: true, enough: this.stop }).catch(
+        (err: unknown) => {
+          // From here on the supervisor repeats the start.
+          Cluster.use(root, ({ layout, manifest }) => {
+            for (const compute of manifest.computes)
+              recordWanted(layout.run, computeDaemonName(compute.name));
+          });
+          throw err;
+        },
+      );
+    } catch (err) {
+      if (!isDbError(err, 'CLUSTER_MISSING') && !isDbError(err, 'CLUSTER_RUNNING'))
+        say(`warning: ${withHint(err)}`);
+    }
+  }
+}
+
+/** Stops all daemons of a host that was removed. Without its computes, no later start brings one back as a replica. */
+export async function leave(home: string, say: Say): Promise<void> {
+  say(REMOVED);
+  await stopCluster({ root: home, mode: 'fast', timeoutMs: STOP_MS, wait: true, progress: say }).catch(
+    (err: unknown) => {
+      if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
+    },
+  );
+  Cluster.use(home, ({ manifest }) => {
+    manifest.markFormat(FORMAT_HOSTS);
+    manifest.setComputes([]);
+    for (const { root } of manifest.cluster.branches)
+      Cluster.use(root, (branch) => branch.manifest.setAutostart(undefined));
+  });
+}
+
+function unlessDeleted(err: unknown): void {
+  if (!isDbError(err, 'CLUSTER_MISSING')) throw err;
+}
