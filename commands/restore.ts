@@ -163,7 +163,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     }
     const then =
       target.kind === 'time' && history.length > 0 ? periodAt(history, target.micros).volumeId : null;
-    if (then !== null && then !== volume.volumeId)
+    if (then !== null && then !== volume.volumeId && !archive.catalog.clockWarning)
       this.printNotice(`warning: main was another volume at that time: ${then}`);
     const root = this.requireCluster(flags.pgdata);
     const otherHosts = otherHostsOf(flags['other-host']);

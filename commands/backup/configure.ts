@@ -12,7 +12,7 @@ import { DbError } from '../../src/engine/errors.js';
 
 export default class BackupConfigure extends ClusterCommand {
   static override summary = 'Enable backups of a running cluster, or change their settings.';
-  static override description = `Storage nodes archive WAL continuously, and copy the pages when a base backup is due; computes are not involved.
+  static override description = `Storage nodes archive WAL continuously, and copy the pages when a base backup is due; computes are not involved. A setting that is not given keeps its value.
 
 Credentials are read from the usual S3 variables (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE, AWS_PROFILE) and passed to the storage nodes, which keep them in files that only their owner can read. Run this command again when they change. A cloud's temporary credentials are not passed on: each host fetches its own from the source that its environment names.
 
@@ -34,7 +34,14 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
       helpValue: 'CRON',
     }),
     retention: retentionFlag(),
-    encrypt: Flags.boolean({ description: 'encrypt all objects with a passphrase' }),
+    encrypt: Flags.boolean({
+      description: 'encrypt all objects with a passphrase (default: as before, also in a new destination)',
+      allowNo: true,
+    }),
+    'take-over': Flags.boolean({
+      description: 'continue the backups of the cluster that this one was copied from, which then loses them',
+      dependsOn: ['to'],
+    }),
     'max-lag': maxLagFlag(),
     off: Flags.boolean({
       description: 'stop making backups; existing ones are kept',
@@ -57,6 +64,7 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
       retentionMs: flags.retention,
       maxLagBytes: flags['max-lag'],
       encrypt: flags.encrypt,
+      takeOver: flags['take-over'],
       passphrase: passphrase() ?? (flags.encrypt ? await asked() : null),
     });
     for (const note of notes) this.printNotice(`note: ${note}`);

@@ -25,7 +25,7 @@ export default class BackupVerify extends ClusterCommand {
     all: Flags.boolean({ description: "all base backups, also those of main's earlier volumes" }),
     restore: Flags.boolean({
       description:
-        'restore everything into a temporary directory as well, start PostgreSQL there, and check all tables and indexes',
+        'restore everything into a temporary directory as well, start PostgreSQL there, and check all tables and B-tree indexes',
     }),
     'run-as': newClusterFlags['run-as'],
   };
@@ -48,7 +48,7 @@ export default class BackupVerify extends ClusterCommand {
       progress: (line) => this.log(`${line} ...`),
     });
     this.log(
-      `restored up to ${restored.lsn}: ${restored.databases} databases and ${restored.indexes} indexes are sound`,
+      `restored up to ${restored.lsn}: ${restored.databases} databases and ${restored.indexes} B-tree indexes are sound`,
     );
     return { verified, restored };
   }

@@ -1,13 +1,15 @@
 /**
  * The catalog of a backup destination: opens a volume's backups, and chooses the base backup for a restore.
  */
-import { DbError } from '../engine/errors.js';
-import { formatLsn, type Lsn } from '../engine/lsn.js';
-import { newestHistory, periodAt, type MainPeriod } from '../engine/main-periods.js';
+import { DbError, isDbError } from '../engine/errors.js';
+import { formatLsn, parseLsn, type Lsn } from '../engine/lsn.js';
+import { newestHistory, overlapWarning, periodAt, type MainPeriod } from '../engine/main-periods.js';
 import { majorOf } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import type { BaseManifest } from './base/page-index.js';
-import { readVolumeFacts, volumeKey, VolumeStore, type VolumeFacts } from './format/volume.js';
+import { isLoss, readVolumeFacts, volumeKey, VolumeStore, type VolumeFacts } from './format/volume.js';
+import { withAncestors } from './inherited.js';
+import { walkEnds } from './log/transaction-ends.js';
 import type { ObjectStore } from './stores/object-store.js';
 import { openStore, storePlace } from './stores/open.js';
 import { surveyBackups, type Restorable } from './survey.js';
@@ -18,6 +20,8 @@ export interface Catalog {
   readonly store: VolumeStore;
   /** The URL has named this volume, so it does not stand for the earlier volumes of main. */
   readonly isNamed?: boolean;
+  /** Set if a wrong clock has affected the choice of the volume. */
+  readonly clockWarning?: string;
 }
 
 export type RestoreTarget =
@@ -41,7 +45,10 @@ export async function openCatalog(
   const [, parent, named] = VOLUME_ID.exec(url) ?? [];
   const store = openStore(storePlace(parent ?? url, env), { env });
   const ids = named === undefined ? await volumesIn(store) : [];
-  const id = named ?? (ids.length > 0 ? await chooseVolume(store, ids, target) : undefined);
+  const { id, clockWarning } =
+    named === undefined && ids.length > 0
+      ? await chooseVolume(store, ids, target, passphrase)
+      : { id: named };
   const volume = id === undefined ? null : await readVolumeFacts(store, id);
   if (!volume)
     throw new DbError('BACKUP_NONE', `there are no backups in ${url}`, {
@@ -49,7 +56,13 @@ export async function openCatalog(
     });
   majorOf(volume, `the backup in ${url}`);
   const key = await volumeKey(volume, passphrase);
-  return { volume, store: new VolumeStore(store, volume.volumeId, key), isNamed: named !== undefined };
+  const isNamed = named !== undefined;
+  return {
+    volume,
+    store: await withAncestors(store, volume, key),
+    isNamed,
+    ...(clockWarning && { clockWarning }),
+  };
 }
 
 /** Throws BACKUP_SEVERAL, BACKUP_NONE. */
@@ -57,7 +70,8 @@ async function chooseVolume(
   store: ObjectStore,
   ids: readonly string[],
   target: RestoreTarget,
-): Promise<string> {
+  passphrase: string | null,
+): Promise<{ id: string; clockWarning?: string }> {
   const mains = await withoutBranches(store, ids);
   const history = await historyIn(store, ids, mains[0] ?? ids[0]!);
   // Any other volume may be the main of another cluster, such as one that was restored from these backups.
@@ -65,9 +79,13 @@ async function chooseVolume(
     history.length > 0 && mains.every((id) => history.some(({ volumeId }) => volumeId === id));
   // After a restore, one LSN names different WAL in each volume.
   const period = !isOneMain || target.kind === 'lsn' ? undefined : periodOf(history, target);
+  if (period && target.kind === 'time')
+    for (const later of history.slice(history.indexOf(period) + 1).reverse())
+      if (later.volumeId !== null && (await hasCommitBy(store, later, target.micros, passphrase)))
+        return { id: later.volumeId, clockWarning: overlapWarning(period.volumeId) };
   const id = period?.volumeId ?? (ids.length === 1 ? ids[0]! : null);
-  if (id !== null && ids.includes(id)) return id;
-  const list = (await describeVolumes(store, ids)).map((line) => `\n  ${line}`).join('');
+  if (id !== null && ids.includes(id)) return { id };
+  const list = (await describeVolumes(store, ids, history)).map((line) => `\n  ${line}`).join('');
   throw id === null
     ? new DbError('BACKUP_SEVERAL', `there are backups of ${ids.length} volumes in ${store.url}`, {
         hint: `Specify one of them:${list}`,
@@ -75,6 +93,31 @@ async function chooseVolume(
     : new DbError('BACKUP_NONE', `volume ${id} was main at that time, and has no backups in ${store.url}`, {
         hint: `These volumes have:${list}`,
       });
+}
+
+/** Whether the first commit of a period is no later than a time, whatever the history says of the period's beginning. */
+async function hasCommitBy(
+  destination: ObjectStore,
+  { volumeId, lsn }: MainPeriod,
+  micros: bigint,
+  passphrase: string | null,
+): Promise<boolean> {
+  if (volumeId === null || lsn === undefined) return false;
+  try {
+    const volume = await readVolumeFacts(destination, volumeId);
+    if (!volume) return false;
+    const store = new VolumeStore(destination, volumeId, await volumeKey(volume, passphrase));
+    let first = Infinity;
+    await walkEnds(store, volume, { lsn: parseLsn(lsn) }, (stamp) => {
+      first = stamp;
+      return false;
+    });
+    return first <= micros;
+  } catch (err) {
+    // Later backups that cannot be read must not prevent the restore of earlier ones.
+    if (isLoss(err) || (isDbError(err) && /^(WAL_|BACKUP_(KEY|FORMAT)$)/.test(err.code))) return false;
+    throw err;
+  }
 }
 
 function periodOf(history: readonly MainPeriod[], target: RestoreTarget): MainPeriod | undefined {
@@ -109,6 +152,14 @@ export function chooseBase(
   };
   const chosen = all.findLast(isBefore);
   const [first] = all;
+  if (!first && volume?.isExpired)
+    throw new DbError(
+      'BACKUP_NONE',
+      `the backups of volume ${volume.volumeId}, an earlier main, have expired`,
+      {
+        hint: 'Show the times that can be restored with: aurora restore URL',
+      },
+    );
   if (!first) throw new DbError('BACKUP_NONE', 'there is no complete base backup yet');
   if (!chosen)
     throw new DbError(

@@ -3,7 +3,8 @@ import { DbError, isDbError } from '../engine/errors.js';
 import { isEmptied } from './base/completeness.js';
 import { historyOf, type Catalog } from './catalog.js';
 import { BASES, VOLUME_OBJECT } from './format/names.js';
-import { isKeyOf, isLoss, readVolumeFacts, volumeKey, VolumeStore } from './format/volume.js';
+import { isKeyOf, isLoss, readVolumeFacts, volumeKey, type VolumeStore } from './format/volume.js';
+import { withAncestors } from './inherited.js';
 import { surveyBackups, type Survey } from './survey.js';
 import { firstObject } from './volumes.js';
 
@@ -53,7 +54,7 @@ async function surveyOf(
   }
   if (volume.isExpired) return null;
   const ownKey = isKeyOf(volume, key) ? key : await volumeKey(volume, passphrase);
-  const store = new VolumeStore(destination, volumeId, ownKey);
+  const store = await withAncestors(destination, volume, ownKey);
   const all = await surveyBackups(store, volume);
   // No restore needs those, and nobody could repair them.
   const emptied = all.broken.filter(({ error }) => isEmptied(error)).map(({ id }) => id);

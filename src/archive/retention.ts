@@ -11,12 +11,21 @@ import {
   segmentName,
   stretchOf,
   TAIL,
+  VOLUME_OBJECT,
   WALS,
   walStart,
   type SegmentForm,
 } from './format/names.js';
-import { isLoss, VolumeStore, writeVolumeFacts } from './format/volume.js';
-import { surveyBackups } from './survey.js';
+import {
+  ancestorsOf,
+  isKeyOf,
+  isLoss,
+  VolumeStore,
+  writeVolumeFacts,
+  type VolumeFacts,
+} from './format/volume.js';
+import type { ObjectStore } from './stores/object-store.js';
+import { surveyBackups, type Restorable } from './survey.js';
 import { readableFacts } from './volumes.js';
 
 /**
@@ -35,16 +44,17 @@ export interface Removed {
  */
 export async function applyRetention(
   store: VolumeStore,
-  form: SegmentForm & { readonly volumeId?: string },
+  form: SegmentForm & Partial<Pick<VolumeFacts, 'volumeId' | 'lineage'>>,
   { retentionMs, now }: { retentionMs: number; now: Date },
 ): Promise<Removed> {
   const removed: Removed = { bases: 0, objects: 0 };
   const { ids: all, whole, broken } = await surveyBackups(store, form);
   if (whole.length === 0) return removed;
   // A restore to the start of the window needs the newest complete base backup that existed at that time.
+  const windowBeginMs = now.getTime() - retentionMs;
   let first = 0;
   for (const { base } of whole) {
-    if (Date.parse(base.finishedAt) > now.getTime() - retentionMs) break;
+    if (Date.parse(base.finishedAt) > windowBeginMs) break;
     first = all.indexOf(base.id);
   }
   for (const id of all.slice(0, first)) {
@@ -69,10 +79,20 @@ export async function applyRetention(
   await remove(BASES, (name, age) => !ids.has(name.split('/')[1]!) && age > UNNAMED_MS);
   if (named) await remove(PACKS, (name, age) => !named.has(name) && age > UNNAMED_MS);
   const needed = Math.min(...kept.map(logBegin));
-  await removeLog(store, form, needed - (needed % form.segmentSize), removed);
-  if (form.volumeId !== undefined)
-    await removeFormer(store, form.volumeId, now.getTime() - retentionMs, removed);
+  if (neededAncestors(form, whole, windowBeginMs).length === 0)
+    await removeLog(store, form, needed - (needed % form.segmentSize), removed);
+  if (form.volumeId !== undefined) await removeFormer(store, form.volumeId, windowBeginMs, removed);
   return removed;
+}
+
+/** The times before a volume's first base backup are restored from an ancestor's, until they leave the window. */
+function neededAncestors(
+  volume: Parameters<typeof ancestorsOf>[0],
+  [oldest]: readonly Restorable[],
+  windowBeginMs: number,
+): string[] {
+  const isCovered = oldest !== undefined && Date.parse(oldest.base.finishedAt) <= windowBeginMs;
+  return isCovered ? [] : ancestorsOf(volume).map(({ volumeId }) => volumeId);
 }
 
 /**
@@ -86,14 +106,22 @@ async function removeFormer(
   removed: Removed,
 ): Promise<void> {
   const history = (await readableFacts(destination, mainId))?.mainHistory ?? [];
+  const over: VolumeFacts[] = [];
+  const needed = new Set<string>();
   for (const id of new Set(history.flatMap(({ volumeId }) => volumeId ?? []))) {
-    const facts = id === mainId ? null : await readableFacts(destination, id);
-    if (facts?.closedAt === undefined) continue;
-    if (!facts.isExpired) {
-      if (!(Date.parse(facts.closedAt) < windowBeginMs)) continue;
-      // First, so that no check takes the removed objects for lost ones.
-      await writeVolumeFacts(destination, { ...facts, isExpired: true });
+    const facts = await readableFacts(destination, id);
+    if (!facts) continue;
+    if (id !== mainId && (await isOver(destination, facts, windowBeginMs))) over.push(facts);
+    else if (ancestorsOf(facts).length > 0 && isKeyOf(facts, key)) {
+      const { whole } = await surveyBackups(new VolumeStore(destination, id, key), facts);
+      for (const ancestor of neededAncestors(facts, whole, windowBeginMs)) needed.add(ancestor);
     }
+  }
+  for (const facts of over) {
+    const { volumeId: id, isExpired } = facts;
+    if (!isExpired && needed.has(id)) continue;
+    // First, so that no check takes the removed objects for lost ones.
+    if (!isExpired) await writeVolumeFacts(destination, { ...facts, isExpired: true });
     const store = new VolumeStore(destination, id, key);
     for (const base of idsAmong(await store.names(BASES))) {
       await store.delete(manifestName(base));
@@ -105,6 +133,14 @@ async function removeFormer(
         removed.objects += page.length;
       }
   }
+}
+
+/** Whether backups were closed before the window, by the clock of the command that did it and by the store's. */
+async function isOver(destination: ObjectStore, facts: VolumeFacts, windowBeginMs: number): Promise<boolean> {
+  if (facts.closedAt === undefined) return false;
+  if (facts.isExpired) return true;
+  const stored = await destination.head(`${facts.volumeId}/${VOLUME_OBJECT}`);
+  return Math.max(Date.parse(facts.closedAt), stored?.modified.getTime() ?? Infinity) < windowBeginMs;
 }
 
 /** Collects the names of the packs of these base backups; null when the list of one is lost. */

@@ -28,8 +28,28 @@ export interface BackupSettings {
   readonly retentionMs: number;
   /** Maximum WAL to keep while the store is unreachable; null: as much as the disk allows. */
   readonly maxLagBytes: number | null;
-  /** A new base backup is due unless one began after this time; milliseconds since 1970. */
+  /**
+   * The latest request for a base backup: one is due unless the newest has answered it (answers()). It is the time of the
+   * request in milliseconds since 1970, or the previous request plus one.
+   */
   readonly baseAfterMs: number;
+  /** Why there is no destination although nobody has turned the backups off. */
+  readonly offReason?: string | undefined;
+  /** The directory from which the node was copied or moved, until the backups are configured again. */
+  readonly movedFrom?: string | undefined;
+}
+
+/** The next value of a counter that earlier releases take for a time. It grows whatever the clock says. */
+export function nextStamp(...earlier: readonly (number | undefined)[]): number {
+  return Math.max(Date.now(), ...earlier.map((one = 0) => one + 1));
+}
+
+/** Whether a base backup began after a request. Those of earlier releases record only their time. */
+export function answers(
+  { request, startedAt }: { readonly request?: number | undefined; readonly startedAt: string },
+  { baseAfterMs }: Pick<BackupSettings, 'baseAfterMs'>,
+): boolean {
+  return (request ?? Date.parse(startedAt)) >= baseAfterMs;
 }
 
 /** With less, a busy cluster would drop WAL before its next segment is archived. */
@@ -59,7 +79,11 @@ export function parseBackupSettings(value: unknown): BackupSettings {
   check(isCount(baseAfterMs), 'no time for the next base backup');
   if (schedule !== null) lastDue(schedule, new Date());
   if (place !== null) openStore(place);
-  const { volume } = given;
+  const { volume, offReason, movedFrom } = given;
+  check(
+    [offReason, movedFrom].every((text) => text === undefined || typeof text === 'string'),
+    'the reason why they are off is not text',
+  );
   check(
     volume === undefined || typeof volume?.systemIdentifier === 'string',
     'the copy of volume.json has no system identifier',
@@ -74,6 +98,8 @@ export function parseBackupSettings(value: unknown): BackupSettings {
     maxLagBytes,
     baseAfterMs,
     ...(volume && { volume }),
+    ...(offReason && { offReason }),
+    ...(movedFrom && { movedFrom }),
   };
 }
 

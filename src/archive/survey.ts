@@ -16,7 +16,7 @@ import {
   type BaseManifest,
 } from './base/page-index.js';
 import { baseLsn, BASES, PACKS, type SegmentForm } from './format/names.js';
-import { isLoss, type VolumeFacts, type VolumeStore, type Written } from './format/volume.js';
+import { ancestorsOf, isLoss, type VolumeFacts, type VolumeStore, type Written } from './format/volume.js';
 import { noObject } from './stores/object-store.js';
 
 /** A range of WAL that starts at a base backup, so that any point in it can be restored. */
@@ -65,7 +65,7 @@ const BASES_AT_ONCE = 8;
  */
 export async function surveyBackups(
   store: VolumeStore,
-  form: SegmentForm & Pick<VolumeFacts, 'closedLsn'>,
+  form: SegmentForm & Partial<Pick<VolumeFacts, 'closedLsn' | 'volumeId' | 'lineage'>>,
   { newestOnly = false, damaged = new Map() }: SurveyOptions = {},
 ): Promise<Survey> {
   // Manifests are listed first, because everything that they refer to was written before them.
@@ -101,11 +101,22 @@ export async function surveyBackups(
     }
   }
 
-  const ids = idsAmong([...ofBases.keys()]);
+  const listed = idsAmong([...ofBases.keys()]);
+  const ids = listed.filter((id) => !store.isInherited(id));
   const found: (Restorable | BrokenBase)[] = [];
   for (const left = [...ids]; left.length > 0;) {
     found.unshift(...(await Promise.all(left.splice(newestOnly ? -1 : -BASES_AT_ONCE).map(examine))));
     if (newestOnly && 'end' in found[0]!) break;
+  }
+  // Of the ancestors' base backups, only the newest that is whole is shown, as long as it leads into this volume's WAL.
+  for (const id of listed.filter((one) => store.isInherited(one)).reverse()) {
+    const one = await examine(id);
+    if ('error' in one) continue;
+    if (one.end >= ancestorsOf(form)[0]!.lsn) {
+      found.unshift(one);
+      ids.unshift(id);
+    }
+    break;
   }
   const closedEnd = form.closedLsn === undefined ? 0 : parseLsn(form.closedLsn);
   return {

@@ -1,12 +1,8 @@
 /** The target of a restore to a time, when clocks of primaries may have been wrong (engine/log-clock.ts). */
-import { setImmediate as turn } from 'node:timers/promises';
-import { endTimeOf } from '../engine/control/xact-record.js';
 import { isDbError } from '../engine/errors.js';
 import { clockWarning, LogClock, readTime, type Micros } from '../engine/log-clock.js';
-import type { Lsn } from '../engine/lsn.js';
-import { WalStreamDecoder } from '../engine/wal/stream.js';
-import { ArchivedLog } from './log/log-archive.js';
-import { logBegin, type BaseManifest } from './base/page-index.js';
+import { walkEnds } from './log/transaction-ends.js';
+import type { BaseManifest } from './base/page-index.js';
 import { timeOf, type Catalog, type RestoreTarget } from './catalog.js';
 
 /**
@@ -14,7 +10,6 @@ import { timeOf, type Catalog, type RestoreTarget } from './catalog.js';
  * larger step.
  */
 const BEYOND_MICROS = 14 * 3600 * 1_000_000;
-const RECORDS_PER_TURN = 2000;
 
 export interface PlacedTarget {
   /** The target as given, or an LSN if the first later commit would be the wrong place to stop. */
@@ -29,7 +24,7 @@ export interface PlacedTarget {
  * store.
  */
 export async function placeTarget(
-  catalog: Catalog,
+  { store, volume }: Catalog,
   bases: readonly BaseManifest[],
   target: RestoreTarget,
   now: Micros = Date.now() * 1000,
@@ -40,10 +35,11 @@ export async function placeTarget(
   const base = bases.findLast((one) => timeOf(one) <= target.micros) ?? bases[0];
   if (!base) return same;
   const time = Number(target.micros);
+  const start = { lsn: base.lsn, lastRecordLsn: base.control.lastRecordLsn };
   const clock = new LogClock(base.committedAt);
   let unread: string | null = null;
   try {
-    await walkEnds(catalog, base, (stamp, before) => {
+    await walkEnds(store, volume, start, (stamp, before) => {
       clock.observe(stamp, before);
       return stamp - time < BEYOND_MICROS || stamp > now || clock.leaps.some(({ from }) => from <= time);
     });
@@ -57,32 +53,11 @@ export async function placeTarget(
   if (stamp === time && clock.steps.slice(0, passed).every(({ from }) => from <= time))
     return { ...same, clockWarning: warning };
   const from = clock.steps[passed - 1]?.lsn ?? base.lsn;
-  const { lsn, isLast } = await walkEnds(catalog, base, (end, before) => before < from || end <= stamp);
+  const { lsn, isLast } = await walkEnds(
+    store,
+    volume,
+    start,
+    (end, before) => before < from || end <= stamp,
+  );
   return { target: { kind: 'lsn', lsn }, clockWarning: warning, endsBefore: isLast };
-}
-
-/**
- * Visits the transaction ends after a base backup. Returns the position before the first one that the visitor
- * rejects, or the end of the WAL.
- */
-async function walkEnds(
-  { store, volume }: Catalog,
-  base: BaseManifest,
-  goesOn: (stamp: Micros, before: Lsn) => boolean,
-): Promise<{ lsn: Lsn; isLast: boolean }> {
-  const log = await ArchivedLog.open(store, volume, logBegin(base));
-  const { segmentSize, lastRecordLsn } = base.control;
-  const decoder = new WalStreamDecoder({ startLsn: base.lsn, segmentSize, lastRecordLsn });
-  let { lsn } = base;
-  let records = 0;
-  while (decoder.pushedLsn < log.end) {
-    decoder.push(await log.read(decoder.pushedLsn));
-    for (let rec = decoder.next(); rec; rec = decoder.next()) {
-      const stamp = endTimeOf(rec);
-      if (stamp !== null && !goesOn(stamp, lsn)) return { lsn, isLast: false };
-      lsn = rec.endLsn;
-      if (++records % RECORDS_PER_TURN === 0) await turn();
-    }
-  }
-  return { lsn, isLast: true };
 }

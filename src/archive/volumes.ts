@@ -13,6 +13,7 @@ import {
   NOT_CLOSED,
   readVolumeFacts,
   writeVolumeFacts,
+  type Owner,
   type VolumeFacts,
 } from './format/volume.js';
 import { isName, type ObjectStore, type StoredObject } from './stores/object-store.js';
@@ -32,12 +33,16 @@ export async function volumesIn(store: ObjectStore): Promise<string[]> {
 }
 
 /**
- * Describes each volume in a line, the one with the newest WAL last. The times come from the store, so no
- * encryption key is needed.
+ * Describes each volume in a line: those of `history` in its order, after the others. The times come from the store,
+ * so no encryption key is needed.
  */
-export async function describeVolumes(store: ObjectStore, ids: readonly string[]): Promise<string[]> {
+export async function describeVolumes(
+  store: ObjectStore,
+  ids: readonly string[],
+  history: readonly MainPeriod[],
+): Promise<string[]> {
   const text = (ms: number): string => formatMicros(microsOf(new Date(ms - (ms % 1000))));
-  const lines: { logMs: number; line: string }[] = [];
+  const lines: { period: number; logMs: number; line: string }[] = [];
   for (const id of ids) {
     let [baseMs, logMs] = [Infinity, 0];
     for (const prefix of [BASES, TAIL, WALS])
@@ -50,9 +55,10 @@ export async function describeVolumes(store: ObjectStore, ids: readonly string[]
     const log = logMs === 0 ? 'no WAL' : `newest WAL from ${text(logMs)}`;
     const facts = await knownFacts(store, id);
     const major = facts ? `PostgreSQL ${facts.postgresMajor ?? UNRECORDED_MAJOR}, ` : '';
-    lines.push({ logMs, line: `${store.url}/${id}  ${major}${base}, ${log}` });
+    const period = history.findLastIndex(({ volumeId }) => volumeId === id);
+    lines.push({ period, logMs, line: `${store.url}/${id}  ${major}${base}, ${log}` });
   }
-  return lines.sort((a, b) => a.logMs - b.logMs).map(({ line }) => line);
+  return lines.sort((a, b) => a.period - b.period || a.logMs - b.logMs).map(({ line }) => line);
 }
 
 /** The newest history of main that names the volume `ofId`; empty if none of these volumes has one. */
@@ -94,6 +100,7 @@ export interface OwnVolume extends OfMajorVersion {
   readonly timeline: number;
   /** The copy of volume.json in the settings; after a restore in place it is the former volume's. */
   readonly copy: VolumeFacts | undefined;
+  readonly owner: Owner;
 }
 
 /**
@@ -121,6 +128,8 @@ export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Pr
       postgresMajor,
       mainHistory,
       isBranch,
+      lineage: copy?.lineage,
+      owner: own.owner,
       ...NOT_CLOSED,
     })
   );

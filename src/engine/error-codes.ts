@@ -27,6 +27,7 @@ export const ERROR_CODES = {
     API_TOO_MANY_BRANCHES: 'The cluster has as many branches as the API server allows.',
     BACKUP_OFF: 'Backups are not enabled for the cluster.',
     BACKUP_OTHER_HISTORY: 'The destination already has different WAL for this volume.',
+    BACKUP_OTHER_OWNER: 'The backups in the destination belong to the cluster that this one was copied from.',
     BRANCH_DIFFERS:
       'The branch exists, but with another major version, other init SQL, or another role or password.',
     BRANCH_DROPPED: 'The branch has been deleted from the storage node.',

@@ -8,6 +8,8 @@ export interface MainPeriod {
   readonly volumeId: string | null;
   /** ISO 8601. */
   readonly since: string;
+  /** The end of the volume's WAL at that time. Releases up to 0.7 do not record it. */
+  readonly lsn?: string | undefined;
   /** Why the volume became main; null: not known. */
   readonly reason: MainReason | null;
   /** Its major version of PostgreSQL; null: not known. */
@@ -17,6 +19,11 @@ export interface MainPeriod {
 /** The period of a time, in microseconds since 1970. An imported or restored volume also has times before the first. */
 export function periodAt(history: readonly MainPeriod[], micros: bigint): MainPeriod {
   return history.findLast(({ since }) => BigInt(Date.parse(since)) * 1000n <= micros) ?? history[0]!;
+}
+
+/** The warning for a time that belongs to one volume by main's history, and to a later one by its commits. */
+export function overlapWarning(earlierId: string | null): string {
+  return `a clock was wrong when main changed: that time occurs twice, and the later main is used; the earlier one is volume ${earlierId ?? 'unknown'}`;
 }
 
 /** Of several copies of one history, the longest is the newest. Copies that are malformed are ignored. */

@@ -190,7 +190,9 @@ export interface BackupStatus {
   /** The last gap in the archived WAL. */
   gap: { begin: Lsn; end: Lsn } | null;
   /** The newest complete base backup, if this node knows it. */
-  base: { id: string; lsn: Lsn; startedAt: string } | null;
+  base: { id: string; lsn: Lsn; startedAt: string; request?: number | undefined } | null;
+  /** Whether the backups are this cluster's to write, as far as this node knows. Absent if it cannot tell. */
+  isOwner?: boolean | undefined;
   /**
    * Why the archived WAL cannot be restored from the objects at the destination. Absent if this node has not
    * checked.

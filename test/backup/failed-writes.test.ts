@@ -252,6 +252,7 @@ describe('after a failed write', function () {
       lease: () => undefined,
       leaseMs: DAY_MS,
       fileSecret: () => SECRET,
+      owner: () => ({ id: 'cluster', secretFile: path.join(scratch, 'secret') }),
     };
     let backup: BackupRun | null = null;
     for (let version = 1; version <= ATTEMPTS_MAX; version++) {

@@ -10,14 +10,13 @@ import { ApiKeys, type NewApiKey } from '../../src/api/store/keys.js';
 import type { VolumeFacts } from '../../src/archive/format/volume.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 
 const PASSPHRASE = 'stored passphrase';
 const PASSWORD = 'stored password';
 const ITEMS = `select string_agg(v, ' ' order by id) as items from item`;
-const PROGRAM = path.resolve(import.meta.dirname, '../../bin/run.js');
 
 /** Undoes stored/served/unseal.js. */
 function seal(directory: string): void {

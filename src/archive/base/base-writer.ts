@@ -6,7 +6,7 @@ import { INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import type { BaseImage, BaseRow } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { encodeBaseRows } from '../../net/codecs.js';
-import { BASES, baseId, PACKS } from '../format/names.js';
+import { BASES, baseId, baseTimeMs, PACKS } from '../format/names.js';
 import { isLoss, type VolumeStore } from '../format/volume.js';
 import {
   CHUNK_PAGES,
@@ -30,6 +30,7 @@ export interface BaseSource {
   readonly fileSecret: string | null;
   /** See BaseManifest. */
   readonly copies?: number | undefined;
+  readonly request?: number | undefined;
   rows(): Promise<readonly BaseRow[]>;
   /** Lists all relation forks and all ranges of SLRU pages that those rows name. */
   parts(): Promise<readonly RebuildStep[]>;
@@ -68,7 +69,9 @@ export class BaseWriter {
     /** The previous base backup, complete or not. */
     private readonly previous: BaseManifest | null,
   ) {
-    this.id = baseId(this.startedAt, source.lsn);
+    // At the same LSN the ids decide which is the newer one, and the clock may have been set back.
+    const earliestMs = previous?.lsn === source.lsn ? baseTimeMs(previous.id) + 1000 : 0;
+    this.id = baseId(new Date(Math.max(this.startedAt.getTime(), earliestMs)), source.lsn);
     this.packs = new PackWriter(store, this.id);
     this.index = new IndexWriter(store, `${BASES}${this.id}`);
   }
@@ -100,6 +103,7 @@ export class BaseWriter {
       committedAt: source.committedAt,
       startedAt: this.startedAt.toISOString(),
       finishedAt: new Date().toISOString(),
+      request: source.request,
       control: source.control,
       rows,
       index: this.index.objects,

@@ -300,6 +300,8 @@ export interface BaseManifest {
   readonly committedAt: number;
   readonly startedAt: string;
   readonly finishedAt: string;
+  /** BackupSettings.baseAfterMs when it began. */
+  readonly request?: number | undefined;
   readonly control: ControlState;
   /** Forks and facts (net/codecs.ts). */
   readonly rows: Written;

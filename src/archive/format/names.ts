@@ -82,3 +82,8 @@ export function baseLsn(id: string): Lsn {
   const [, high = '0', low = '0'] = /-([0-9A-F]{1,5})_([0-9A-F]{1,8})$/.exec(id) ?? [];
   return parseLsn(`${high}/${low}`);
 }
+
+/** Reads the time in a base backup's id, in milliseconds since 1970; 0 when it has none. */
+export function baseTimeMs(id: string): number {
+  return Date.parse(id.replace(/^(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\dZ).*/, '$1-$2-$3:$4:$5')) || 0;
+}

@@ -3,6 +3,7 @@ import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import type { Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
@@ -36,6 +37,33 @@ export interface VolumeFacts extends SegmentForm, OfMajorVersion {
   readonly isExpired?: true | undefined;
   /** Its backups are those of a branch other than main. Releases up to 0.5 do not record that. */
   readonly isBranch?: true | undefined;
+  /** The cluster that writes these backups (ownership.ts). Releases up to 0.7 do not record it. */
+  readonly owner?: Owner | undefined;
+  /** Read it with ancestorsOf(). */
+  readonly lineage?: { readonly volumeId: string; readonly ancestors: readonly Ancestor[] } | undefined;
+}
+
+export interface Owner {
+  /** Derived from the secret of the cluster's members, which a copied or moved cluster renews. */
+  readonly id: string;
+  /** Where that secret was, on the host that recorded the owner. */
+  readonly secretFile: string;
+}
+
+/** A volume that another was made from. */
+export interface Ancestor {
+  readonly volumeId: string;
+  /** Both have the same WAL up to here. */
+  readonly lsn: Lsn;
+}
+
+/** The volumes whose base backups can restore this one, the nearest first. */
+export function ancestorsOf({
+  volumeId,
+  lineage,
+}: Partial<Pick<VolumeFacts, 'volumeId' | 'lineage'>>): readonly Ancestor[] {
+  // Earlier releases copy the field into the volume.json of the next volume.
+  return lineage && lineage.volumeId === volumeId ? lineage.ancestors : [];
 }
 
 /** The facts of a volume whose backups continue. */
@@ -90,6 +118,11 @@ export class VolumeStore {
     } catch (err) {
       throw isDbError(err) ? err : this.damaged(name, errorMessage(err), err);
     }
+  }
+
+  /** Whether a base backup that was listed is that of an ancestor (inherited.ts). */
+  isInherited(_id: string): boolean {
+    return false;
   }
 
   async readJson<T>(name: string): Promise<T> {
@@ -212,25 +245,37 @@ export async function writeVolumeFacts(store: ObjectStore, facts: VolumeFacts): 
   return facts;
 }
 
+/** A key, and the salt with which its passphrase gives it. */
+export interface KnownKey {
+  readonly key: Buffer;
+  readonly salt: string;
+}
+
 /**
  * Writes volume.json unless it exists, and returns it with the key. An existing volume is never changed to
- * suit `encrypt`. Throws BACKUP_KEY.
+ * suit `encrypt`. `known`: a key that the cluster has, which serves without a passphrase. Throws BACKUP_KEY.
  */
 export async function prepareVolume(
   store: ObjectStore,
   volume: Omit<VolumeFacts, 'format' | 'encryption'>,
-  { encrypt, passphrase }: { encrypt: boolean; passphrase: string | null },
+  { encrypt, passphrase, known }: { encrypt: boolean; passphrase: string | null; known?: KnownKey | null },
 ): Promise<{ facts: VolumeFacts; key: Buffer | null }> {
   const there = await readVolumeFacts(store, volume.volumeId);
   if (there && encrypt && !there.encryption)
-    throw keyError(there, 'are not encrypted', 'Choose another destination for encrypted backups.');
+    throw keyError(
+      there,
+      'are not encrypted',
+      'Choose another destination for encrypted backups, or add --no-encrypt.',
+    );
+  const reused = passphrase ? null : known;
+  if (there && reused && isKeyOf(there, reused.key)) return { facts: there, key: reused.key };
   if (there) return { facts: there, key: await volumeKey(there, passphrase) };
-  const salt = randomBytes(16);
-  if (encrypt && !passphrase)
+  const salt = reused ? Buffer.from(reused.salt, 'hex') : randomBytes(16);
+  if (encrypt && !passphrase && !reused)
     throw new DbError('BACKUP_KEY', 'a passphrase is needed to encrypt backups', {
       hint: 'Set AURORA_BACKUP_PASSPHRASE. Encrypted backups cannot be restored without it.',
     });
-  const key = encrypt ? await derive(passphrase!, salt) : null;
+  const key = encrypt ? (reused?.key ?? (await derive(passphrase!, salt))) : null;
   const encryption = key && { salt: salt.toString('hex'), check: checkOf(key) };
   return {
     facts: await writeVolumeFacts(store, {

@@ -102,6 +102,18 @@ export class LogArchive {
     return this.segmentOf(this.reached);
   }
 
+  /** Whether the archive's end is known to match this node's WAL. */
+  get isContinued(): boolean {
+    return this.isOurs;
+  }
+
+  /** Whether step() has an object to write. */
+  isDue(nowMs: number, tailMs: number): boolean {
+    const end = this.source.end();
+    if (end >= this.neededLsn + this.form.segmentSize) return true;
+    return end > this.reached && nowMs >= this.pushedMs + tailMs;
+  }
+
   /**
    * Writes at most one object: a whole segment, or else the new WAL if the last piece is `tailMs` old.
    * Returns false if there is nothing to do. Can be called again after an error.
@@ -123,7 +135,7 @@ export class LogArchive {
       await this.remove(begin, parts);
       return true;
     }
-    if (end <= this.reached || nowMs - this.pushedMs < tailMs) return false;
+    if (!this.isDue(nowMs, tailMs)) return false;
     const { piece, replaced, written } = this.pieces.next(this.reached, end);
     const bytes = await this.source.read(piece.begin, piece.end);
     await this.store.write(this.pieceName(begin, piece), bytes, { ifAbsent: true });
@@ -167,25 +179,17 @@ export class LogArchive {
     const { source, reached, store, form } = this;
     if (source.end() < reached) {
       if (waitedMs < BEHIND_MS) return false;
-      throw this.otherHistory();
+      throw otherHistory(store, reached);
     }
     const from = lsn(Math.max(source.begin(), reached - COMPARED_BYTES));
     const segment = this.segmentOf(lsn(Math.max(0, reached - 1)));
     const archived = await ArchivedLog.open(store, form, segment);
     for (let at = lsn(Math.max(from, segment)); at < Math.min(reached, archived.end);) {
       const bytes = (await archived.read(at)).subarray(0, reached - at);
-      if (!bytes.equals(await source.read(at, lsn(at + bytes.length)))) throw this.otherHistory();
+      if (!bytes.equals(await source.read(at, lsn(at + bytes.length)))) throw otherHistory(store, reached);
       at = lsn(at + bytes.length);
     }
     return (this.isOurs = true);
-  }
-
-  private otherHistory(): DbError {
-    return new DbError(
-      'BACKUP_OTHER_HISTORY',
-      `${this.store.objects.url} has different WAL for this volume, up to ${formatLsn(this.reached)}: was the cluster reverted to an older copy?`,
-      { hint: 'Send backups to another destination: aurora backup configure --to' },
-    );
   }
 
   /**
@@ -217,6 +221,44 @@ export class LogArchive {
   private segmentOf(at: Lsn): Lsn {
     return lsn(at - (at % this.form.segmentSize));
   }
+}
+
+export function otherHistory({ objects }: VolumeStore, end: Lsn): DbError {
+  return new DbError(
+    'BACKUP_OTHER_HISTORY',
+    `${objects.url} has different WAL for this volume, up to ${formatLsn(end)}: another copy of the cluster has written it, or this one was reverted to an older copy`,
+    { hint: 'Send backups to another destination: aurora backup configure --to' },
+  );
+}
+
+export interface LogComparison {
+  /** behind: the archive has more WAL. unknown: they have no WAL at the same LSNs. */
+  readonly verdict: 'continues' | 'differs' | 'behind' | 'unknown';
+  /** The end of the archive. */
+  readonly end: Lsn;
+}
+
+/** Compares the last segment that both have. Any WAL continues an empty archive. Throws the errors of VolumeStore. */
+export async function compareLog(
+  store: VolumeStore,
+  form: SegmentForm,
+  source: CommittedSource,
+): Promise<LogComparison> {
+  const listing = await LogListing.read(store, form, {});
+  const end = listing.farthest;
+  if (end === 0) return { verdict: 'continues', end };
+  const upTo = Math.min(end, source.end());
+  const from = lsn(Math.max(source.begin(), upTo - 1 - ((upTo - 1) % form.segmentSize)));
+  const isComparable = from < upTo && listing.from(from).end >= upTo;
+  const archived = await ArchivedLog.open(store, form, from);
+  for (let at = from; isComparable && at < upTo;) {
+    const bytes = (await archived.read(at)).subarray(0, upTo - at);
+    const next = lsn(at + bytes.length);
+    if (!bytes.equals(await source.read(at, next))) return { verdict: 'differs', end };
+    at = next;
+  }
+  if (upTo < end) return { verdict: 'behind', end };
+  return { verdict: isComparable ? 'continues' : 'unknown', end };
 }
 
 /**

@@ -2,6 +2,7 @@
 import type { Catalog } from '../../archive/catalog.js';
 import { aboutEarlier, earlierMains } from '../../archive/earlier-mains.js';
 import { isLoss, VolumeStore, readVolumeFacts } from '../../archive/format/volume.js';
+import { withAncestors } from '../../archive/inherited.js';
 import { keyOf } from '../../archive/settings.js';
 import { BRIEFLY, type StoreCheck } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
@@ -29,10 +30,11 @@ export async function checkBackups(root: string): Promise<BackupCheck> {
   // The nodes are asked first: everything that they report as archived must then be in the listing.
   const { backup: reported } = await clusterStatus(root);
   if (!reported) return { ...checked, backup: null };
-  const store = new VolumeStore(place, volumeId, keyOf(settings));
-  const survey = await surveyBackups(store, settings.form);
-  const archived = reported.archivedLsn === null ? survey.knownEnd : parseLsn(reported.archivedLsn);
   const volume = await readVolumeFacts(place, volumeId);
+  const key = keyOf(settings);
+  const store = volume ? await withAncestors(place, volume, key) : new VolumeStore(place, volumeId, key);
+  const survey = await surveyBackups(store, volume ?? settings.form);
+  const archived = reported.archivedLsn === null ? survey.knownEnd : parseLsn(reported.archivedLsn);
   const lost = volume ? shortfall(survey, archived) : volumeGone(place, volumeId).message;
   const notes = [...checked.notes, ...survey.broken.map(brokenText), ...gapsBetween(survey.whole)];
   const isUpdate =

@@ -3,17 +3,27 @@
  * down.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { prepareVolume, readVolumeFacts, VolumeStore } from '../../archive/format/volume.js';
+import { prepareVolume, readVolumeFacts } from '../../archive/format/volume.js';
 import type { Catalog } from '../../archive/catalog.js';
-import { keyOf, parseBackupSettings, withHistory, type BackupSettings } from '../../archive/settings.js';
+import { withAncestors } from '../../archive/inherited.js';
+import { ownerOf } from '../../archive/ownership.js';
+import {
+  keyOf,
+  nextStamp,
+  parseBackupSettings,
+  withHistory,
+  type BackupSettings,
+} from '../../archive/settings.js';
 import type { StoreCheck } from '../../archive/stores/check.js';
-import { openStore, storePlace } from '../../archive/stores/open.js';
+import { openStore, storePlace, type StorePlace } from '../../archive/stores/open.js';
 import { recoverVolumeFacts, volumeGone } from '../../archive/volumes.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { BACKUP_FEATURE, lacking } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
+import { clusterLayout } from '../directory/layout.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { claimBackups } from './claim.js';
 import { checkDestination } from './destination-check.js';
 
 /** Changes to the settings. An undefined field keeps its value, or gets the default. */
@@ -23,7 +33,10 @@ export interface BackupChoice {
   readonly schedule?: string | null | undefined;
   readonly retentionMs?: number | undefined;
   readonly maxLagBytes?: number | undefined;
-  readonly encrypt?: boolean;
+  /** Undefined: a new destination is encrypted if the last one was. */
+  readonly encrypt?: boolean | undefined;
+  /** This cluster replaces the one that it was copied from, and continues its backups. */
+  readonly takeOver?: boolean | undefined;
   readonly passphrase?: string | null;
   /**
    * These are a service's settings, which are applied at every start. They do not start over in a destination that has
@@ -45,9 +58,8 @@ export async function configureBackup(
   return withNodes(root, 'backup', async (nodes) => {
     const known = await knownSettings(nodes);
     const before = newestOf(known);
-    const to = choice.to ?? before?.place?.url;
-    if (to === undefined) throw noBackups();
-    const place = storePlace(to);
+    const notes: string[] = [];
+    const place = chosenPlace(choice.to, before?.place ?? null, notes);
     const store = openStore(place);
     const isInUse = Boolean(before?.place) && openStore(before!.place!).url === store.url;
     const checked = await checkDestination(nodes, place, isInUse);
@@ -59,7 +71,11 @@ export async function configureBackup(
     const form = { segmentSize, timeline: checkpoint.thisTimeLineId };
     const { volumeId, systemId: systemIdentifier, superuser, postgresMajor } = volume;
     const { passphrase = null, schedule = before ? before.schedule : SCHEDULE } = choice;
-    let { encrypt = false } = choice;
+    const owner = ownerOf(clusterLayout(nodes.home).secret);
+    const takeOver = choice.takeOver ?? false;
+    notes.push(
+      ...(await claimBackups(nodes, store, { owner, before, isInUse, history, passphrase, takeOver })),
+    );
     if (before && isInUse) {
       const own = {
         volumeId,
@@ -68,17 +84,30 @@ export async function configureBackup(
         key: keyOf(before),
         timeline: before.form.timeline,
         copy: before.volume,
+        owner,
       };
       const isThere = (await recoverVolumeFacts(store, own)) !== null;
-      // Only --to may start over in an empty destination, and encrypted backups stay encrypted.
+      // Only --to may start over in an empty destination.
       if (!isThere && (choice.to === undefined || choice.isRepeated)) throw volumeGone(store, volumeId);
-      encrypt ||= !isThere && before.key !== null;
     }
+    const knownKey = before && keyOf(before);
+    // Settings that are turned off have no key, but still their copy of volume.json.
+    const salt = before?.volume?.encryption?.salt;
+    const { encrypt = knownKey !== null || salt !== undefined } = choice;
     const { facts, key } = await prepareVolume(
       store,
-      { volumeId, systemIdentifier, superuser, postgresMajor, ...form },
-      { encrypt, passphrase },
+      { volumeId, systemIdentifier, superuser, postgresMajor, owner, ...form },
+      { encrypt, passphrase, known: knownKey && salt !== undefined ? { key: knownKey, salt } : null },
     );
+    if (key && choice.encrypt === false)
+      notes.push(
+        'the backups in this destination are encrypted, and stay so; choose a new one for unencrypted backups',
+      );
+    if (!key && passphrase && choice.encrypt === undefined)
+      notes.push(
+        'a passphrase is set, but the backups are not encrypted; that takes --encrypt and a new destination',
+      );
+    const result = { ...checked, notes: [...checked.notes, ...notes] };
     const wanted: BackupSettings = {
       version: before?.version ?? 0,
       place,
@@ -94,9 +123,23 @@ export async function configureBackup(
     const settings = withHistory(wanted, history);
     const asSent: unknown = JSON.parse(JSON.stringify(settings));
     if (choice.isRepeated && known.every((one) => isDeepStrictEqual(one, asSent)))
-      return { ...checked, settings };
-    return { ...checked, settings: await sendSettings(nodes, settings) };
+      return { ...result, settings };
+    return { ...result, settings: await sendSettings(nodes, settings) };
   });
+}
+
+/** Without `to`, the credentials are those of the environment if it has any for the same server. Throws BACKUP_*. */
+function chosenPlace(to: string | undefined, before: StorePlace | null, notes: string[]): StorePlace {
+  if (to !== undefined) return storePlace(to);
+  if (!before) throw noBackups();
+  try {
+    const place = storePlace(before.url);
+    if (place.access?.endpoint === before.access?.endpoint) return place;
+    notes.push('the environment names another S3 endpoint, which is not used; to change it, give --to');
+  } catch (err) {
+    if (!isDbError(err, 'BACKUP_NO_CREDENTIALS')) throw err;
+  }
+  return before;
 }
 
 /** Stops backups; existing ones are kept. Throws BACKUP_OFF, INSPECT_NO_NODE. */
@@ -104,15 +147,16 @@ export async function endBackups(root: string): Promise<void> {
   await withNodes(root, 'backup', async (nodes) => {
     const before = await newestSettings(nodes);
     if (!before) throw noBackups();
-    await sendSettings(nodes, { ...before, place: null, key: null });
+    await sendSettings(nodes, { ...before, place: null, key: null, offReason: undefined });
   });
 }
 
 /** Requests a new base backup now. Throws BACKUP_OFF, INSPECT_NO_NODE. */
 export async function startBase(root: string): Promise<BackupSettings> {
-  return withNodes(root, 'backup', async (nodes) =>
-    sendSettings(nodes, { ...(await settingsInUse(nodes)), baseAfterMs: Date.now() }),
-  );
+  return withNodes(root, 'backup', async (nodes) => {
+    const settings = await settingsInUse(nodes);
+    return sendSettings(nodes, { ...settings, baseAfterMs: nextStamp(settings.baseAfterMs) });
+  });
 }
 
 /**
@@ -124,7 +168,7 @@ export async function clusterCatalog(root: string): Promise<Catalog> {
   const store = openStore(settings.place);
   const volume = await readVolumeFacts(store, volumeId);
   if (!volume) throw volumeGone(store, volumeId);
-  return { volume, store: new VolumeStore(store, volumeId, keyOf(settings)) };
+  return { volume, store: await withAncestors(store, volume, keyOf(settings)) };
 }
 
 /** Asks the nodes for their settings. Throws BACKUP_OFF, INSPECT_NO_NODE. */
@@ -181,7 +225,7 @@ async function knownSettings(nodes: NodeClients): Promise<(BackupSettings | null
 
 /** Sends the settings to all nodes that answer; these pass them on. */
 async function sendSettings(nodes: NodeClients, settings: BackupSettings): Promise<BackupSettings> {
-  const next = parseBackupSettings({ ...settings, version: Math.max(settings.version + 1, Date.now()) });
+  const next = parseBackupSettings({ ...settings, version: nextStamp(settings.version) });
   await nodes.ask(async (client) => [await client.configureBackup({ ...next }, ASK_TIMEOUT_MS)]);
   return next;
 }

@@ -109,7 +109,7 @@ export async function tryRestore(
     if (made.notice.length > 0) progress('its subscriptions and pg_cron jobs are disabled for this trial');
     progress('starting PostgreSQL on it');
     await startCluster({ root, timeoutMs: START_MS, wait: true, settings: {} });
-    progress('checking all tables and indexes');
+    progress('checking all tables and B-tree indexes');
     return { base: made.base, lsn: made.lsn, ...(await checkAll(root)) };
   } finally {
     if (made) await stopCluster({ root, mode: 'immediate', timeoutMs: STOP_MS, wait: true });

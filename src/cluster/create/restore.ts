@@ -174,7 +174,7 @@ async function restoreFrom(
     lsn: formatLsn(lsn),
     committedAt: committedAt === 0 ? null : formatMicros(BigInt(committedAt)),
     reached: (reached && !endsBefore) || isCompleteAt(catalog, options.target),
-    clockWarning,
+    clockWarning: catalog.clockWarning ?? clockWarning,
     timeline,
     notice: notice ?? UNLISTED_NOTICE,
   };

@@ -10,6 +10,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { recordAutostart } from './autostart.js';
+import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon } from './daemon-process.js';
 import { branchLayouts, type ClusterLayout } from '../directory/layout.js';
@@ -114,6 +115,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
         hint: 'Try again with "-m immediate".',
       });
     for (const { dir } of manifest.storageNodes) if (dir !== '') removePoolOf(dir);
+    warnOfUnarchived({ layout, manifest }, nodes, options);
     if (!found && nodes.length === 0)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`);
   });

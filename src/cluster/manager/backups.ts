@@ -57,13 +57,14 @@ export class Backups {
   async startAndWait(options: OperationOptions = {}): Promise<NonNullable<BackupReport['base']>> {
     const { root, timeoutMs, meter } = begin(this.scope, options);
     const { clusterStatus } = await import('../status/status.js');
-    const { baseAfterMs } = await this.start();
+    const { answers } = await import('../../archive/settings.js');
+    const settings = await this.start();
     const deadlineMs = performance.now() + timeoutMs;
     try {
       for (;;) {
         const { backup } = await clusterStatus(root);
         const { base = null, making = null, problem = null } = backup ?? {};
-        if (base && Date.parse(base.startedAt) >= baseAfterMs) return base;
+        if (base && answers(base, settings)) return base;
         if (problem !== null && !making) throw new DbError('BACKUP_FAILED', problem);
         if (making)
           meter.report({ what: 'base', done: making.pagesDone, total: making.pagesTotal, unit: 'pages' });

@@ -59,8 +59,8 @@ export class StandaloneNode {
 
   /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
   async stop(options: OperationOptions = {}): Promise<boolean> {
-    const { root, timeoutMs } = begin(this.scope, options);
-    return (await implementation()).stopLoneNode(root, timeoutMs);
+    const { root, timeoutMs, warn } = begin(this.scope, options);
+    return (await implementation()).stopLoneNode(root, timeoutMs, warn);
   }
 
   /** Sets the page pool for the next start. Throws USAGE_CONFIG. */

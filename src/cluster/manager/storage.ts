@@ -67,8 +67,8 @@ export class Storage {
 
   /** Stops one node, or all on this host, and returns those that were running. */
   async stop(id?: string, options: OperationOptions = {}): Promise<string[]> {
-    const { root, timeoutMs, progress } = begin(this.scope, options);
-    return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress);
+    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
+    return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress, warn);
   }
 
   /** Sets the page pool for the next start of this host's nodes. Throws USAGE_CONFIG. */

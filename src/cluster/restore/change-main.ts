@@ -9,10 +9,12 @@ import { BRIEFLY } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
 import { amendVolumeFacts } from '../../archive/volumes.js';
 import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
+import { warnIfUnprotected } from '../backup/unprotected.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { ensureDirectory, stopComputes } from '../branches/registry/branch-directory.js';
 import { assertUnused } from '../branches/delete/delete.js';
 import { changeBranches, syncBranches } from '../branches/registry/hosts.js';
+import { periodBegin } from '../branches/registry/main-times.js';
 import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
@@ -90,11 +92,12 @@ export async function changeMain(
   const exchange = { formerId, nextId: next.volumeId };
   await journal.record({ running: running.map(({ name }) => name), nodes, exchange });
   if (!stopped) await stop(cluster, running, options);
+  const begin = await periodBegin(root, formerId, next.volumeId);
   await stopped?.assertIdle();
   // The former volume's epochs are meaningless in the next.
   removeLastPrimary(volume.socketDir);
   const entry = { ...next, timeline: taken.timeline };
-  await changeBranches(root, (registry) => registry.setMain(entry, aside, reason));
+  await changeBranches(root, (registry) => registry.setMain(entry, aside, reason, begin));
   // This must happen before anybody starts it as a branch. With several hosts, its primary may still be
   // running. And the clients of an upgrade have waited long enough.
   const isPutAside = !others && !stopped;
@@ -204,6 +207,7 @@ async function completeChange(cluster: Cluster, options: Exchanged): Promise<num
         `warning: main's history is not with the backups until a storage node writes it: ${errorMessage(err)}`,
       ),
     );
+    await warnIfUnprotected(root, progress);
   }
   await options.journal?.end();
   if (settings.status === 'rejected') throw withoutSettings(settings.reason);

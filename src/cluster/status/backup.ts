@@ -12,7 +12,7 @@ export interface BackupReport {
   /** Age of the oldest WAL that is not archived. */
   behindMs: number;
   /** The newest complete base backup. */
-  base: { id: string; lsn: string; startedAt: string } | null;
+  base: { id: string; lsn: string; startedAt: string; request?: number | undefined } | null;
   /** The base backup that is being made. */
   making: { lsn: string; pagesDone: number; pagesTotal: number } | null;
   /** The reason why current writes could not all be restored; null: they could. */

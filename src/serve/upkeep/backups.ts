@@ -33,9 +33,11 @@ export async function applyBackups(root: string, wish: BackupWish, say: Say): Pr
     if (!backup?.url || urlOf(backup.url) !== urlOf(wish.to))
       throw new DbError('BACKUP_OFF', "the primary's host begins encrypted backups, and has not done so yet");
   }
-  const { url, notes } = await cluster.backups.configure({ ...wish, encrypt, isRepeated: true });
+  // A passphrase that is left out does not turn the encryption off.
+  const choice = { ...wish, encrypt: encrypt || undefined, isRepeated: true };
+  const { url, notes, settings } = await cluster.backups.configure(choice);
   for (const note of notes) say(`note: ${note}`);
-  say(`backups go to ${url}${encrypt ? ', encrypted' : ''}`);
+  say(`backups go to ${url}${settings.key === null ? '' : ', encrypted'}`);
 }
 
 function hasPrimary(root: string): Promise<boolean> {

@@ -1,6 +1,7 @@
 /**
  * Copies a storage node's settings to the node that replaces it with another volume. Neither may be running.
  */
+import { nextStamp } from '../../archive/settings.js';
 import { Identity } from '../identity.js';
 import { loadBackupSettings, saveBackupSettings } from '../volume/archive/backup-service.js';
 
@@ -23,5 +24,5 @@ export function carryOver(from: NodeDirectory, to: NodeDirectory): void {
   }
   const backups = loadBackupSettings(from.dir);
   // Each volume has backups of its own, which begin with a base backup.
-  if (backups?.moved === null) saveBackupSettings(to.dir, { ...backups.settings, baseAfterMs: Date.now() });
+  if (backups) saveBackupSettings(to.dir, { ...backups, baseAfterMs: nextStamp(backups.baseAfterMs) });
 }

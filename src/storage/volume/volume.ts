@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { ownerOf } from '../../archive/ownership.js';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
@@ -341,6 +342,7 @@ export class Volume {
         lease: (at) => this.hold('backup', at),
         leaseMs: config.retention.leaseMs,
         fileSecret: () => loadFileSecret(config.secretFile),
+        owner: () => ownerOf(config.secretFile, node.secret),
       },
       logger,
     );
@@ -494,6 +496,7 @@ export class Volume {
     await this.logService.drain();
     this.sessions.closeAll();
     await this.ingest.stop();
+    await this.backup.finish();
     await this.upkeep;
   }
 

@@ -4,10 +4,11 @@
  */
 import { DbError, isDbError, reworded } from '../../../engine/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
-import { periodAt, type MainPeriod } from '../../../engine/main-periods.js';
+import { overlapWarning, periodAt, type MainPeriod } from '../../../engine/main-periods.js';
 import { microsOf, type Moment } from '../../../engine/moment.js';
 import { shellWord } from '../../shell-word.js';
 import { homeOf, nameOfRoot, rootOfBranch } from '../registry/branch-directory.js';
+import { hasCommitBy } from '../registry/main-times.js';
 import { BranchRegistry, isOfLine, MAIN, type Branch } from '../registry/registry.js';
 
 /**
@@ -23,6 +24,13 @@ export async function inHistory<T>(
   const then = mainAt(root, moment);
   if (then === MAIN) return work(root);
   if (then) {
+    const history = historyIfMain(root)!;
+    if (moment.kind === 'time' && (await hasCommitBy(root, history.at(-1)!, moment))) {
+      printNotice?.(
+        `warning: ${overlapWarning(periodAt(history, moment.micros).volumeId)}, in branch "${then}"`,
+      );
+      return work(root);
+    }
     const result = await work(rootOfBranch(root, then));
     printNotice?.(`main has changed since that moment, so it is taken from branch "${then}"`);
     return result;

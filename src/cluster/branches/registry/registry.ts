@@ -13,6 +13,7 @@ import { FORMAT_MAIN, FORMAT_SET_UP } from '../../directory/format.js';
 import { branchDirectory, clusterLayout, type ClusterLayout } from '../../directory/layout.js';
 import { shellWord } from '../../shell-word.js';
 import { mainHistory } from './main-history.js';
+import type { PeriodBegin } from './main-times.js';
 import { assertBranchName } from './names.js';
 
 export { MAIN };
@@ -208,12 +209,14 @@ export class BranchRegistry {
    * transaction. The computes in the cluster's directory serve `next` from their next start on. Throws
    * USAGE_BRANCH_NAME, BRANCH_EXISTS.
    */
-  setMain(next: Branch, aside: string, reason: MainReason): void {
+  setMain(next: Branch, aside: string, reason: MainReason, begin?: PeriodBegin): void {
     this.atOnce(() => {
       this.assertFree(aside);
       const { main, history } = this;
       // The periods stay in order when another host's clock was ahead.
-      const now = new Date(Math.max(Date.now(), Date.parse(history.at(-1)!.since) + 1)).toISOString();
+      const now = new Date(
+        Math.max(begin?.ms ?? Date.now(), Date.parse(history.at(-1)!.since) + 1),
+      ).toISOString();
       const { volumeId, postgresMajor = UNRECORDED_MAJOR } = next;
       const former = { history: undefined, awaitsSettings: undefined };
       this.put({ ...main, ...former, name: aside, keptAt: now, existsSince: now });
@@ -226,7 +229,7 @@ export class BranchRegistry {
         updatedAt: now,
         expiresAt: null,
         keptAt: undefined,
-        history: [...history, { volumeId, since: now, reason, postgresMajor }],
+        history: [...history, { volumeId, since: now, lsn: begin?.lsn, reason, postgresMajor }],
         awaitsSettings: true,
       });
       this.serveMain();

@@ -2,11 +2,17 @@
  * The history and backup settings, which storage nodes keep for each volume. A restore copies them to the new
  * volume.
  */
-import { parseBackupSettings, withHistory, type BackupSettings } from '../../../archive/settings.js';
+import {
+  nextStamp,
+  parseBackupSettings,
+  withHistory,
+  type BackupSettings,
+} from '../../../archive/settings.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
 import { retrying } from '../../../net/time/waiting.js';
+import { withLineage } from '../../backup/lineage.js';
 import { newArchiveForm } from '../../backup/segment-names.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../../status/node-clients.js';
 
@@ -37,15 +43,14 @@ export async function adoptNodeSettings(
   await withNodes(root, CLIENT, async (nodes) => {
     const before = await readNodeSettings(nodes, 'quorum');
     const after = (version: number, other = 0): number => Math.max(version, other + 1);
-    const now = Date.now();
     await writeNodeSettings(nodes, {
       window: window && { ...window, version: after(window.version, before.window?.version) },
-      // Each volume has backups of its own, which begin with a base backup.
+      // Each volume has backups of its own. Until their first base backup, a restore begins with an ancestor's.
       backups: backups && {
-        ...withHistory(backups, history),
+        ...withLineage(withHistory(backups, history), nodes),
         form: before.backups?.form ?? (await newArchiveForm(nodes, backups.form)),
-        version: after(now, before.backups?.version),
-        baseAfterMs: now,
+        version: nextStamp(before.backups?.version),
+        baseAfterMs: nextStamp(before.backups?.baseAfterMs),
       },
     });
   });
@@ -81,20 +86,34 @@ function assertQuorum(answers: readonly NodeAnswer<unknown>[], needed: number): 
   );
 }
 
-/** Returns the newest settings that any node has. Throws INSPECT_NO_NODE, and QUORUM_LOST if one is asked for. */
+/**
+ * Returns the newest settings that any node has. They have no destination if its backups are another cluster's, so that
+ * no change of main touches those. Throws INSPECT_NO_NODE, and QUORUM_LOST if one is asked for.
+ */
 export async function readNodeSettings(
   nodes: NodeClients,
   from: 'any' | 'quorum' = 'any',
 ): Promise<NodeSettings> {
-  const answers = await nodes.ask(async (client) => ({
-    window: (await client.status(ASK_TIMEOUT_MS)).vacuum.window,
-    backups: await client.backupSettings(ASK_TIMEOUT_MS),
-  }));
+  const answers = await nodes.ask(async (client) => {
+    const { vacuum, backup } = await client.status(ASK_TIMEOUT_MS);
+    return {
+      window: vacuum.window,
+      isOwner: backup?.isOwner,
+      backups: await client.backupSettings(ASK_TIMEOUT_MS),
+    };
+  });
   if (from === 'quorum') assertQuorum(answers, nodes.members().volume.readQuorum);
   const all = answers.flatMap(({ value }) => value ?? []);
   const windows = all.flatMap(({ window }) => (window && window.version > 0 ? [window] : []));
   const backups = all.flatMap((one) => (one.backups ? [parseBackupSettings(one.backups)] : []));
-  return { window: newest(windows), backups: newest(backups) };
+  const isForeign = all.some(({ isOwner }) => isOwner === false) && !all.some(({ isOwner }) => isOwner);
+  const found = newest(backups);
+  return { window: newest(windows), backups: found?.place && isForeign ? disowned(found) : found };
+}
+
+function disowned(settings: BackupSettings): BackupSettings {
+  const offReason = `the backups in ${settings.place?.url} belong to another copy of this cluster: run "aurora backup configure" again, with --to or --off`;
+  return { ...settings, place: null, key: null, offReason };
 }
 
 function newest<T extends { readonly version: number }>(all: readonly T[]): T | null {

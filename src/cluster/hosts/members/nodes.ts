@@ -9,6 +9,7 @@ import { moveWal } from '../../directory/move-wal.js';
 import { whileStartingHere } from '../../directory/new-place.js';
 import { startStorageNode } from '../../daemons/start.js';
 import { storageDaemonName, storagePid, isStorageActive } from '../../directory/running.js';
+import { warnOfUnarchived } from '../../daemons/backup-warning.js';
 import { Cluster } from '../../directory/cluster.js';
 
 /** A node as the manifest describes it, without asking any daemon. */
@@ -95,6 +96,7 @@ export async function stopStorageNodes(
   id: string | undefined,
   timeoutMs: number,
   progress?: (line: string) => void,
+  warn?: (line: string) => void,
 ): Promise<string[]> {
   return Cluster.use(root, async ({ layout, manifest }) => {
     for (const node of chosen(manifest, id)) recordUnwanted(layout.run, storageDaemonName(node.id));
@@ -104,6 +106,7 @@ export async function stopStorageNodes(
       if (!(await endDaemon(layout.run, storageDaemonName(node.id), 'SIGTERM', timeoutMs)))
         throw new DbError('CLUSTER_TIMEOUT', `storage node ${node.id} does not shut down`);
     }
+    warnOfUnarchived({ layout, manifest }, due, { warn });
     return due.map((node) => node.id);
   });
 }

@@ -17,6 +17,7 @@ import { StorageClient } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
 import { LOG_DIRECTORY } from '../../../storage/directories.js';
 import { recordWalDirectory, removeWalDirectory, type NodeAt } from '../../../storage/wal-directory.js';
+import { warnOfUnarchived } from '../../daemons/backup-warning.js';
 import { endDaemon, startDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { moveWal } from '../../directory/move-wal.js';
@@ -157,12 +158,18 @@ export async function startLoneNode(
 }
 
 /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
-export async function stopLoneNode(dir: string, timeoutMs: number): Promise<boolean> {
-  const { nodeId } = readLoneNode(dir);
+export async function stopLoneNode(
+  dir: string,
+  timeoutMs: number,
+  warn?: (line: string) => void,
+): Promise<boolean> {
+  const node = readLoneNode(dir);
+  const { nodeId } = node;
   const name = storageDaemonName(nodeId);
   if (!isStorageActive({ run: runDirOf(dir) }, nodeId)) return false;
   if (!(await endDaemon(runDirOf(dir), name, 'SIGTERM', timeoutMs)))
     throw new DbError('CLUSTER_TIMEOUT', `storage node ${nodeId} does not shut down`);
+  warnOfUnarchived(null, [{ id: nodeId, dir: nodeAt(dir, node).dir }], { warn });
   return true;
 }
 

@@ -1,17 +1,21 @@
 /** One storage node's turn at the backups: it archives the WAL, and takes a base backup when one is due. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
-import { FileMarkers, LogArchive } from '../../../archive/log/log-archive.js';
+import { FileMarkers, LogArchive, type CommittedSource } from '../../../archive/log/log-archive.js';
 import { BaseWriter } from '../../../archive/base/base-writer.js';
-import type { BaseManifest } from '../../../archive/base/page-index.js';
-import { VOLUME_OBJECT } from '../../../archive/format/names.js';
-import { VolumeStore, type VolumeFacts } from '../../../archive/format/volume.js';
+import { idsAmong, manifestName, type BaseManifest } from '../../../archive/base/page-index.js';
+import { BASES, baseLsn, VOLUME_OBJECT } from '../../../archive/format/names.js';
+import { ancestorsOf, VolumeStore, type Owner, type VolumeFacts } from '../../../archive/format/volume.js';
+import { withAncestors } from '../../../archive/inherited.js';
+import { claimVolume } from '../../../archive/ownership.js';
 import { applyRetention } from '../../../archive/retention.js';
 import { lastDue } from '../../../archive/schedule.js';
-import { keyOf, type BackupSettings } from '../../../archive/settings.js';
+import { answers, keyOf, type BackupSettings } from '../../../archive/settings.js';
+import { BRIEFLY } from '../../../archive/stores/check.js';
 import { openStore } from '../../../archive/stores/open.js';
 import type { ObjectStore } from '../../../archive/stores/object-store.js';
-import { recoverVolumeFacts, volumeGone } from '../../../archive/volumes.js';
+import { shortfall, surveyBackups } from '../../../archive/survey.js';
+import { readableFacts, recoverVolumeFacts, volumeGone } from '../../../archive/volumes.js';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
@@ -47,6 +51,8 @@ export interface RunParts {
   readonly leaseMs: number;
   /** The secret that signs settings files in the WAL. */
   fileSecret(): Buffer;
+  /** This cluster, as the owner of backups. */
+  owner(): Owner;
 }
 
 /** Interval at which new WAL is uploaded. */
@@ -60,6 +66,8 @@ const AGAIN_MS = 60_000;
 const REVIEW_MS = 3_600_000;
 /** How long a base backup waits for the archive to reach its LSN: without that WAL it is useless. */
 const ARCHIVED_MS = 600_000;
+/** A base backup that is this far in the future was taken while the clock was wrong. */
+const FUTURE_MS = 600_000;
 
 interface Opened {
   readonly place: ObjectStore;
@@ -97,21 +105,28 @@ export class BackupRun {
     this.destination = new Destination(opened.store, opened.volume, opened.archive, logger);
   }
 
-  /** Finds the end of the archive. Throws BACKUP_NONE, and the errors of VolumeStore. */
-  static async begin(parts: RunParts, settings: BackupSettings, logger: Logger): Promise<BackupRun> {
-    const stopping = new AbortController();
+  /**
+   * Finds the end of the archive. `last`: the run is for finish(), and ends with this controller. Throws BACKUP_NONE,
+   * BACKUP_OTHER_*, and the errors of VolumeStore.
+   */
+  static async begin(
+    parts: RunParts,
+    settings: BackupSettings,
+    logger: Logger,
+    last?: AbortController,
+  ): Promise<BackupRun> {
+    const stopping = last ?? new AbortController();
+    const retries = last && { retries: BRIEFLY.retries };
     const marker = `${parts.volumeId}/${VOLUME_OBJECT}`;
-    const place = openStore(settings.place!, { signal: stopping.signal, marker });
+    const place = openStore(settings.place!, { signal: stopping.signal, marker, ...retries });
     const volume = await requireVolume(place, parts, settings);
     const store = new VolumeStore(place, parts.volumeId, keyOf(settings));
     const archive = await LogArchive.open(store, volume, {
-      begin: () => parts.log.startLsn,
-      wanted: () => firstWanted(parts.pages),
-      end: () => parts.committedLsn(),
-      read: (begin, end) => parts.log.readAsync(begin, end),
+      ...committedLog(parts),
+      wanted: () => firstWanted(parts, volume),
     });
     const files = settings.key === null ? await FileMarkers.open(store) : null;
-    logger.info({ archived: formatLsn(archive.archivedLsn) }, 'this node makes the backups');
+    if (!last) logger.info({ archived: formatLsn(archive.archivedLsn) }, 'this node makes the backups');
     return new BackupRun(parts, settings, { place, volume, store, archive, files }, stopping, logger);
   }
 
@@ -123,7 +138,9 @@ export class BackupRun {
   get found(): Pick<BackupStatus, 'base' | 'lost'> | null {
     if (this.reviewedMs === null) return null;
     const { whole, lost } = this.destination;
-    return { base: whole && { id: whole.id, lsn: whole.lsn, startedAt: whole.startedAt }, lost };
+    if (!whole) return { base: null, lost };
+    const { id, lsn: at, startedAt, request } = whole;
+    return { base: { id, lsn: at, startedAt, request }, lost };
   }
 
   get archivedLsn(): Lsn {
@@ -175,16 +192,44 @@ export class BackupRun {
   async round(): Promise<void> {
     const { signal } = this.stopping;
     const { place, archive } = this.opened;
-    if (this.hasFailed) await requireVolume(place, this.parts, this.settings);
+    const begunMs = performance.now();
+    // Another cluster may have taken the backups over.
+    if (this.hasFailed || archive.isDue(begunMs, TAIL_MS))
+      await requireVolume(place, this.parts, this.settings);
     this.hasFailed = true;
-    await this.markFiles();
-    while (!signal.aborted && (await archive.step(performance.now(), TAIL_MS)))
-      this.archivedWaiters.applied(archive.archivedLsn);
+    await this.upload(begunMs, TAIL_MS);
     this.hasFailed = false;
     const now = performance.now();
-    if (signal.aborted || this.tending || now < this.pausedUntilMs) return;
+    if (signal.aborted || this.tending || now < this.pausedUntilMs || !archive.isContinued) return;
     const isReviewDue = this.problem !== null || now - (this.reviewedMs ?? -Infinity) >= REVIEW_MS;
     if (isReviewDue || this.isBaseDue()) this.tending = this.tend().finally(() => (this.tending = null));
+  }
+
+  /**
+   * Archives all committed WAL now. Returns why its end cannot be restored all the same; null if it can. Throws the
+   * same errors as VolumeStore.
+   */
+  async finish(): Promise<string | null> {
+    const { place, store, archive, volume } = this.opened;
+    // A gap is for the writer to record: another node may still have that WAL.
+    if (this.parts.log.startLsn > archive.neededLsn) return 'this node no longer has the WAL that they lack';
+    await this.upload(performance.now(), 0);
+    // A survey of a volume that has run for long could take more time than a stop has.
+    const newest = idsAmong(await store.names(BASES)).at(-1);
+    if (newest === undefined)
+      return shortfall(
+        await surveyBackups(await withAncestors(place, volume, store.key), volume),
+        this.archivedLsn,
+      );
+    return baseLsn(newest) < (this.gap?.end ?? 0) ? 'no base backup has been taken since WAL was lost' : null;
+  }
+
+  private async upload(nowMs: number, tailMs: number): Promise<void> {
+    const { archive } = this.opened;
+    if (archive.isContinued) await this.markFiles();
+    while (!this.isStopped && (await archive.step(nowMs, tailMs)))
+      this.archivedWaiters.applied(archive.archivedLsn);
+    if (archive.isContinued) await this.markFiles();
   }
 
   /**
@@ -216,9 +261,10 @@ export class BackupRun {
     // A node that is catching up would make base backups that are older than the newest, or than the gap.
     if (this.parts.pages.appliedLsn < Math.max(newest?.lsn ?? 0, this.gap?.end ?? 0)) return false;
     if (!whole || !isSound) return true;
-    const scheduled = settings.schedule === null ? 0 : lastDue(settings.schedule, new Date()).getTime();
-    const begun = Date.parse(whole.startedAt);
-    return begun < Math.max(settings.baseAfterMs, scheduled) || whole.lsn < (this.gap?.end ?? 0);
+    if (!answers(whole, settings) || whole.lsn < (this.gap?.end ?? 0)) return true;
+    if (settings.schedule === null) return false;
+    const [begunMs, now] = [Date.parse(whole.startedAt), new Date()];
+    return begunMs < lastDue(settings.schedule, now).getTime() || begunMs > now.getTime() + FUTURE_MS;
   }
 
   /**
@@ -272,7 +318,11 @@ export class BackupRun {
 
   private async removeOld(): Promise<void> {
     const { retentionMs } = this.settings;
-    const removed = await applyRetention(this.opened.store, this.volume, { retentionMs, now: new Date() });
+    const { store } = this.opened;
+    // A clock that is ahead must not expire backups, so the store's has to agree. It has just dated a base backup.
+    const newest = this.destination.whole && (await store.has(manifestName(this.destination.whole.id)));
+    const now = new Date(Math.min(Date.now(), newest?.modified.getTime() ?? Infinity));
+    const removed = await applyRetention(store, this.volume, { retentionMs, now });
     this.isRetentionDue = false;
     if (removed.objects > 0) this.logger.info({ ...removed }, 'old backups removed');
   }
@@ -297,6 +347,7 @@ export class BackupRun {
         committedAt: await parts.committedAt(at),
         fileSecret: settings.key === null ? null : parts.fileSecret().toString('hex'),
         copies: parts.copies(),
+        request: settings.baseAfterMs,
         holders,
         archived: () => this.archived(at),
         onStep: () => signal.throwIfAborted(),
@@ -321,20 +372,26 @@ export class BackupRun {
 }
 
 /**
- * Makes sure that the destination is the one that was configured, and has the volume's volume.json. Throws
- * BACKUP_NONE.
+ * Makes sure that the destination is the one that was configured, has the volume's volume.json, and belongs to
+ * this cluster. Throws BACKUP_NONE, BACKUP_OTHER_*.
  */
 async function requireVolume(
   place: ObjectStore,
-  { volumeId, pages }: RunParts,
+  parts: RunParts,
   settings: BackupSettings,
 ): Promise<VolumeFacts> {
+  const { volumeId, pages } = parts;
+  const [owner, key] = [parts.owner(), keyOf(settings)];
+  const there = await readableFacts(place, volumeId);
+  const periods = settings.volume?.mainHistory?.length ?? 0;
+  if (there) await claimVolume(place, there, { owner, key, log: committedLog(parts), periods });
   const { systemIdentifier, postgresMajor } = pages.controlSnapshot(pages.appliedLsn)?.state ?? {};
   const facts = await recoverVolumeFacts(place, {
     volumeId,
     systemIdentifier,
     postgresMajor,
-    key: keyOf(settings),
+    key,
+    owner,
     timeline: settings.form.timeline,
     copy: settings.volume,
   });
@@ -342,11 +399,17 @@ async function requireVolume(
   return facts;
 }
 
+function committedLog({ log, committedLsn }: RunParts): CommittedSource {
+  return { begin: () => log.startLsn, end: committedLsn, read: (begin, end) => log.readAsync(begin, end) };
+}
+
 /**
  * The first base backup needs the WAL from its last record on. A plain PostgreSQL that continues with the
- * archived segments needs it from the last checkpoint on (aurora export --for-recovery).
+ * archived segments needs it from the last checkpoint on (aurora export --for-recovery). An ancestor's base backup
+ * needs all that the node has.
  */
-function firstWanted(pages: PageStore): Lsn {
+function firstWanted({ pages, log }: RunParts, volume: VolumeFacts): Lsn {
+  if (log.startLsn <= (ancestorsOf(volume)[0]?.lsn ?? -1)) return log.startLsn;
   const { appliedLsn, lastRecordLsn } = pages;
   const redo = pages.controlSnapshot(appliedLsn)?.state.lastCheckpoint?.checkpoint.redo;
   return lsn(Math.min(lastRecordLsn || appliedLsn, redo ?? appliedLsn));

@@ -5,14 +5,17 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { isRefusal } from '../../../archive/ownership.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import { replaceFileNow } from '../../../engine/replace-file.js';
+import { orAfter, pollUntil } from '../../../net/time/waiting.js';
 import type { PeerStatus } from '../members/peer-status.js';
 import { BackupRun, type RunParts } from './backup-run.js';
+import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
 
 export interface BackupParts extends RunParts {
   readonly dir: string;
@@ -27,6 +30,11 @@ const ROUND_MS = 1000;
 const IDLE_MODE_MS = 10_000;
 /** Pause after a failure, in addition to the retries of the store's client. */
 const PAUSE_MS = 5000;
+/** How long a stop waits to learn that the WAL is committed. A writer reports its commit LSN once a second. */
+const COMMIT_MS = 1500;
+const COMMIT_POLL_MS = 10;
+/** The limit of the last upload. With that of a branch, it fits into the 20 s in which `aurora serve` stops a node. */
+const LAST_UPLOAD_MS = 7000;
 const MAX_LAG = 4 * 1024 ** 3;
 
 export class BackupService {
@@ -40,6 +48,10 @@ export class BackupService {
   /** When the archive last advanced, or was complete. */
   private movedMs: number;
   private learning = false;
+  /** Those that were connected when the stop began. */
+  private lastPeers: readonly string[] = [];
+  /** The last attempt has found the backups to be another cluster's. */
+  private isRefused = false;
   /** Failures, without the failed base backups of the current run, which counts those itself. */
   private failed = 0;
   private readonly stopping = new AbortController();
@@ -51,10 +63,9 @@ export class BackupService {
   ) {
     this.movedMs = performance.now();
     try {
-      const { settings = null, moved = null } = loadBackupSettings(parts.dir) ?? {};
-      this.settings = settings;
-      if (moved !== null)
-        this.problem = `storage node ${parts.nodeId} was copied or moved from ${moved}, and two must not write to one archive: run "aurora backup configure" again, with --to or --off`;
+      this.settings = loadBackupSettings(parts.dir);
+      this.problem = this.settings?.offReason ?? null;
+      if (this.settings) forgetLastUpload(parts.dir);
     } catch (err) {
       if (!isDbError(err, 'NODE_BACKUP_FILE')) throw err;
       this.problem = err.message;
@@ -66,10 +77,43 @@ export class BackupService {
     if (this.settings?.place) this.running ??= this.work().finally(() => (this.running = null));
   }
 
+  /** Call it while the writer is still connected, and finish() once the node accepts no more WAL. */
   async stop(): Promise<void> {
     this.stopping.abort();
+    if (this.settings?.place) this.lastPeers = this.parts.peers().connected.map(({ id }) => id);
     this.run?.stop();
     await this.running;
+    if (!this.settings?.place) return;
+    const { log, pages } = this.parts;
+    const { durableEnd } = log;
+    // Only committed WAL is applied, and files in it are marked as genuine only then.
+    await pollUntil(() => pages.appliedLsn >= durableEnd, COMMIT_MS, COMMIT_POLL_MS);
+  }
+
+  /**
+   * Archives the committed WAL that is left, and records the outcome. Every node does, since it cannot know whether
+   * another one outlives it. A failure does not prevent the stop.
+   */
+  async finish(): Promise<void> {
+    const { settings, parts, logger } = this;
+    if (!settings?.place) return;
+    const giveUp = new AbortController();
+    const upload = async (): Promise<string | null> => {
+      if (parts.pages.appliedLsn === 0) return 'this node has no pages yet';
+      this.run = await BackupRun.begin(parts, settings, logger, giveUp);
+      return this.run.finish();
+    };
+    const late = this.problem ?? `the upload took more than ${LAST_UPLOAD_MS / 1000} s`;
+    const problem = await orAfter(upload().catch(errorMessage), LAST_UPLOAD_MS, late);
+    giveUp.abort();
+    if (problem !== null) logger.warn(`backup: the last commits may not be restorable: ${problem}`);
+    const archivedLsn = this.run?.archivedLsn ?? this.archived;
+    try {
+      const [committedLsn, endLsn] = [parts.committedLsn(), parts.log.durableEnd];
+      saveLastUpload(parts.dir, { archivedLsn, committedLsn, endLsn, problem, peers: this.lastPeers });
+    } catch (err) {
+      logger.warn({ err }, `backup: the last upload is not recorded: ${errorMessage(err)}`);
+    }
   }
 
   /** Saves the settings durably if they are newer. Throws USAGE_*. */
@@ -78,7 +122,8 @@ export class BackupService {
     if (settings.version <= (this.settings?.version ?? 0)) return;
     if (settings.place?.url !== this.settings?.place?.url) this.lastBase = null;
     this.keep(settings);
-    this.problem = null;
+    this.problem = settings.offReason ?? null;
+    this.isRefused = false;
     this.archived = null;
     this.movedMs = performance.now();
     if (this.run?.adopt(settings) === false) this.run.stop();
@@ -144,9 +189,15 @@ export class BackupService {
           : 0,
       gap: run?.gap ?? null,
       ...(run?.found ?? { base: this.lastBase }),
+      isOwner: this.isOwner,
       making: run?.progress ?? null,
       problem: this.problem,
     };
+  }
+
+  private get isOwner(): boolean | undefined {
+    const recorded = this.settings?.volume?.owner;
+    return this.isRefused ? false : recorded && recorded.id === this.parts.owner().id;
   }
 
   private async work(): Promise<void> {
@@ -159,9 +210,14 @@ export class BackupService {
         if (!this.isOurTurn() || !(this.run?.adopt(settings) ?? true)) await this.leave();
         else {
           this.run ??= await BackupRun.begin(this.parts, settings, this.logger);
-          if (this.settings === settings && !settings.volume)
-            this.keep({ ...settings, volume: this.run.volume });
+          const { volume } = this.run;
+          if (
+            this.settings === settings &&
+            (!settings.volume || settings.volume.owner?.id !== volume.owner?.id)
+          )
+            this.keep({ ...settings, volume: { ...(settings.volume ?? volume), owner: volume.owner } });
           await this.run.round();
+          this.isRefused = false;
           this.recordArchived(this.run.archivedLsn);
           this.problem = this.run.problem;
         }
@@ -170,6 +226,7 @@ export class BackupService {
         if (this.settings !== settings) continue; // the run was stopped for the new settings, which is no failure
         if (this.problem !== errorMessage(err)) this.logger.error({ err }, `backup: ${errorMessage(err)}`);
         this.problem = errorMessage(err);
+        this.isRefused ||= isRefusal(err);
         this.failed++;
         pause = PAUSE_MS;
       }
@@ -258,9 +315,6 @@ function isTurnOf(place: number, stillMs: number): boolean {
   return stillMs >= place * STANDSTILL_MS;
 }
 
-/** The settings file in the volume's directory. Only its owner can read it. */
-const FILE = 'backup.json';
-
 interface Kept {
   /**
    * The directory's path when the file was written: a copied node must not write to the archive of its
@@ -271,16 +325,17 @@ interface Kept {
 }
 
 /**
- * Null without backups. `moved`: from where the node's directory was copied or moved; the settings then have
- * no destination. Throws NODE_BACKUP_FILE.
+ * Null without backups. In a directory that was copied or moved, the settings have no destination. Throws
+ * NODE_BACKUP_FILE.
  */
-export function loadBackupSettings(dir: string): { settings: BackupSettings; moved: string | null } | null {
-  const file = path.join(dir, FILE);
+export function loadBackupSettings(dir: string): BackupSettings | null {
+  const file = path.join(dir, SETTINGS_FILE);
   try {
     const kept = JSON.parse(readFileSync(file, 'utf8')) as Kept;
     const settings = parseBackupSettings(kept.settings);
-    if (kept.dir === dir) return { settings, moved: null };
-    return { settings: { ...settings, place: null, key: null }, moved: kept.dir };
+    if (kept.dir === dir || !settings.place) return settings;
+    const offReason = `the storage node was copied or moved from ${kept.dir}, and two must not write to one archive: run "aurora backup configure" again, with --to or --off`;
+    return { ...settings, place: null, key: null, offReason, movedFrom: kept.dir };
   } catch (cause) {
     if (isAbsent(cause)) return null;
     throw new DbError('NODE_BACKUP_FILE', `${file} cannot be used: ${errorMessage(cause)}`, { cause });
@@ -289,5 +344,5 @@ export function loadBackupSettings(dir: string): { settings: BackupSettings; mov
 
 /** Durable on return. */
 export function saveBackupSettings(dir: string, settings: BackupSettings): void {
-  replaceFileNow(path.join(dir, FILE), JSON.stringify({ dir, settings } satisfies Kept));
+  replaceFileNow(path.join(dir, SETTINGS_FILE), JSON.stringify({ dir, settings } satisfies Kept));
 }

@@ -25,6 +25,7 @@ export interface NodeStateOptions {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   readonly copies?: number | undefined;
+  readonly request?: number | undefined;
   readonly holders: Pick<HolderPages, 'fetch'>;
   archived(): Promise<void>;
   /** Called at each step. Throws if the base backup is no longer wanted. */
@@ -36,6 +37,7 @@ export class NodeState implements BaseSource {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   readonly copies: number | undefined;
+  readonly request: number | undefined;
   readonly archived: () => Promise<void>;
   private owedMs = 0;
   private listed: readonly RebuildStep[] | null = null;
@@ -53,6 +55,7 @@ export class NodeState implements BaseSource {
     this.committedAt = options.committedAt;
     this.fileSecret = options.fileSecret;
     this.copies = options.copies;
+    this.request = options.request;
     this.archived = options.archived;
   }
 

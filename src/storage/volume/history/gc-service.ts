@@ -20,6 +20,7 @@ import type { Memory } from '../../identity.js';
 import type { ConnectedPeer, Peer } from '../members/peers.js';
 import { Leases, type Lease } from './leases.js';
 import type { LogTimes } from './moments.js';
+import { firstWithLog, logOfStart } from './start-log.js';
 
 export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   readonly dir: string;
@@ -455,43 +456,15 @@ export class StartHorizon {
     const { log, pages, times } = this.parts;
     const from = lsn(Math.min(Math.max(this.raised, pages.horizon || times.begun), pages.appliedLsn));
     if (this.found.from !== from || this.found.logStart !== log.startLsn)
-      this.found = { lsn: this.withLog(from), from, logStart: log.startLsn };
+      this.found = { lsn: firstWithLog(pages, log.startLsn, from), from, logStart: log.startLsn };
     return this.found.lsn;
   }
 
   /** Start of the WAL that is needed; 0: all of it is. */
   get neededLog(): Lsn {
     const from = this.lsn;
-    const needed = this.logOf(from);
+    const needed = logOfStart(this.parts.pages, from);
     return lsn(Math.min(needed, this.parts.times.neededFrom(from)));
-  }
-
-  /**
-   * Returns the first LSN at or after `from` whose WAL is still there: an earlier run of the node may have
-   * removed it.
-   */
-  private withLog(from: Lsn): Lsn {
-    const { log, pages } = this.parts;
-    if (from === INVALID_LSN || this.logOf(from) >= log.startLsn) return from;
-    let found: number = pages.appliedLsn;
-    for (let below: number = from; found - below > 1;) {
-      const middle = below + Math.floor((found - below) / 2);
-      if (this.logOf(lsn(middle)) >= log.startLsn) found = middle;
-      else below = middle;
-    }
-    return lsn(found);
-  }
-
-  /**
-   * Returns the WAL that a start at `at` needs: from the control state kept before it on, in whole WAL
-   * segments.
-   */
-  private logOf(at: Lsn): Lsn {
-    const snapshot = at === INVALID_LSN ? null : this.parts.pages.controlSnapshot(at);
-    if (!snapshot) return INVALID_LSN;
-    const { segmentSize, lastRecordLsn } = snapshot.state;
-    const first = lastRecordLsn === 0 ? snapshot.lsn : Math.min(lastRecordLsn, snapshot.lsn);
-    return lsn(Math.floor(first / segmentSize) * segmentSize);
   }
 }
 

@@ -25,6 +25,7 @@ import { pageHeaderSize } from '../../../engine/wal/page-header.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import { orAfter } from '../../../net/time/waiting.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
+import { firstWithLog } from './start-log.js';
 
 export interface MomentParts {
   readonly pages: PageReader & Pick<PageStore, 'watchReopening'>;
@@ -370,10 +371,12 @@ export class LogTimes {
     this.past.takeUp(from.lsn, to, ends);
   }
 
-  /** Begins at the oldest control state, like a compute that starts as of the oldest moment. */
+  /** Begins at the oldest control state whose WAL the node has, like a compute that starts as of the oldest moment. */
   private async begin(): Promise<void> {
-    const { pages } = this.parts;
-    const control = pages.controlSnapshot(pages.horizon || this.past.oldestControlLsn());
+    const { pages, log } = this.parts;
+    const oldest = pages.horizon || this.past.oldestControlLsn();
+    const hasLog = (pages.controlSnapshot(oldest)?.lsn ?? 0) >= log.startLsn;
+    const control = pages.controlSnapshot(hasLog ? oldest : firstWithLog(pages, log.startLsn, oldest));
     if (!control) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
     const { lastCheckpoint, lastRecordLsn, checkpoint } = control.state;
     const isStopped = lastCheckpoint?.online === false && lastCheckpoint.lsn === lastRecordLsn;

@@ -1,0 +1,29 @@
+/** The WAL that a start in the history needs. */
+import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
+import type { PageReader } from '../../../engine/pages/types.js';
+
+type Pages = Pick<PageReader, 'appliedLsn' | 'controlSnapshot'>;
+
+/** Returns the WAL that a start at `at` needs: from the control state kept before it on, in whole WAL segments. */
+export function logOfStart(pages: Pages, at: Lsn): Lsn {
+  const snapshot = at === INVALID_LSN ? null : pages.controlSnapshot(at);
+  if (!snapshot) return INVALID_LSN;
+  const { segmentSize, lastRecordLsn } = snapshot.state;
+  const first = lastRecordLsn === 0 ? snapshot.lsn : Math.min(lastRecordLsn, snapshot.lsn);
+  return lsn(Math.floor(first / segmentSize) * segmentSize);
+}
+
+/**
+ * Returns the first LSN at or after `from` whose WAL the node has. An earlier run may have removed it, and a node that
+ * was restored from backups has pages of WAL that it never had.
+ */
+export function firstWithLog(pages: Pages, logStart: Lsn, from: Lsn): Lsn {
+  if (from === INVALID_LSN || logOfStart(pages, from) >= logStart) return from;
+  let found: number = pages.appliedLsn;
+  for (let below: number = from; found - below > 1;) {
+    const middle = below + Math.floor((found - below) / 2);
+    if (logOfStart(pages, lsn(middle)) >= logStart) found = middle;
+    else below = middle;
+  }
+  return lsn(found);
+}
