@@ -64,6 +64,14 @@ describe("main's history", () => {
     ]);
   });
 
+  it('names no state from before an upgrade across a gap, unless the upgrade began with it', () => {
+    // The deleted volume b may have been main in the gap, with commits that a lacks.
+    const volumes = [first, init, upgraded];
+    assert.deepEqual(told(...volumes), ['1 a creation', '2 null null', '4 c null']);
+    assert.equal(beforeUpgrade(volumes, upgraded), null);
+    assert.equal(beforeUpgrade([first, { ...init, parentId: 'a' }, upgraded], upgraded)?.volumeId, 'a');
+  });
+
   it('continues a record with the changes that an earlier release has made since', () => {
     const history: MainPeriod[] = [
       { volumeId: 'a', since: day(1), reason: 'creation', postgresMajor: 17 },
