@@ -159,6 +159,7 @@ export class ComputeDaemon {
           checkMain: () => daemon.checkMain(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
           unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
+          logSequences: async (ms) => daemon.primary?.logSequences(ms),
           inventory: async (major, icuLocales) => {
             const { postgresMajor } = requestedMajor(major);
             const programs = { ...config, postgresMajor, pgBindir: bindirFor(config, postgresMajor) };

@@ -53,6 +53,50 @@ describe('branches', function () {
     assert.equal(await sql('main', tables), 'only_main');
   });
 
+  it("continue a quiet parent's sequences exactly, and never repeat a value", async () => {
+    const next = (branch: string, name: string): Promise<string> => sql(branch, `select nextval('${name}')`);
+    await sql(
+      'main',
+      `create table counted (id int generated always as identity); insert into counted select from generate_series(1, 1000);
+       create sequence busy; create sequence unused start 7; create sequence down increment -1; select nextval('down')`,
+    );
+    await sql('main', 'create database copied template postgres');
+    const session = await cluster.client();
+    await session.query(`begin; select nextval('busy')`);
+    await run('branch', 'create', 'exact');
+    await session.query('commit');
+    await session.end();
+    const all = `select nextval('counted_id_seq'), nextval('unused'), nextval('down'), nextval('busy') > 1`;
+    assert.equal(await sql('exact', all), '1001|7|-2|t');
+    const inCopy = await run(
+      'psql',
+      '-XAtqc',
+      `select nextval('counted_id_seq')`,
+      '--branch',
+      'exact',
+      'copied',
+    );
+    assert.equal(inCopy, '1001');
+
+    // After its exact value has been logged, the parent must log the next ones again.
+    assert.equal(await next('main', 'counted_id_seq'), '1001');
+    await run('branch', 'reset', 'exact');
+    assert.deepEqual([await next('exact', 'counted_id_seq'), await next('exact', 'busy')], ['1002', '2']);
+    await sql('main', 'insert into counted select from generate_series(1, 3)');
+    await run('branch', 'delete', 'exact');
+    await run('restart', '-m', 'immediate');
+    assert.ok(Number(await next('main', 'counted_id_seq')) > 1004);
+
+    const locks = `select count(*) from pg_locks where relation = 'busy'::regclass`;
+    const oid = await sql('main', `select 'busy'::regclass::oid`);
+    assert.equal(
+      await sql('main', `create role plain; set role plain; notify "aurora lock", '${oid}'; ${locks}`),
+      '0',
+    );
+    await sql('main', 'drop role plain; drop table counted; drop sequence busy, unused, down');
+    await sql('main', 'drop database copied');
+  });
+
   it('have a server at once, and leave no process when their name is taken', async () => {
     await run('branch', 'create', 'soon');
     await sql('soon', 'create table first_write ()');

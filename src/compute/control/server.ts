@@ -37,6 +37,8 @@ export interface Controlled {
   forget?(name: string): void;
   /** Names at most `limit` relations within `ms`. Absent from point-in-time computes, whose changes are never kept. */
   unlogged?(limit: number, ms: number): Promise<UnloggedReport>;
+  /** Has a primary log the exact values of its sequences within `ms`. Absent from point-in-time computes. */
+  logSequences?(ms: number): Promise<void>;
   /** Describes this host's programs of a major version. Absent from point-in-time computes. */
   inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
   /** Orders about the server that the volume follows. Absent from point-in-time computes. */
@@ -75,7 +77,7 @@ const CONNECTIONS_MAX = 64;
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /source, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
- * /promote, /handover?to=, /leave, /follow, /forget?name=, /source/restart, /source/forget,
+ * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /forget?name=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
@@ -213,6 +215,10 @@ export class ControlServer {
     if (control && route === 'GET /unlogged' && this.daemon.unlogged) {
       const [limit, ms] = ['limit', 'ms'].map((name) => Number(new URLSearchParams(query).get(name)));
       return json(200, await this.daemon.unlogged(limit!, ms!));
+    }
+    if (control && route === 'POST /sequences' && this.daemon.logSequences) {
+      await this.daemon.logSequences(Number(new URLSearchParams(query).get('ms')));
+      return json(200, {});
     }
     if (control && route === 'GET /inventory' && this.daemon.inventory) {
       const asked = new URLSearchParams(query);

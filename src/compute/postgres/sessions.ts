@@ -73,7 +73,8 @@ export class VolumeSessions {
     await Promise.all(open.map((client) => this.end(client)));
   }
 
-  private async inSession<T>(use: (client: pg.Client) => Promise<T>, database?: string): Promise<T> {
+  /** Like run(), for several statements. */
+  async inSession<T>(use: (client: pg.Client) => Promise<T>, database?: string): Promise<T> {
     const client = await (database === undefined
       ? inSomeDatabase(
           (name) => this.connect(name),

@@ -3,6 +3,7 @@ import { errorMessage, type DbError } from '../../engine/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import type { StopMode } from '../postgres/process.js';
+import { logExactSequences } from './running-sequences.js';
 import { startPrimaryRun, type RunParts } from './start.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { UnloggedRelations, type UnloggedData } from '../postgres/unlogged.js';
@@ -86,6 +87,20 @@ export class PrimaryRun extends PostgresRun {
   /** Lists what the end of this run would destroy. Throws as UnloggedRelations. */
   unloggedData(limit: number, ms: number): Promise<UnloggedData[]> {
     return this.withUnlogged(ms, (relations) => relations.find(limit));
+  }
+
+  /** Gives up after `ms`. Throws as logExactSequences. */
+  async logSequences(ms: number): Promise<void> {
+    const { config, log } = this.context;
+    const sessions = new VolumeSessions({ ...config, log });
+    try {
+      await untilStopped(
+        logExactSequences(sessions, this.parts.writer.sequencesAhead),
+        AbortSignal.timeout(ms),
+      );
+    } finally {
+      await sessions.close();
+    }
   }
 
   private async withUnlogged<T>(ms: number, work: (relations: UnloggedRelations) => Promise<T>): Promise<T> {

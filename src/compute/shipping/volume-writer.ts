@@ -6,6 +6,7 @@ import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Append, AppendAnswer } from '../../engine/quorum/types.js';
 import type { WriterCore } from '../../engine/quorum/writer.js';
 import { RecordBoundaryScanner } from '../../engine/wal/boundary.js';
+import { SequencesAhead } from '../../engine/wal/sequences-ahead.js';
 import { encodeChannelAppend } from '../../net/append-channel.js';
 import { encodeAppend, type AckEvent, type StorageClient } from '../../net/storage-client.js';
 import { CommitLatency } from './commit-latency.js';
@@ -44,6 +45,7 @@ function isBehind(client: StorageClient, unacknowledgedBytes: number): boolean {
  */
 export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly buffer: LogBuffer;
+  readonly sequencesAhead = new SequencesAhead();
   private readonly scanner: RecordBoundaryScanner;
   private readonly pumping = new Set<StorageClient>();
   private readonly starting = new Set<StorageClient>();
@@ -90,8 +92,12 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     this.history = new HistoryReader(core, links, log, CATCH_UP_BYTES);
     this.buffer = new LogBuffer(core.startLsn);
     this.roundEnd = core.startLsn;
-    this.scanner = new RecordBoundaryScanner(core.startLsn, segmentSize, (end, atMs) =>
-      this.latency.received(end, atMs),
+    this.scanner = new RecordBoundaryScanner(
+      core.startLsn,
+      segmentSize,
+      (end, atMs) => this.latency.received(end, atMs),
+      undefined,
+      this.sequencesAhead,
     );
     this.channels = new AppendChannels(
       core,

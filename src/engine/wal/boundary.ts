@@ -13,6 +13,7 @@ import {
   XLOG_SWITCH,
   XLP_FIRST_IS_OVERWRITE_CONTRECORD,
 } from './format.js';
+import { bearsOnSequences, SEQUENCE_PREFIX, type SequencesAhead } from './sequences-ahead.js';
 import { mayBeginTimeline, TIMELINE_AT } from './timeline-switch.js';
 import { Rmgr } from './types.js';
 
@@ -33,7 +34,7 @@ const PG_EPOCH_MS = 946_684_800_000;
 
 /**
  * Finds where records end in a stream of WAL without decoding them: it reads only each record's header, the time of a
- * commit, and the timeline of a checkpoint. The writer needs it because the commit LSN may only stop at a record boundary. Bytes
+ * commit, the timeline of a checkpoint, and the file of a sequence. The writer needs it because the commit LSN may only stop at a record boundary. Bytes
  * are trusted (they come from PostgreSQL itself); storage checks the records that it replays. Throws
  * WAL_BAD_LENGTH.
  */
@@ -48,7 +49,7 @@ export class RecordBoundaryScanner {
    * Header bytes of the record at nextRecord received so far (a header may be split by a chunk or a page
    * boundary).
    */
-  private readonly header = Buffer.alloc(Math.max(COMMIT_PREFIX, TIMELINE_PREFIX));
+  private readonly header = Buffer.alloc(Math.max(COMMIT_PREFIX, TIMELINE_PREFIX, SEQUENCE_PREFIX));
   private headerBytes = 0;
   /** End of the record whose header is complete, or 0. */
   private pendingEnd = 0;
@@ -65,6 +66,7 @@ export class RecordBoundaryScanner {
     private readonly onCommit?: (end: Lsn, atMs: number) => void,
     /** Called for each record that may begin a timeline, with the end of the record before it. */
     private readonly onTimeline?: (timeline: number, at: Lsn) => void,
+    private readonly sequences?: Pick<SequencesAhead, 'note'>,
   ) {
     this.recordEnd = start;
     this.nextRecord = this.skipPageHeader(start);
@@ -89,7 +91,8 @@ export class RecordBoundaryScanner {
       const recordEnd = this.endOfRecord();
       if (this.wantedBytes() > wanted) continue;
       if (this.isCommit()) this.onCommit?.(recordEnd as Lsn, this.commitTimeMs());
-      if (wanted === TIMELINE_PREFIX)
+      if (this.isOfSequences()) this.sequences!.note(this.header, recordEnd as Lsn);
+      else if (wanted === TIMELINE_PREFIX)
         this.onTimeline?.(this.header.readUInt32LE(TIMELINE_PREFIX - 4), this.recordEnd);
       this.pendingBytesEnd = recordEnd;
       this.pendingEnd = this.isSwitch()
@@ -104,6 +107,7 @@ export class RecordBoundaryScanner {
     const { header } = this;
     if (this.headerBytes < RECORD_HEADER) return RECORD_HEADER;
     if (this.onCommit && this.isCommit()) return Math.min(COMMIT_PREFIX, header.readUInt32LE(0));
+    if (this.isOfSequences()) return Math.min(SEQUENCE_PREFIX, header.readUInt32LE(0));
     const isWanted = this.onTimeline && mayBeginTimeline(header[17]!, header[16]!);
     return isWanted ? Math.min(TIMELINE_PREFIX, header.readUInt32LE(0)) : RECORD_HEADER;
   }
@@ -137,7 +141,8 @@ export class RecordBoundaryScanner {
       const next = at + ((length + 7) & ~7);
       const rmid = bytes[at + 17];
       if (length < RECORD_HEADER || length > PAGE || next > until) break;
-      if (rmid === Rmgr.XLOG || rmid === Rmgr.Transaction) break;
+      if (rmid === Rmgr.XLOG || rmid === Rmgr.Transaction || rmid === Rmgr.Sequence || rmid === Rmgr.Database)
+        break;
       last = at;
       at = next;
     }
@@ -159,6 +164,10 @@ export class RecordBoundaryScanner {
       position = this.skipPageHeader(position + available);
     }
     return true;
+  }
+
+  private isOfSequences(): boolean {
+    return this.sequences !== undefined && bearsOnSequences(this.header[17]!, this.header[16]!);
   }
 
   private isCommit(): boolean {

@@ -30,6 +30,7 @@ import { discardBranch, removeExpired, removeRemains } from '../delete/delete.js
 import { firstVoters, moveVotes } from './first-voters.js';
 import { inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
+import { logSequencesOf } from './sequences.js';
 import { changeBranches, syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch, type Lasting } from '../registry/registry.js';
 
@@ -110,6 +111,7 @@ export async function makeFrom(
     // A node may have passed a vote on, with a command on another host.
     if (isSpread)
       Cluster.use(parent, ({ layout, manifest }) => takeOverMembers(layout, manifest.served, statuses));
+    if (from.moment === null) await logSequencesOf(parent, nodes, options.progress);
     const lease = `branch ${volumeId}`;
     const { lsn, committedAt, clockWarning } = await momentOf(nodes, from.moment, lease);
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);

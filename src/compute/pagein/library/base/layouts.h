@@ -82,6 +82,7 @@ enum { SENDER_STOPPING = 4 };
 #define GLOBAL_TABLESPACE 1664u
 /* lockdefs.h */
 #define ACCESS_SHARE_LOCK 1
+#define EXCLUSIVE_LOCK 7
 /* The connection limit of a database whose DROP was interrupted, pg_database.h */
 #define INVALID_DATABASE -2
 /* Request codes of startup packets, pqcomm.h */

@@ -53,6 +53,7 @@ const char *server_find_symbols(void)
     FIND(BufferBlocks), FIND(wal_consistency_checking), FIND(pfree), FIND(MarkBufferDirty);
     FIND(XLogRegisterBuffer), FIND(XLogRegisterBufData), FIND(index_form_tuple);
     FIND(_bt_mkscankey), FIND(_bt_search), FIND(_bt_freestack), FIND(_bt_relbuf);
+    FIND(ConditionalLockRelationOid), FIND(superuser);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
     if (missing) return missing;

@@ -84,6 +84,8 @@ struct server {
                                 void *keys);
     void *(*systable_getnext)(void *scan);
     void (*systable_endscan)(void *scan);
+    bool (*ConditionalLockRelationOid)(uint32_t oid, int lock);
+    bool (*superuser)(void);
     void (*MarkBufferDirty)(int buffer);
     void *(*index_form_tuple)(void *columns, const uint64_t *values, const bool *nulls);
     void *(*_bt_mkscankey)(void *index, void *tuple);

@@ -28,6 +28,7 @@
 #include "../wal/flushes.h"
 #include "../wal/messages.h"
 #include "../wal/posting-splits.h"
+#include "../wal/sequence-locks.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
 #include "defaults.h"
@@ -123,6 +124,7 @@ static void join(void)
     defaults_join();
     commits_join();
     messages_join();
+    sequence_locks_join();
     refusals_join();
     tablespaces_join();
     logins_join();
