@@ -57,6 +57,16 @@ const framework = {
     onResolve({ filter: /\/framework\.js$/ }, () => ({ path: './framework.cjs', external: true }));
   },
 };
+/** The library names its implementation by a constant, which hides it from the compiler of its types. */
+const implementation = {
+  name: 'implementation',
+  setup({ onLoad }) {
+    onLoad({ filter: /\/src\/library\/clusters\.ts$/ }, ({ path: file }) => ({
+      contents: readFileSync(file, 'utf8').replace('import(IMPLEMENTATION)', "import('./implementation.js')"),
+      loader: 'ts',
+    }));
+  },
+};
 const LIVE = `exports.showLive = async (...given) => (await import('../src/terminal/live.js')).showLive(...given);\n`;
 
 const commands = readdirSync(path.join(ROOT, 'commands'), { recursive: true })
@@ -127,6 +137,14 @@ const daemonsMade = await build({
   outdir: DAEMONS,
   outExtension: { '.js': '.cjs' },
 });
+// For loaders that cannot require an ES module, such as jest's.
+const libraryMade = await build({
+  ...COMMON,
+  entryPoints: [path.join(ROOT, 'src/index.ts')],
+  outfile: path.join(OUT, 'library.cjs'),
+  sourcemap: false,
+  plugins: [implementation],
+});
 writeFileSync(path.join(OUT, 'live.cjs'), LIVE);
 // Removes the code that V8 compiled of earlier bundles.
 for (const directory of [OUT, DAEMONS])
@@ -179,5 +197,8 @@ function licences(...made) {
     return `== ${name} ${version}, ${license}\n\n${text}\n`;
   });
 }
-writeFileSync(path.join(OUT, 'LICENSES.txt'), licences(commandsMade, chartsMade, frameworkMade).join('\n'));
+writeFileSync(
+  path.join(OUT, 'LICENSES.txt'),
+  licences(commandsMade, chartsMade, frameworkMade, libraryMade).join('\n'),
+);
 writeFileSync(path.join(DAEMONS, 'LICENSES.txt'), licences(daemonsMade).join('\n'));

@@ -35,7 +35,10 @@ export async function runGateway(options: RunOptions): Promise<void> {
     if (!process.connected) onOrphaned();
   }
   try {
-    const gateway = await Gateway.start(withServedOptions(options));
+    const gateway = await Gateway.start(withServedOptions(options)).catch(async (err: unknown) => {
+      if (isDbError(err, 'CLUSTER_PORT_IN_USE')) await notifySupervisor('port-in-use');
+      throw err;
+    });
     let health: Awaited<ReturnType<typeof serveHealth>> | null = null;
     try {
       if (httpPort !== null) health = await serveHealth(gateway, options, httpPort);

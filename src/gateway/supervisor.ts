@@ -18,8 +18,11 @@ import type { GatewayRecord } from './record.js';
 const WORKER_VARIABLE = 'AURORA_GATEWAY_WORKER';
 export const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
-/** `failed`: the worker ends with an error that it reports itself, and that a restart does not repair. */
-export type WorkerMessage = 'listening' | 'failed';
+/**
+ * `failed`: the worker ends with an error that it reports itself, and that a restart does not repair. `port-in-use`:
+ * likewise, and other ports would.
+ */
+export type WorkerMessage = 'listening' | 'failed' | 'port-in-use';
 
 /** Returns the restarts that led to this process; null when it is not a worker. */
 export function workerRestarts(): Restarts | null {

@@ -1,11 +1,11 @@
 /** Branches as objects that can be closed, on top of the facade or of its client for the API. */
 import { randomBytes } from 'node:crypto';
-import type { BranchService } from '../api/client/branches.js';
 import type { Access } from '../cluster/branches/access.js';
 import type { Urls } from '../cluster/branches/url.js';
 import { DbError } from '../engine/errors.js';
 import { MAIN } from '../storage/branch-row.js';
 import { removeOnFailure, type Whereabouts } from './leftovers.js';
+import type { LibraryBranches } from './operations.js';
 import type { Branch, BranchOptions, Cluster } from './types.js';
 
 export class ClusterBranches implements Cluster {
@@ -15,7 +15,7 @@ export class ClusterBranches implements Cluster {
 
   /** `whereabouts` is null for a cluster that is removed as a whole when this program fails. */
   constructor(
-    private readonly branches: BranchService,
+    private readonly branches: LibraryBranches,
     private readonly whereabouts: Whereabouts | null,
   ) {}
 
@@ -33,7 +33,7 @@ export class ClusterBranches implements Cluster {
   }
 
   async branchNames(): Promise<string[]> {
-    return (await this.branches.list()).map(({ name }) => name);
+    return Array.from(await this.branches.list(), ({ name }) => name);
   }
 
   /** Tries all branches, children before their parents, and then throws the first failure. */

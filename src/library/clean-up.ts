@@ -3,8 +3,11 @@ import { json } from 'node:stream/consumers';
 import { RemoteBranches } from '../api/client/branches.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { errorMessage, isDbError } from '../engine/errors.js';
-import type { Leftover } from './leftovers.js';
+import { gone } from '../net/daemon/pid-file.js';
+import type { Leftover, Leftovers } from './leftovers.js';
 import { removeTemporary } from './temporary.js';
+
+const OPERATOR_MS = 30_000;
 
 async function remove(leftover: Leftover): Promise<void> {
   if ('temporaryDirectory' in leftover) return removeTemporary(leftover.temporaryDirectory);
@@ -16,8 +19,10 @@ async function remove(leftover: Leftover): Promise<void> {
 
 // Whoever read it may have been killed, too.
 process.stderr.on('error', () => undefined);
+const { leftovers, operatorPid } = (await json(process.stdin)) as Leftovers;
+if (operatorPid !== null) await gone(operatorPid, OPERATOR_MS);
 // Children come before their parents.
-for (const leftover of ((await json(process.stdin)) as Leftover[]).reverse())
+for (const leftover of leftovers.toReversed())
   await remove(leftover).catch((err: unknown) => {
     if (isDbError(err, 'CLUSTER_MISSING')) return; // another process of the same run has removed it
     const what = 'branch' in leftover ? `branch "${leftover.branch}"` : leftover.temporaryDirectory;

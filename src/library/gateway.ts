@@ -6,10 +6,10 @@ import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import path from 'node:path';
-import { unassignedPort } from '../cluster/directory/cluster-ports.js';
 import { DbError } from '../engine/errors.js';
 import { packageRoot } from '../engine/package-root.js';
 import { workerEnvironment, type WorkerMessage } from '../gateway/supervisor.js';
+import { operate } from './operator.js';
 import type { Gateway } from './types.js';
 
 const HOST = '127.0.0.1';
@@ -40,8 +40,7 @@ export class ChildGateway implements Gateway {
   /** `announces`: the URLs that other programs get from the cluster lead to it, too. Throws GATEWAY_LISTEN. */
   static async start(root: string, announces: boolean): Promise<ChildGateway> {
     for (let attempt = 1; ; attempt++) {
-      const ports: number[] = [];
-      while (ports.length < 3) ports.push(await unassignedPort(root, ports));
+      const ports = await operate('unassignedPorts', root, 3);
       const [port, readPort, sqlPort] = ports as [number, number, number];
       const args = ['gateway', '-D', root, '--branches', '--silent', '--listen', HOST];
       args.push(`--port=${port}`, `--read-port=${readPort}`, `--sql-port=${sqlPort}`);
@@ -53,9 +52,11 @@ export class ChildGateway implements Gateway {
         detached: true,
         stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       });
+      let isPortInUse = false;
+      child.on('message', (message: WorkerMessage) => (isPortInUse ||= message === 'port-in-use'));
       const failure = await failureToListen(child);
       if (failure === null) return new ChildGateway(child, port, sqlPort);
-      if (attempt === ATTEMPTS || !failure.includes('in use'))
+      if (attempt === ATTEMPTS || !isPortInUse)
         throw new DbError('GATEWAY_LISTEN', `the gateway did not start: ${failure}`);
     }
   }
@@ -78,13 +79,16 @@ async function failureToListen(child: ChildProcess): Promise<string | null> {
   let said = '';
   const collect = (text: string): void => void (said += text);
   stderr.setEncoding('utf8').on('data', collect);
-  const late = setTimeout(() => child.kill('SIGKILL'), START_MS);
+  // Unlike setTimeout(), this is not among the timers that tests fake and advance.
+  const late = AbortSignal.timeout(START_MS);
+  const kill = (): void => void child.kill('SIGKILL');
+  late.addEventListener('abort', kill);
   const failure = await Promise.race([
     new Promise<null>((resolve) =>
       child.on('message', (message: WorkerMessage) => message === 'listening' && resolve(null)),
     ),
     once(child, 'close').then(([status, signal]) => said.trim() || `it ended with ${signal ?? status}`),
-  ]).finally(() => clearTimeout(late));
+  ]).finally(() => late.removeEventListener('abort', kill));
   if (failure !== null) return failure;
   stderr.off('data', collect).on('data', (text: string) => process.stderr.write(text));
   for (const handle of [child, child.channel, stderr]) handle?.unref();

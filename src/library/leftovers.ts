@@ -17,6 +17,15 @@ export type Leftover =
   /** Once the branch's `label` is known, its name no longer counts. */
   | { readonly branch: string; readonly label: string | undefined; readonly of: Whereabouts };
 
+/** A line in the pipe. */
+export interface Leftovers {
+  readonly leftovers: readonly Leftover[];
+  /** A process that ends with the program, and may add to them until then. */
+  readonly operatorPid: number | null;
+}
+
+export const clusterIn = (temporary: string): string => path.join(temporary, 'cluster');
+
 /**
  * It runs in the background of its shell, so that it is no descendant for tools that kill a tree of processes. The
  * list may hold an API key, and so is never an argument of a process.
@@ -29,6 +38,7 @@ const SCRIPT = `{
 
 const leftovers = new Set<Leftover>();
 let pipe: Promise<Socket> | undefined;
+let operatorPid: number | null = null;
 
 /** Has `leftover` removed if this program fails, until the returned function is called. Call it before that is made. */
 export async function removeOnFailure(leftover: Leftover): Promise<() => void> {
@@ -41,8 +51,24 @@ export async function removeOnFailure(leftover: Leftover): Promise<() => void> {
   return () => void (leftovers.delete(leftover) && socket.write(listLine()));
 }
 
+/** Makes the clean-up wait for this process, in place of an earlier one. */
+export function cleanUpAfter(pid: number): void {
+  operatorPid = pid;
+  // removeOnFailure() reports a shell that does not start.
+  void pipe?.then(
+    (socket) => socket.write(listLine()),
+    () => undefined,
+  );
+}
+
 function listLine(): string {
-  return leftovers.size === 0 ? '\n' : `${JSON.stringify([...leftovers])}\n`;
+  const line: Leftovers = { leftovers: [...leftovers], operatorPid };
+  return leftovers.size === 0 ? '\n' : `${JSON.stringify(line)}\n`;
+}
+
+/** The watch mode of a test runner reads ^C as a key, and then exits with status 0 in the middle of its tests. */
+function isReadingKeys(): boolean {
+  return process.stdin.readableFlowing === true && !process.stdin.readableEnded;
 }
 
 async function startShell(): Promise<Socket> {
@@ -55,7 +81,8 @@ async function startShell(): Promise<Socket> {
   await once(shell, 'spawn');
   const socket = shell.stdio[3] as Socket;
   // A program that succeeds may have made something for others to use.
-  const onExit = (status: number): void => void (status === 0 && socket.write('\n'));
+  const onExit = (status: number): void =>
+    void (status === 0 && leftovers.size > 0 && !isReadingKeys() && socket.write('\n'));
   process.on('exit', onExit);
   socket.on('error', () => undefined); // "close" follows
   // Someone has killed the shell. The next one gets the whole list.

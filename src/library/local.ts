@@ -6,13 +6,11 @@ import type { Access } from '../cluster/branches/access.js';
 import { DEFAULT_DATABASE, throughGateway, type Urls } from '../cluster/branches/url.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/directory/cluster.js';
-import { ClusterManager } from '../cluster/manager/manager.js';
-import { freePort } from '../cluster/ports.js';
 import { isDbError } from '../engine/errors.js';
 import { ClusterBranches } from './branches.js';
 import { ChildGateway } from './gateway.js';
-import { removeOnFailure } from './leftovers.js';
-import { clusterIn, removeTemporary } from './temporary.js';
+import { clusterIn, removeOnFailure } from './leftovers.js';
+import { branchesOf, operate } from './operator.js';
 import type { ClusterOptions, Gateway, LocalCluster } from './types.js';
 
 /** A directory that holds a cluster, and is deleted with it. */
@@ -27,7 +25,7 @@ async function makeTemporary(): Promise<Temporary> {
     // Under root, PostgreSQL runs as another account.
     await fs.chmod(directory, 0o711);
     const forget = await removeOnFailure({ temporaryDirectory: directory });
-    return { directory, remove: () => removeTemporary(directory).then(forget) };
+    return { directory, remove: () => operate('removeTemporary', directory).then(forget) };
   } catch (err) {
     await fs.rmdir(directory);
     throw err;
@@ -35,49 +33,39 @@ async function makeTemporary(): Promise<Temporary> {
 }
 
 export class Local extends ClusterBranches implements LocalCluster {
-  readonly directory: string;
   private closing: Promise<void> | undefined;
   private readonly gateways: ChildGateway[] = [];
 
   private constructor(
-    private readonly manager: ClusterManager,
+    readonly directory: string,
     private readonly isOurs: boolean,
     private readonly temporary: Temporary | null,
   ) {
-    super(manager.branches, temporary ? null : manager.root);
-    this.directory = manager.root;
+    super(branchesOf(directory), temporary ? null : directory);
   }
 
   static open(directory: string): Local {
     const root = Cluster.use(directory, ({ layout }) => layout.root);
-    return new Local(new ClusterManager(root), false, null);
+    return new Local(root, false, null);
   }
 
   static async create(options: ClusterOptions): Promise<Local> {
-    const { directory, storageNodes = 3, superuser = 'postgres', start = true, pgBindir, signal } = options;
+    const { directory, start = true, pgBindir, signal } = options;
     const temporary = directory === undefined ? await makeTemporary() : null;
-    const manager = new ClusterManager(path.resolve(directory ?? clusterIn(temporary!.directory)));
+    const root = path.resolve(directory ?? clusterIn(temporary!.directory));
     try {
-      await manager.create({
-        port: options.port ?? (await freePort()),
-        storageNodes,
-        superuser,
-        password: options.password ?? null,
-        authLocal: 'trust',
-        authHost: 'scram-sha-256',
-        initdbArgs: [...(options.initdbArgs ?? [])],
-        postgresMajor: options.postgresMajor,
-        pgBindir,
+      await operate('create', root, {
+        ...options,
+        ...(pgBindir && { pgBindir: path.resolve(pgBindir) }),
         scratchIn: temporary?.directory,
-        signal,
       });
     } catch (err) {
       await temporary?.remove();
       throw err;
     }
-    const cluster = new Local(manager, true, temporary);
+    const cluster = new Local(root, true, temporary);
     try {
-      if (start) await manager.start({ signal });
+      if (start) await operate('start', root, { signal });
       return cluster;
     } catch (err) {
       await cluster.close();
@@ -102,13 +90,13 @@ export class Local extends ClusterBranches implements LocalCluster {
   }
 
   async start(): Promise<void> {
-    await this.manager.start().catch((err: unknown) => {
+    await operate('start', this.directory, {}).catch((err: unknown) => {
       if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
     });
   }
 
   async stop(): Promise<void> {
-    await this.manager.stop({ mode: 'fast' }).catch((err: unknown) => {
+    await operate('stop', this.directory).catch((err: unknown) => {
       if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
     });
   }

@@ -5,11 +5,10 @@ import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/directory/cluster.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { isDbError } from '../engine/errors.js';
+import { clusterIn } from './leftovers.js';
 
 /** A killed program's initdb, or another process that uses the cluster, may still be adding files. */
 const REMOVAL = { recursive: true, force: true, maxRetries: 8 };
-
-export const clusterIn = (temporary: string): string => path.join(temporary, 'cluster');
 
 /** Stops the cluster, which may be unfinished, and removes all its files. */
 export async function removeTemporary(temporary: string): Promise<void> {

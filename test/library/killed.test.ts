@@ -109,6 +109,35 @@ describe('a program that does not close what it has made', function () {
     await (await shared.branch(name)).delete();
   });
 
+  it('loses its branch when a watch mode reads ^C and exits with status 0', async () => {
+    const { child, said: name } = await run<string>(`const cluster = ${open()};
+      process.stdin.on('data', () => process.exit(0));
+      return (await cluster.createBranch({ temporary: true })).name;`);
+    child.stdin!.write('\x03');
+    assert.deepEqual(await once(child, 'close'), [0, null]);
+    assert.ok(!(await shared.branchNames()).includes(name));
+  });
+
+  it('works under fake timers, stores the real time, and keeps errors and signals, also as CommonJS', async () => {
+    const { child, said } = await run<Record<string, unknown>>(`const { mock } = await import('node:test');
+      mock.timers.enable({ now: 0 });
+      const { openCluster, isDbError } = (await import('./dist/cli/library.cjs')).default;
+      const cluster = await openCluster(${JSON.stringify(shared.directory)});
+      await (await cluster.createBranch()).close();
+      await cluster.createBranch({ name: 'faked' });
+      const code = (err) => isDbError(err) && err.code;
+      return {
+        taken: await cluster.createBranch({ name: 'faked' }).catch(code),
+        aborted: await cluster.createBranch({ signal: AbortSignal.abort() }).catch(code),
+      };`);
+    child.stdin!.end('0');
+    await once(child, 'close');
+    assert.deepEqual(said, { taken: 'BRANCH_EXISTS', aborted: 'INTERRUPTED' });
+    const { branches } = new ClusterManager(shared.directory);
+    assert.ok(Date.now() - Date.parse((await branches.get('faked')).createdAt!) < 180_000);
+    await branches.delete('faked');
+  });
+
   it('resets and loses the branch that it has made, and not one that has taken its name', async () => {
     const { branches } = new ClusterManager(shared.directory);
     const { child } = await run(
