@@ -115,11 +115,16 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
   };
 }
 
-/** Returns the reason why a session must end; null: it may continue. */
+/**
+ * Returns the reason why a session must end; null: it may continue. A server that is cut off may only have stalled. Its
+ * answers are not stale until another server takes writes, and its clients would have nowhere else to go.
+ */
 export function endOf(session: { purpose: Purpose; server: string }, routing: Routing): string | null {
   const { purpose, server } = session;
-  if (routing.cutOff.has(server)) return `${server} is cut off from the storage nodes`;
-  const { writer } = routing;
+  const { writer, source, readers } = routing;
+  const current = source === undefined ? [writer] : readers;
+  if (routing.cutOff.has(server) && current.some((other) => other && other.name !== server))
+    return `${server} is cut off from the storage nodes`;
   if (purpose === 'write' && writer && writer.name !== server) return `${writer.name} is the primary now`;
   return null;
 }

@@ -82,7 +82,7 @@ describe("a gateway's routing", () => {
     }
   });
 
-  it('ends all sessions on a compute that a read quorum of nodes has not heard of for long', () => {
+  it('ends the sessions on a compute that a read quorum has not heard of for long, once another takes writes', () => {
     const gone = primary('p', { ageMs: SILENT });
     const cut = routingOf(
       [report('1', [primary('p')]), report('2', [gone]), report('3', [gone])],
@@ -90,8 +90,17 @@ describe("a gateway's routing", () => {
       usual,
     );
     assert.deepEqual(names(cut), [null, []]);
-    for (const purpose of ['write', 'read'] as const)
-      assert.match(endOf({ purpose, server: 'p' }, cut)!, /p is cut off from the storage nodes/);
+    const other = { name: 'a', host: 'h', port: 1, lagMs: 0 };
+    for (const purpose of ['write', 'read'] as const) {
+      const session = { purpose, server: 'p' };
+      for (const stalled of [cut, { ...cut, readers: [other] }, { ...cut, source: 's' }])
+        assert.equal(endOf(session, stalled), null);
+      for (const replaced of [
+        { ...cut, writer: other },
+        { ...cut, source: 's', readers: [other] },
+      ])
+        assert.match(endOf(session, replaced)!, /p is cut off from the storage nodes/);
+    }
     const heard = routingOf(
       [report('1', [primary('p')]), report('2', [primary('p')]), report('3', [gone])],
       RULES,
