@@ -35,7 +35,7 @@ export default class Gateway extends AuroraCommand {
 
 It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.
 
-With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway. While it runs, the URLs of branches lead to it.
+With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by the user name ROLE.LABEL, by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway. While it runs, the URLs of branches lead to it.
 
 With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and PostgreSQL's protocol over WebSocket. That port needs --ssl-cert unless --listen is a loopback address.`;
   static override examples = [

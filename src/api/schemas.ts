@@ -111,7 +111,8 @@ export const EndpointObject = Type.Object({
   branch_id: Type.String(),
   type: Type.Literal('read_write'),
   host: Type.String({
-    description: 'HOST:PORT, or HOST alone if the port is 5432. With --gateway-domain, HOST is ID.DOMAIN.',
+    description:
+      'HOST:PORT, or HOST alone if the port is 5432. With --gateway-domain, HOST is ID.DOMAIN. Under "aurora serve" with a public address, that address and the option that names the branch.',
   }),
   proxy_host: Type.String({ description: 'The same as "host", but without the ID.' }),
   current_state: Type.String({ description: '"active", or "idle" while it is asleep or stopped.' }),

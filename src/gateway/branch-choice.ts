@@ -27,6 +27,13 @@ export interface Naming {
 
 /** Neon's clients send "endpoint", and its older ones "project". PostgreSQL itself refuses all three. */
 const NAMING_OPTION = /^(endpoint|project|branch)=(.*)$/s;
+/**
+ * A user name that ends with a branch's label (labelOf), after a dot. Nothing else counts as one, so a role's own name
+ * may have dots, and a label that no branch has any more is still recognized.
+ */
+const LABELLED_USER = /^(.+)\.(ep-(?:main|[0-9a-f]{8}-[0-9a-f]{4}))$/is;
+/** PostgreSQL ignores the rest of a role's name. */
+const NAME_BYTES = 63;
 /** A word of `options`, in which a backslash escapes the next character (pg_split_opts). */
 const WORD = /(?:\\.|[^ \t\n\r\f\v])+/gs;
 /** The length and the protocol version. */
@@ -36,7 +43,7 @@ const HEADER_BYTES = 8;
 const UNNAMED: Refusal = {
   sqlstate: '28000',
   message: 'no branch is named',
-  hint: 'Add options=branch=NAME or options=endpoint=LABEL to the connection string. A host name can name a branch only over TLS.',
+  hint: 'Connect as ROLE.LABEL, or add options=branch=NAME or options=endpoint=LABEL to the connection string. A host name can name a branch only over TLS.',
 };
 
 const rejected = (message: string): Refusal => ({ sqlstate: '08004', message });
@@ -49,11 +56,19 @@ export function namingsInHost(serverName: string | null, domain: string | null):
   return isBelow ? [{ by: 'label', text: host!.slice(0, -suffix!.length) }] : [];
 }
 
+export interface Startup {
+  readonly namings: Naming[];
+  /** For the server. */
+  readonly packet: Buffer;
+  /** The role as the server sees it, if the client's user name was another. */
+  readonly renamedRole?: Buffer;
+}
+
 /**
- * Takes the words that name a branch out of a startup packet's `options`. All other bytes stay as they are,
+ * Takes what names a branch out of a startup packet's `user` and `options`. All other bytes stay as they are,
  * whatever their encoding. Null: the packet is malformed.
  */
-export function namingsInStartup(packet: Buffer): { namings: Naming[]; packet: Buffer } | null {
+export function namingsInStartup(packet: Buffer): Startup | null {
   const fields = packet.toString('latin1', HEADER_BYTES).split('\0');
   // Each name and value ends with a zero byte, and so does the list.
   if (fields.length % 2 !== 0 || fields.at(-1) !== '' || fields.at(-2) !== '') return null;
@@ -65,12 +80,20 @@ export function namingsInStartup(packet: Buffer): { namings: Naming[]; packet: B
     namings.push({ by: key === 'branch' ? 'name' : 'label', text });
     return '';
   };
-  const kept = fields.map((field, i) =>
-    i % 2 === 1 && fields[i - 1] === 'options' ? field.replace(WORD, take) : field,
-  );
+  let renamedRole: Buffer | undefined;
+  const roleOf = (user: string): string => {
+    const [, role, label] = LABELLED_USER.exec(user) ?? [];
+    renamedRole = role === undefined ? undefined : Buffer.from(role.slice(0, NAME_BYTES), 'latin1');
+    if (label !== undefined) namings.push({ by: 'label', text: label });
+    return role ?? user;
+  };
+  const kept = fields.map((field, i) => {
+    const name = i % 2 === 1 ? fields[i - 1] : null;
+    return name === 'options' ? field.replace(WORD, take) : name === 'user' ? roleOf(field) : field;
+  });
   const rest = Buffer.concat([packet.subarray(0, HEADER_BYTES), Buffer.from(kept.join('\0'), 'latin1')]);
   rest.writeUInt32BE(rest.length);
-  return { namings, packet: rest };
+  return { namings, packet: rest, ...(renamedRole && { renamedRole }) };
 }
 
 /** Returns the one branch that all of a client's namings mean, or the reason why there is none. */

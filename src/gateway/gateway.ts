@@ -9,11 +9,12 @@ import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { listenOn } from '../net/listen.js';
 import { within } from '../net/time/waiting.js';
 import { announce, type Announcement } from './announcement.js';
-import { namingsInHost, namingsInStartup, type KnownBranch } from './branch-choice.js';
+import { namingsInHost, namingsInStartup, type KnownBranch, type Startup } from './branch-choice.js';
 import { BranchRoutes, type BranchSource } from './branch-routes.js';
 import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
 import { Client } from './client.js';
 import { connectForTls, greet } from './encryption.js';
+import { beginLogin } from './md5-login.js';
 import type { StorageNodes, VolumeAccess } from './nodes.js';
 import { Route, type RouteOptions } from './route.js';
 import type { Purpose, Routing, Target } from './routing.js';
@@ -225,7 +226,13 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     const listen = { host, port: (this.servers[0]!.address() as net.AddressInfo).port };
     try {
       const hasSqlPort = branches.sql !== undefined;
-      const withdraw = announce(runDir, { listen, advertise, domain: branches.domain, hasSqlPort });
+      const withdraw = announce(runDir, {
+        listen,
+        advertise,
+        domain: branches.domain,
+        hasSqlPort,
+        readsUser: true,
+      });
       this.stopping.signal.addEventListener('abort', withdraw);
     } catch (err) {
       say(`the URLs of branches do not lead to this gateway: ${errorMessage(err)}`);
@@ -325,7 +332,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (found === null || 'sqlstate' in found)
       return this.refuse(client, found ?? noServerOf(named, purpose));
     const rest = client.handOn().subarray(opening.packet.length);
-    await this.converse(client, purpose, found, Buffer.concat([startup.packet, rest]));
+    await this.converse(client, purpose, found, rest, startup);
   }
 
   private refuse(client: Client, refusal: Refusal): Promise<void> {
@@ -374,8 +381,14 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     }
   }
 
-  /** `first`: the client's bytes so far. */
-  private async converse(client: Client, purpose: Purpose, found: Connected, first: Buffer): Promise<void> {
+  /** `first`: the client's bytes so far, after `startup` if the gateway has read that. */
+  private async converse(
+    client: Client,
+    purpose: Purpose,
+    found: Connected,
+    first: Buffer,
+    startup?: Startup,
+  ): Promise<void> {
     const { route, server, socket } = found;
     const session: Session = {
       purpose,
@@ -391,12 +404,25 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       socket.off('data', findKey);
       if (finder.key !== null) this.keys.set(finder.key, server);
     };
-    socket.on('data', findKey);
     for (const sessions of [this.sessions, route.sessions]) sessions.add(session);
     this.emit('routed', purpose);
     try {
-      const passing = passOn(client.socket, socket, first);
       route.silence.asked(session);
+      if (startup) socket.write(startup.packet);
+      const begun = startup?.renamedRole
+        ? await beginLogin(client.socket, socket, startup.renamedRole, first)
+        : { toClient: Buffer.alloc(0), toServer: first };
+      if (begun === null) {
+        socket.destroy();
+        return client.socket.destroySoon();
+      }
+      socket.on('data', findKey);
+      if (begun.toClient.length > 0) {
+        findKey(begun.toClient);
+        client.socket.write(begun.toClient);
+        route.silence.answered(session);
+      }
+      const passing = passOn(client.socket, socket, begun.toServer);
       client.socket.on('data', () => route.silence.asked(session));
       socket.on('data', () => route.silence.answered(session));
       await passing;

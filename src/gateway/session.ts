@@ -85,7 +85,7 @@ export async function passOn(client: Socket, server: Socket, first: Buffer): Pro
   // A server that has closed its half is gone, and the client has all its bytes. An idle client might not
   // close for hours.
   client.once('finish', () => client.setTimeout(LINGER_MS, () => client.destroy()));
-  server.write(first);
+  if (first.length > 0) server.write(first);
   client.pipe(server);
   server.pipe(client);
   await ended;

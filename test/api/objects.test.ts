@@ -1,5 +1,6 @@
 /** The times and hosts in the API's objects. `npm run test:long -- neon` checks whole answers against Neon's types. */
 import assert from 'node:assert/strict';
+import { hostOf, parametersOf } from '../../src/api/project/addresses.js';
 import { branchObject, endpointObject } from '../../src/api/project/objects.js';
 import type { BranchEntry } from '../../src/cluster/branches/list/entries.js';
 
@@ -52,5 +53,15 @@ describe("the API's objects", () => {
       const endpoint = endpointObject({ projectId: 'p', gateway: given }, DEV, server);
       assert.deepEqual([endpoint.host, endpoint.proxy_host], expected);
     }
+    // As neonctl makes a URL of it.
+    const url = new URL(`postgresql://${hostOf({ ...gateway, isOnlyWay: true }, 'ep-1', server)}`);
+    Object.assign(url, { pathname: 'shop', username: 'app' }).searchParams.set('sslmode', 'require');
+    assert.equal(url.href, 'postgresql://app@gate:6432/shop?options=endpoint%3Dep-1&sslmode=require');
+    const connection = { ...server, role: 'app' };
+    assert.deepEqual(parametersOf({ ...gateway, isOnlyWay: true }, 'ep-1', connection), {
+      host: 'gate:6432',
+      role: 'app.ep-1',
+    });
+    assert.deepEqual(parametersOf(gateway, 'ep-1', connection), { host: '[::1]:20000', role: 'app' });
   });
 });

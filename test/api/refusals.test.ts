@@ -222,6 +222,8 @@ describe('the API server', function () {
       [create, { branch: { parent_id: 'br-a-b-c' } }, '404 BRANCH_UNKNOWN', /br-a-b-c/],
       [create, { aurora: { init_sql: 'x'.repeat(13 * 2 ** 20) } }, '413 API_TOO_LARGE', /too large/],
       [create, undefined, '409 API_TOO_MANY_BRANCHES', /limit of 4/],
+      ['GET /projects/p/branches/b/buckets', undefined, '404 API_NOT_FOUND', /"buckets" is not available/],
+      ['POST /projects/p/branches/b/buckets', {}, '501 API_NOT_SUPPORTED', /is not supported/],
       ['GET /projects/other', undefined, '404 API_NOT_FOUND', /project "other"/],
     ];
     for (const [route, body, expected, message] of cases) {

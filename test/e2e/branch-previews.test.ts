@@ -25,6 +25,7 @@ import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { formatLsn, lsn as lsnOf, parseLsn } from '../../src/engine/lsn.js';
 import type { TlsFiles } from '../../src/net/tls.js';
+import { md5Verifier } from '../../src/pgwire/client/password.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 
@@ -151,6 +152,32 @@ describe('a branch for a pull request', function () {
       ['host=main.db.test sslmode=verify-full', /^ann@example.com$/],
     ] as const)
       assert.match(await psql(parameters, EMAILS, 'of app'), expected);
+  });
+
+  it('is named by the user name, for any role and kind of password', async () => {
+    const own = { ...defaultServer(preview.directory)!, database: 'postgres' };
+    const longest = 'r'.repeat(63);
+    const roles = { 'ann.lee': 'pw', [longest]: md5Verifier('pw', longest) };
+    for (const [role, hash] of Object.entries(roles))
+      await valueOf(own, `create role "${role}" login password '${hash}' in role app`);
+    const rules = String(await valueOf(own, 'show hba_file'));
+    const before = readFileSync(rules, 'utf8');
+    writeFileSync(rules, `host all all 127.0.0.1/32 md5\n${before}`);
+    await valueOf(own, 'select pg_reload_conf()');
+    const who = `select current_user || ' ' || (${EMAILS})`;
+    for (const role of Object.keys(roles))
+      for (const mode of ['disable', 'require']) {
+        const parameters = `host=db.test sslmode=${mode} user=${role}.${preview.label}`;
+        await eventually(parameters, async () => (await psql(parameters, who, 'pw')) === `${role} masked 15`);
+        assert.match(await psql(parameters, who, 'wrong'), /password authentication failed/);
+      }
+    writeFileSync(rules, before);
+    await valueOf(own, 'select pg_reload_conf()');
+    assert.match(
+      await psql('host=db.test user=app.ep-00000000-0000', EMAILS, 'of app'),
+      /there is no branch/,
+    );
+    assert.equal(await psql('host=db.test user=app.ep-main', EMAILS, 'of app'), 'ann@example.com');
   });
 
   it("has channel binding, replication and cancelling through the gateway, with the gateway's certificate", async () => {

@@ -179,11 +179,14 @@ describe('a login through the gateway', function () {
     assert.deepEqual(await cluster.sql(`select from pg_stat_activity where usename = 'app'`), []);
   });
 
-  it('has one URL from the command, the API and the library, which fails when it loses a part', async () => {
+  it('has one URL from the command, the API and the library, which reaches the branch or fails when it loses a part', async () => {
     const create = ['branch', 'create', 'dev', '-D', cluster.layout.root, '-d', 'shop', '--json'];
     const { stdout } = await aurora([...create, '--role', 'app', '--password']);
     const made = JSON.parse(stdout) as { url: string; port: number; connection: { port: number } };
-    assert.match(made.url, /^postgresql:\/\/app:\w+@localhost:\d+\/shop\?options=endpoint%3Dep-[\w-]+$/);
+    assert.match(
+      made.url,
+      /^postgresql:\/\/app\.ep-[\w-]+:\w+@localhost:\d+\/shop\?options=endpoint%3Dep-[\w-]+$/,
+    );
     assert.equal(made.connection.port, made.port);
     await neon(made.url)`insert into item values (77)`;
     const added = 'select id from item where id = 77';
@@ -204,9 +207,17 @@ describe('a login through the gateway', function () {
     // With main's password, so that only the URL's form protects main.
     const changed = (parts: Partial<URL>): string =>
       Object.assign(new URL(made.url), { password: PASSWORD }, parts).href;
-    await assert.rejects(query(changed({ search: '' }), added), /no branch is named/);
-    await assert.rejects(neon(changed({ search: '' })).query(added), /no branch is named/);
-    await assert.rejects(query(changed({ port: `${cluster.port}` }), added), /invalid command-line argument/);
+    const { password } = new URL(made.url);
+    for (const url of [changed({ password, search: '' }), changed({ password, username: 'app' })])
+      assert.deepEqual([await query(url, added), await neon(url).query(added)], [[{ id: 77 }], [{ id: 77 }]]);
+    for (const [parts, refusal] of [
+      [{ username: 'app', search: '' }, /no branch is named/],
+      [{ search: '?options=branch%3Dmain' }, /two branches are named/],
+    ] as const) {
+      await assert.rejects(query(changed(parts), added), refusal);
+      await assert.rejects(neon(changed(parts)).query(added), refusal);
+    }
+    await assert.rejects(query(changed({ port: `${cluster.port}` }), added), { code: '28P01' });
 
     await gateway.stop();
     assert.equal(new URL((await cluster.manager.branches.get('dev')).url!).port, `${made.port}`);

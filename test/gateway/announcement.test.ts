@@ -12,6 +12,7 @@ const on = (host: string, more: Partial<Announcement> = {}, port = 6432): Announ
   advertise: null,
   domain: null,
   hasSqlPort: false,
+  readsUser: true,
   ...more,
 });
 
@@ -34,9 +35,13 @@ describe("a branch's URL through a gateway", () => {
       const address = addressOfGateway(gateway, ownHost);
       assert.equal(
         address && throughGateway({ connection }, address, 'ep-1').url,
-        expected && `postgresql://app:pw@${expected}/shop?options=endpoint%3Dep-1`,
+        expected && `postgresql://app.ep-1:pw@${expected}/shop?options=endpoint%3Dep-1`,
       );
     }
+    const userOf = (gateway: Announcement, label: string): string =>
+      new URL(throughGateway({ connection }, addressOfGateway(gateway, '127.0.0.1')!, label).url).username;
+    const earlier = on('127.0.0.1', { readsUser: false });
+    assert.deepEqual([userOf(on('127.0.0.1'), 'ep-main'), userOf(earlier, 'ep-1')], ['app', 'app']);
   });
 
   it('names only a gateway that runs, and with this very directory', () => {

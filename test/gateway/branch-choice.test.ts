@@ -53,6 +53,21 @@ describe('the branch of a client', () => {
     );
   });
 
+  it('is named by a label at the end of the user name, and by nothing else there', () => {
+    const own = 'ep-0a1b2c3d-4e5f';
+    for (const role of ['app', 'ann.lee', `app.${own}`, 'größe', 'r'.repeat(63)])
+      for (const text of [own, 'ep-main', own.toUpperCase()])
+        assert.deepEqual(namingsInStartup(startup('user', `${role}.${text}`, 'database', `d.${own}`)), {
+          namings: [label(text)],
+          packet: startup('user', role, 'database', `d.${own}`),
+          renamedRole: Buffer.from(role),
+        });
+    for (const user of ['app.dev', 'app.ep-1', own, `.${own}`, `app.${own}.x`]) {
+      const packet = startup('user', user);
+      assert.deepEqual(namingsInStartup(packet), { namings: [], packet });
+    }
+  });
+
   it('is not read from a malformed packet, and other bytes stay as they are', () => {
     assert.equal(namingsInStartup(startup('options')), null);
     assert.equal(namingsInStartup(startup('user', 'me').subarray(0, -1)), null);

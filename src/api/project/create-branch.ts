@@ -6,7 +6,7 @@ import type { InUse } from '../../cluster/catalog/in-use.js';
 import type { NewBranch, NewBranchOptions } from '../../cluster/manager/branches.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import type { CreateRequest, CreateResponse } from '../schemas.js';
-import { hostOf } from './addresses.js';
+import { parametersOf } from './addresses.js';
 import { accessFor, routed, withPassword } from './credentials.js';
 import {
   branchAt,
@@ -136,7 +136,7 @@ async function describe(
     roles: roles.map((role) => roleObject(branch, role)),
     databases: databases.map((database) => databaseObject(branch, database)),
     connection_uris: manager
-      ? connectionUris(access, hostOf(project.options.gateway, branch.label, access.connection))
+      ? connectionUris(access, parametersOf(project.options.gateway, branch.label, access.connection))
       : undefined,
     aurora: {
       branch: visible(caller, made.branch),
@@ -158,8 +158,11 @@ function likeliest({ roles, databases, hasDefault }: InUse): AccessOptions {
   return { database: first.name, role: canLogIn ? first.owner : undefined };
 }
 
-function connectionUris({ url, connection }: Access, host: string): CreateResponse['connection_uris'] {
-  const { role, password, database } = connection;
+function connectionUris(
+  { url, connection }: Access,
+  { host, role }: { host: string; role: string },
+): CreateResponse['connection_uris'] {
+  const { password, database } = connection;
   if (password === null) return undefined;
   return [
     { connection_uri: url, connection_parameters: { host, pooler_host: host, database, role, password } },

@@ -1,10 +1,26 @@
 /** The errors that several routes share. */
 import { DbError } from '../../engine/errors.js';
 
+const SUPPORTED = "docs/API.md lists the part of Neon's API that OpenAurora has.";
+
 export function notSupported(what: string): DbError {
   return new DbError('API_NOT_SUPPORTED', `${what} is not supported`, {
     reaction: 'usage',
-    hint: "docs/API.md lists the part of Neon's API that OpenAurora has.",
+    hint: SUPPORTED,
+  });
+}
+
+/** Neon's optional services. Its tools ask for each, and continue without it only after status 404. */
+const OPTIONAL_SERVICE =
+  /^\/api\/v2\/projects\/[^/]+\/branches\/[^/]+\/(buckets|functions|credentials|auth|data-api\/[^/]+)$/;
+
+/** The answer to a request that no route takes. */
+export function noRoute(method: string, path: string): DbError {
+  const [, service] = (method === 'GET' && OPTIONAL_SERVICE.exec(path)) || [];
+  if (service === undefined) return notSupported(`${method} ${path}`);
+  return new DbError('API_NOT_FOUND', `the service "${service.split('/')[0]}" is not available`, {
+    reaction: 'usage',
+    hint: SUPPORTED,
   });
 }
 

@@ -6,7 +6,7 @@ import type { Logger } from 'pino';
 import { ownRelease } from '../../engine/package-root.js';
 import { fastify, swagger } from '../../net/framework.js';
 import type { Project } from '../project/project.js';
-import { notSupported } from '../project/refusals.js';
+import { noRoute } from '../project/refusals.js';
 import { addRoutes } from '../routes/all.js';
 import type { Keyring } from './keyring.js';
 import { admitByKey } from './admission.js';
@@ -56,7 +56,7 @@ export async function createApp({ project, keys, rate, tls, log }: AppOptions): 
   });
 
   app.setNotFoundHandler(async ({ method, url }) => {
-    throw notSupported(`${method} ${url.split('?')[0]}`);
+    throw noRoute(method, url.split('?')[0]!);
   });
   app.setErrorHandler(async (cause, request, reply) => {
     const err = asDbError(cause);

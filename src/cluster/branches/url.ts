@@ -2,6 +2,7 @@
 import { addressText } from '../../net/routes.js';
 
 export const DEFAULT_DATABASE = 'postgres';
+export const MAIN_LABEL = 'ep-main';
 
 /** The parts of a URL. */
 export interface Connection {
@@ -28,20 +29,30 @@ export interface GatewayAddress {
   readonly domain?: string | undefined;
   /** Host names below the domain get "-pooler", without which the pool of @vercel/postgres refuses a URL. */
   readonly isPooled?: boolean | undefined;
+  /** It is of an earlier release, and would pass a label in the user name on to PostgreSQL. */
+  readonly ignoresUser?: boolean;
 }
 
 /**
- * Makes the URLs lead through a gateway. They have both its port and the option, so a tool that drops either fails:
- * the gateway has no default branch, and PostgreSQL refuses the option. `connection` stays the server's own.
+ * Makes the URLs lead through a gateway, whose default may be main. They name another branch twice: in the user name,
+ * because many tools drop or replace `options`, and in `options`, because a session may change its user, as psql's
+ * \connect does. PostgreSQL refuses both, so a tool that drops the port fails. `connection` stays the server's own.
  */
 export function throughGateway<T extends { readonly connection: Connection }>(
   access: T,
-  { host, port, domain, isPooled }: GatewayAddress,
+  { host, port, domain, isPooled, ignoresUser }: GatewayAddress,
   label: string,
 ): T & Urls {
   // Neon's driver replaces the first label of the host, so the domain itself would lead it out of the domain.
   const named = host === domain ? `${label}${isPooled ? '-pooler' : ''}.${domain}` : host;
-  return { ...access, ...urlsOf({ ...access.connection, host: named, port }, label) };
+  const { connection } = access;
+  const role = ignoresUser ? connection.role : userOf(connection.role, label);
+  return { ...access, ...urlsOf({ ...connection, host: named, port, role }, label) };
+}
+
+/** The user name that leads through a gateway. Main needs no label: it is the default, if there is one. */
+export function userOf(role: string, label: string): string {
+  return label === MAIN_LABEL ? role : `${role}.${label}`;
 }
 
 /**

@@ -28,7 +28,8 @@ export async function runApi(
     tls: ssl && { certFile: certificate.file, keyFile: certificate.file },
     isPlainAllowed: isPlainHttp,
     givenKey: key,
-    gateway: gateway?.hasBranches ? gateway.publicAddress : null,
+    gateway:
+      gateway?.hasBranches && gateway.publicAddress ? { ...gateway.publicAddress, isOnlyWay: true } : null,
     log,
   };
   await serveApi(options, async ({ reload }) => {
