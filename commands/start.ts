@@ -58,6 +58,7 @@ export default class Start extends ClusterCommand {
     const started = await cluster.start({
       port: flags.port ?? port,
       network: networkOf(flags.listen, flags.advertise),
+      keepsAdvertise: flags.advertise === undefined,
       superuser: flags.username,
       timeoutMs: flags.timeout * 1000,
       wait: waits,

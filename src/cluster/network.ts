@@ -43,6 +43,13 @@ export function networkOf(listen: string | undefined, advertise: string | undefi
   return { listen: address, advertise: endpoint.host, storagePort: endpoint.port };
 }
 
+/** Gives `wanted` the former advertised address, if that was chosen and did not just follow from the one to listen on. */
+export function withFormerAdvertise(wanted: Network, former: Network | undefined): Network {
+  if (!former || former.advertise === former.listen || isLoopback(wanted.listen)) return wanted;
+  const mayBeFound = ALL[former.listen] !== undefined && isIP(former.advertise) !== 0;
+  return mayBeFound ? wanted : { ...former, listen: wanted.listen };
+}
+
 /** Parses the address of another host's storage node, as that host's --advertise. Throws USAGE_ADDRESS. */
 export function otherHostAddress(text: string): { host: string; port: number } {
   const endpoint = isHost(text) ? { host: text, port: STORAGE_PORT } : endpointOf(text);

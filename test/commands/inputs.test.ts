@@ -11,6 +11,7 @@ import { apiKey, initSqlIn, passwordIn, tokenIn } from '../../src/cli/flags/inpu
 import { checkDaemonSettings, checkEnvironment } from '../../src/cli/inputs/environment.js';
 import { variablesOf } from '../../src/cli/inputs/variables.js';
 import { serveFlags, serveSettings } from '../../src/cli/serve/serve-settings.js';
+import { withFormerAdvertise } from '../../src/cluster/network.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { loadComputeConfig } from '../../src/compute/config.js';
 import { GatewayCertificate } from '../../src/gateway/certificate.js';
@@ -159,6 +160,26 @@ describe('the table of variables', () => {
     it(`aurora serve ${args.join(' ')} with ${JSON.stringify(variables)} says ${String(said)}`, async () => {
       assert.match((await served({ ...variables }, ...args)).said.join(), said);
     });
+});
+
+describe('options that change one thing', () => {
+  it('keep an advertised address that was chosen, when only the one to listen on is given', () => {
+    const after = (listen: string, advertise: string): string =>
+      withFormerAdvertise({ listen: '10.0.0.9', advertise: '10.0.0.9' }, { listen, advertise }).advertise;
+    assert.equal(after('0.0.0.0', 'db1'), 'db1');
+    assert.equal(after('10.0.0.1', '192.0.2.1'), '192.0.2.1');
+    assert.equal(after('10.0.0.1', '10.0.0.1'), '10.0.0.9');
+    assert.equal(after('0.0.0.0', '10.0.0.1'), '10.0.0.9');
+  });
+
+  it("take PostgreSQL's options under aurora serve, and refuse those that it cannot honour", async () => {
+    const { flags } = await Parser.parse(['--listen', '*'], { flags: serveFlags });
+    const settingsOf = (line: string): unknown =>
+      serveSettings('/absent', flags, line.split(' '), () => undefined).serverSettings;
+    assert.deepEqual(settingsOf('-c listen_addresses=* -N 50 -c fsync=off'), { max_connections: '50' });
+    assert.throws(() => settingsOf('-c config_file=/etc/x'), /"config_file" is fixed/);
+    assert.throws(() => settingsOf('-p 5433'), /the port cannot be given/);
+  });
 });
 
 describe('the table of files', () => {

@@ -426,6 +426,10 @@ describe('over the lifecycle of a cluster,', function () {
       '7MB\n',
       'it keeps -o',
     );
+    assert.match(
+      await ok('status', '--env'),
+      new RegExp(`^export PGHOST=/\\S+ PGPORT=${port} PGUSER=alice\n$`),
+    );
   });
 
   it('stop --no-wait stops all of it in the end', async () => {

@@ -129,6 +129,8 @@ describe('aurora storage', function () {
     // The node starts again without arguments.
     await ok('storage', 'pool', '-D', lone, '--size', '4MB');
     await ok('storage', 'stop', '-D', lone);
+    await ok('storage', 'start', '-D', lone, '--join', members); // the other options stay
+    await ok('storage', 'stop', '-D', lone);
     await ok('storage', 'start', '-D', lone);
     assert.equal(Math.round((await loneStatus()).metrics.poolLimitBytes! / 1024 ** 2), 4);
     assert.match(

@@ -184,6 +184,16 @@ describe('the recipes for moving in and out', function () {
     }
   });
 
+  it('"From SQL_ASCII to UTF-8" gives a database that counts characters', async () => {
+    const ascii = `create database app template template0 encoding 'SQL_ASCII' locale 'C'`;
+    await execute(cluster, 'postgres', ['drop database if exists app', ascii]);
+    await execute(cluster, 'app', [`create table person as select 'Émile' as name`]);
+    const env = { PGHOST: cluster.socketDir, PGPORT: String(cluster.port), PGUSER: 'postgres' };
+    await shell(blocksUnder('From SQL_ASCII to UTF-8')[0]!, env);
+    const query = `select length(name) from person where name ilike 'émile'`;
+    assert.equal((await run('psql', [urlOf(cluster, 'app_utf8'), '-XAtc', query])).stdout, '5\n');
+  });
+
   // In CI: commands/import.
   thorough('"From a data directory" moves everything but what it names first', async () => {
     const butUnlogged = ['--exclude-table-data=carts*'];

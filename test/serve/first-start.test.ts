@@ -177,8 +177,9 @@ describe('the first start of aurora serve', function () {
     await row(`create database old template template0 encoding 'SQL_ASCII' locale 'C'`);
     await stop();
 
-    void serve();
+    void serve(['--pg-version', '17']);
     await says(/these databases have the encoding SQL_ASCII: old\./);
+    assert.match(output, /--pg-version is only for a new cluster; this one stays on PostgreSQL 18/);
     assert.match(output, /the cluster exists, so the scripts in .* are not run/);
     assert.deepEqual(await row(state), [...expected, 'replica']);
   });

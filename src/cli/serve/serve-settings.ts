@@ -175,11 +175,6 @@ export function serveSettings(
   serverWords: readonly string[],
   warn: (line: string) => void,
 ): ServeSettings {
-  const server = parseServerWords(serverWords);
-  if (server.port !== undefined)
-    throw new DbError('USAGE_BAD_OPTION', 'the port cannot be given among the options for PostgreSQL', {
-      hint: 'Clients connect to the gateway: set AURORA_GATEWAY_PORT. The port of PostgreSQL itself is AURORA_PORT.',
-    });
   const member = memberVariables(given);
   const flags = { ...given, ...member?.flags };
   const peers = member ? member.peers() : peersOf(flags);
@@ -225,7 +220,7 @@ export function serveSettings(
     peers,
     tokens: member?.tokens ?? null,
     creation,
-    serverSettings: server.settings,
+    serverSettings: serverSettingsOf(serverWords, listen),
     httpPort: flags['http-port'] || null,
     gateway: hasGateway
       ? {
@@ -259,6 +254,20 @@ export function prepareEnvironment(flags: ServeFlags, { listen }: ServeSettings)
     if (metricsPort !== undefined)
       process.env[variable] = JSON.stringify({ ...settings, metricsPort, metricsHost: listen });
   }
+}
+
+/** Throws USAGE_BAD_OPTION. */
+function serverSettingsOf(words: readonly string[], listen: string): Record<string, string> {
+  // Containers are often given this option, and listen on all addresses anyway.
+  const isMet = (at: number): boolean =>
+    isEverywhere(listen) &&
+    words[at] === '-c' &&
+    /^listen_addresses=(\*|0\.0\.0\.0)$/.test(words[at + 1] ?? '');
+  const { settings, port: given } = parseServerWords(words.filter((_, at) => !isMet(at) && !isMet(at - 1)));
+  if (given === undefined) return settings;
+  throw new DbError('USAGE_BAD_OPTION', 'the port cannot be given among the options for PostgreSQL', {
+    hint: 'Clients connect to the gateway: set AURORA_GATEWAY_PORT. The port of PostgreSQL itself is AURORA_PORT.',
+  });
 }
 
 function peersOf(flags: ServeFlags): PeerSettings | null {

@@ -17,7 +17,7 @@ import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../dire
 import { whileStartingHere } from '../directory/new-place.js';
 import { hostSettings } from '../directory/host-settings.js';
 import { keptPoolSettings } from '../directory/pool-settings.js';
-import { bindHost, listenAddresses, type Network } from '../network.js';
+import { bindHost, listenAddresses, withFormerAdvertise, type Network } from '../network.js';
 import { freePort, portIsFree, assertPortFree } from '../ports.js';
 import { lostAddress, moveToNetwork } from './move-to-network.js';
 import { hostNames } from '../tls/certificates.js';
@@ -39,6 +39,8 @@ export interface StartOptions {
   port?: number | undefined;
   /** Listen on these addresses from now on. */
   network?: Network | null;
+  /** Only the address to listen on was given, so one that was chosen for other hosts stays. */
+  keepsAdvertise?: boolean;
   timeoutMs: number;
   /**
    * Fires when the caller stops waiting. The remaining daemons are still spawned, and finish starting on
@@ -137,7 +139,8 @@ async function startMissing(
   try {
     await memberTls(layout, manifest.volume, 'tool'); // renewed with the others
     await clearUpPointInTime(layout);
-    if (options.network) await moveToNetwork(layout, manifest, options.network);
+    const former = options.keepsAdvertise ? manifest.volume.network : undefined;
+    if (options.network) await moveToNetwork(layout, manifest, withFormerAdvertise(options.network, former));
     const lost = await lostAddress(layout, manifest);
     if (lost) throw lost;
     if (options.redoVerify !== undefined) manifest.setRedoVerify(options.redoVerify);

@@ -1,6 +1,8 @@
 /** Translates the settings for a new cluster, which are those of PostgreSQL's container image, into options of its creation. */
 import type { CreateOptions } from '../../cluster/create/create.js';
+import { Cluster } from '../../cluster/directory/cluster.js';
 import { DbError } from '../../engine/errors.js';
+import { majorOf } from '../../engine/majors.js';
 import type { Say } from '../output.js';
 import type { ServeSettings } from '../settings.js';
 import { initdbOption, withUtf8 } from './encoding.js';
@@ -50,4 +52,16 @@ export async function firstStartOptions(
       initialize: (directory) => runScripts(scripts, directory, { database, password, settings, say, stop }),
     }),
   };
+}
+
+/** A new value in a container's settings may be meant as an upgrade. */
+export function warnOfOtherVersion(
+  { root, creation }: Pick<ServeSettings, 'root' | 'creation'>,
+  say: Say,
+): void {
+  const { postgresMajor } = Cluster.use(root, ({ manifest }) => majorOf(manifest.volume));
+  if ((creation.postgresMajor ?? postgresMajor) !== postgresMajor)
+    say(
+      `warning: --pg-version is only for a new cluster; this one stays on PostgreSQL ${postgresMajor} until "aurora upgrade"`,
+    );
 }

@@ -9,6 +9,7 @@ import { isDue, renewalCheckMs } from '../../net/renewal.js';
 import { addressText } from '../../net/routes.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { warnOfSqlAscii } from '../first-start/encoding.js';
+import { warnOfOtherVersion } from '../first-start/options.js';
 import { withHint, withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
@@ -41,6 +42,7 @@ export class Upkeep {
   async prepare(): Promise<void> {
     await this.certificate.prepare();
     keepHostSettings(this.settings.root, this.settings.serverSettings);
+    warnOfOtherVersion(this.settings, this.say);
     this.expect(null);
   }
 
