@@ -123,6 +123,8 @@ export interface ComputeConfig {
   runAs: string | null;
   /** PostgreSQL settings for its command line, in addition to those that the daemon puts there. */
   settings: Record<string, string>;
+  /** Those of `settings` that were given for this start. Only commands read it, to restart the compute with them. */
+  startOptions?: Record<string, string>;
   /** PostgreSQL's log; null: postgresql.log in `dir`. */
   postgresLog: string | null;
   /**
@@ -225,6 +227,7 @@ export function unknownComputeSettings(given: object): string[] {
       storage: [],
       superuser: '',
     },
+    startOptions: {},
     failover: DEFAULT_FAILOVER,
     quorum: { voters: 0, write: 0, read: 0 },
   };

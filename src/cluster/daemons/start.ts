@@ -429,7 +429,9 @@ export function computeConfig(
 ): Record<string, unknown> {
   const own = manifest.computeOptions(compute.name);
   const isAsBefore = options.asBefore?.some(({ name }) => name === compute.name);
-  const { settings, logFile } = isAsBefore ? lastStartOf(layout, compute.name) : options;
+  const last = isAsBefore ? lastStartOf(layout, compute.name) : null;
+  const settings = last ? (last.startOptions ?? last.settings) : options.settings;
+  const { logFile } = last ?? options;
   return {
     volumeId: volume.volumeId,
     name: compute.name,
@@ -458,6 +460,7 @@ export function computeConfig(
       ...settings,
       ...own.settings,
     },
+    startOptions: settings ?? {},
     cacheBytes: own.cacheBytes ?? volume.cacheBytes ?? null,
     ...(own.suspendAfterMs !== undefined && { suspendAfterMs: own.suspendAfterMs }),
     electTimeoutMs: options.timeoutMs,

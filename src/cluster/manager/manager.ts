@@ -51,7 +51,7 @@ export interface StartClusterOptions
     OperationOptions,
     Pick<
       StartOptions,
-      'port' | 'network' | 'superuser' | 'logFile' | 'settings' | 'redoVerify' | 'leaveOut'
+      'port' | 'network' | 'keepsAdvertise' | 'superuser' | 'logFile' | 'settings' | 'redoVerify' | 'leaveOut'
     > {
   /** False: return as soon as the compute's process exists. Default: true. */
   readonly wait?: boolean;
@@ -241,9 +241,7 @@ export class ClusterManager {
     const operation = begin(this.scope, options);
     const { root, timeoutMs, progress, cancellation } = operation;
     const { mode, port, logFile, wait = true } = options;
-    const { Cluster } = await import('../directory/cluster.js');
-    const settings =
-      options.settings ?? Cluster.use(root, ({ manifest }) => manifest.volume.autostart?.settings);
+    const settings = options.settings ?? (await import('../daemons/last-start.js')).runningOptions(root);
     const { Interrupt } = await import('../daemons/interrupt.js');
     const { startCluster } = await import('../daemons/start.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');
