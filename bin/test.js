@@ -203,7 +203,10 @@ if (tier === null) {
   // Not a directory of the run's own: in a longer path the sockets of branches would not fit.
   const memory = usesMemory() ? MEMORY : undefined;
   console.log(`== temporary directories in ${memory ?? tmpdir()}`);
-  const hooks = ['--require', './bin/test-workers.js', '--require', './bin/test-directories.js'];
+  const hooks = ['test-workers', 'test-directories', 'skips'].flatMap((name) => [
+    '--require',
+    `./bin/${name}.js`,
+  ]);
   const tests = step(
     'tests',
     bin('mocha'),

@@ -7,6 +7,7 @@ import { RECOVERY_MS, type Cluster } from './cluster.js';
 import type { Volume } from './model.js';
 import { assertOneOf, type State } from './state.js';
 import type { World } from './world.js';
+import { write } from './writes.js';
 
 interface Base {
   readonly id: string;
@@ -72,6 +73,17 @@ export async function restoreLatest(world: World, cluster: Cluster): Promise<Clu
   const copy = await world.place();
   await restore(copy, [urlOfVolume(cluster, volume), ...world.setting.shape], [state]);
   return copy;
+}
+
+/** A clean stop must leave the last commit in the backups, without any wait for them. They must have a base backup. */
+export async function writeAndStop(world: World, cluster: Cluster): Promise<void> {
+  await write(world);
+  await world.checkPrimary();
+  assert.doesNotMatch(
+    (await cluster.run('stop')).stderr,
+    /backup/,
+    'a clean stop has not completed the archive',
+  );
 }
 
 /** Restores a base backup to a moment that it covers, or else to the end of the archive. */

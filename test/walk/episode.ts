@@ -18,6 +18,8 @@ export interface EpisodeOptions {
   readonly seed: number;
   readonly program?: string | undefined;
   readonly isSpread?: boolean;
+  /** The file of AURORA_POOL_CHECK. With it, the episodes of odd seeds use the pool. */
+  readonly poolCheck?: string;
   /** Takes these steps, instead of drawing them. */
   readonly route?: readonly StepName[] | undefined;
   /** No step begins after this time. The last reading still follows. */
@@ -38,9 +40,12 @@ export function themeOf(seed: number): keyof typeof THEMES {
   return names[seed % names.length]!;
 }
 
+/** The caller's AURORA_POOL_SIZE applies to all episodes. */
+export const usesPool = (seed: number): boolean => seed % 2 === 1 || 'AURORA_POOL_SIZE' in process.env;
+
 function drawSetting(
   random: Random,
-  { program = PROGRAM, isSpread = false, route }: EpisodeOptions,
+  { seed, program = PROGRAM, isSpread = false, route, poolCheck }: EpisodeOptions,
 ): Setting {
   const nodes = random.chance(0.3) && !route ? '3' : '1';
   // A minute of history, and small files, so that garbage collection has work within an episode.
@@ -52,13 +57,17 @@ function drawSetting(
     logFileBytes: 1 << 20,
     logCacheBytes: 1 << 20,
   };
+  const hasPool = poolCheck !== undefined && usesPool(seed);
   return {
     program,
+    poolCheck: hasPool ? poolCheck : null,
     isSpread,
     shape: isSpread ? ['--storage-nodes', '4', '--copies', '3'] : ['--storage-nodes', nodes],
     historyWindowS: isTight ? 60 : 7200,
     mishapRate: random.pick([0.15, 0.35, 0.5]),
     env: {
+      // The small one evicts all the time.
+      ...(hasPool && { AURORA_POOL_SIZE: seed % 4 === 1 ? '256MB' : '2MB' }),
       // Commands get none of the caller's other variables.
       ...(Object.fromEntries(
         Object.entries(process.env).filter(([name]) => name.startsWith('AURORA_POOL_')),
@@ -132,6 +141,7 @@ export class Episode {
     world.note(`== ${name}`);
     world.random = this.randomFor('step');
     await work();
+    await world.checkTraces();
   }
 
   private draw(world: World): StepName {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { eventually } from '../helpers/cluster.js';
 import { branchFlag } from '../states/site.js';
-import { awaitBackups, checkBackups } from './backups.js';
+import { awaitBackups, checkBackups, restoreLatest, writeAndStop } from './backups.js';
 import { RECOVERY_MS, succeeded, type Cluster } from './cluster.js';
 import { OF_COMMANDS, OF_DAEMONS } from './mishaps.js';
 import type { Branch } from './model.js';
@@ -138,6 +138,15 @@ export const EVERYDAY_STEPS = {
     await world.aside(async () => void (await cluster.run('backup', 'verify', '--restore')));
   }),
   'restore backups': onCluster(hasBackups, (world, cluster) => checkBackups(world, cluster, false)),
+  'stop and restore': onCluster(
+    (cluster, world) => isAlone(cluster, world) && hasBackups(cluster),
+    async (world, cluster) => {
+      await awaitBackups(cluster);
+      await writeAndStop(world, cluster);
+      await world.discard(await restoreLatest(world, cluster));
+      await cluster.start();
+    },
+  ),
   promote: onCluster(isAlone, switchComputes),
   nodes: onCluster(always, changeNodes),
 } satisfies Record<string, Step>;

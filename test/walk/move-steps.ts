@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { eventually } from '../helpers/cluster.js';
-import { configureBackups, restoreLatest } from './backups.js';
+import { configureBackups, restoreLatest, writeAndStop } from './backups.js';
 import { RECOVERY_MS, type Cluster } from './cluster.js';
 import { assertSetUp, noteNewMain } from './main-steps.js';
 import { Plain } from './plain.js';
@@ -212,6 +212,7 @@ async function loseRegion(world: World, lost: Cluster, other: Cluster): Promise<
   await world.checkStandby();
   if (world.random.chance(0.6)) await other.run('stop');
   await write(world);
+  world.disturb(`${lost.name} is lost`);
   await lost.cutPower();
   await other.start();
   await other.run('follow', 'promote', '--force', ...WAIT);
@@ -280,6 +281,7 @@ async function exportFiles(world: World, cluster: Cluster): Promise<void> {
 
 async function loseCluster(world: World, cluster: Cluster): Promise<void> {
   await sweep(world, cluster);
+  if (world.random.chance(0.5)) await writeAndStop(world, cluster);
   await world.discard(cluster);
   await moveInto(world, await restoreLatest(world, cluster), cluster.model.main.state);
 }

@@ -8,10 +8,13 @@
  *   npm run soak -- walk --program DIR/bin/run.js       tests another release
  *   npm run soak -- walk --steps 'crash,nodes,crash'    takes these steps in each episode
  */
+import { mkdtempSync, rmSync } from 'node:fs';
+import os from 'node:os';
 import path from 'node:path';
 import { inspect, parseArgs } from 'node:util';
+import { assertPoolChecked } from '../../src/engine/pages/pool/check.js';
 import { onInterrupt } from '../chaos/interrupt.js';
-import { Episode, themeOf } from './episode.js';
+import { Episode, themeOf, usesPool } from './episode.js';
 import { STEPS, type StepName } from './themes.js';
 
 const { values: flags } = parseArgs({
@@ -39,6 +42,10 @@ const begun = Date.now();
 const deadline = begun + minutes * 60_000;
 const say = (text: string): void => console.log(`${Math.round((Date.now() - begun) / 1000)} s: ${text}`);
 
+const checks = mkdtempSync(path.join(os.tmpdir(), 'oa-walk-'));
+process.on('exit', () => rmSync(checks, { recursive: true, force: true }));
+const poolCheck = process.env['AURORA_POOL_CHECK'] ?? path.join(checks, 'pool');
+
 let episode: Episode | undefined;
 let running: Promise<void> | undefined;
 let isInterrupted = false;
@@ -62,11 +69,12 @@ function report(finding: unknown): void {
 }
 
 for (; seed < first + episodes && Date.now() < deadline && (flags.continue || findings.size === 0); seed++) {
-  say(`seed ${seed} (${themeOf(seed)})`);
+  say(`seed ${seed} (${themeOf(seed)}${usesPool(seed) ? ', with the pool' : ''})`);
   episode = new Episode({
     seed,
     deadline,
     route,
+    poolCheck,
     program: flags.program && path.resolve(flags.program),
     isSpread: flags.spread,
     keepsFiles: flags.keep,
@@ -87,4 +95,9 @@ for (; seed < first + episodes && Date.now() < deadline && (flags.continue || fi
 say(
   `${seed - first} episodes, ${steps} steps, ${findings.size > 0 ? `findings with the seeds ${[...findings].join(', ')}` : 'no finding'}`,
 );
+// Another release may have no counts.
+if (!isInterrupted && !flags.program && findings.size === 0 && (usesPool(first) || seed > first + 1)) {
+  const { hits, droppedWrites } = assertPoolChecked(poolCheck);
+  say(`at least ${hits} hits of the pool and ${droppedWrites} dropped writes were right`);
+}
 process.exitCode = findings.size > 0 ? 1 : 0;

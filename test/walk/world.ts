@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
+import { readIfThere } from '../../src/engine/absent-files.js';
 import { buildFaultIo, FaultIo } from '../chaos/fault-io.js';
 import type { Random } from '../chaos/random.js';
 import { processesWith, tempDirectory } from '../commands/cli.js';
@@ -10,6 +11,7 @@ import { eventually } from '../helpers/cluster.js';
 import type { PlainOptions } from '../helpers/plain-postgres.js';
 import { killTrees } from '../states/site.js';
 import { Cluster, RECOVERY_MS, succeeded, type Outcome } from './cluster.js';
+import { loggedErrors } from './logs.js';
 import { during, OF_COMMANDS, type Mishap } from './mishaps.js';
 import { Model, type Moment } from './model.js';
 import { Plain } from './plain.js';
@@ -28,6 +30,8 @@ export interface Setting {
   /** The share of commands that a mishap strikes. */
   readonly mishapRate: number;
   readonly env: Record<string, string>;
+  /** The file of AURORA_POOL_CHECK; null: the pool is off. */
+  readonly poolCheck: string | null;
   /** Takes the findings after which the episode can continue. Without it, they end the episode like any other. */
   readonly onFinding?: ((finding: unknown) => void) | undefined;
 }
@@ -38,6 +42,9 @@ export interface Attempt extends Outcome {
 
 /** Writes and flushes a record, and returns its end. */
 export const MARK = "select pg_logical_emit_message(false, 'mark', '', true)";
+
+/** A daemon may notice a mishap only at its next attempt, after the step has ended. */
+const AFTERMATH_MS = 5000;
 
 /** The time that each command has last taken without a mishap. */
 const usualMs = new Map<string, number>([['upgrade --to', 12_000]]);
@@ -55,6 +62,8 @@ export class World {
   readonly journal: string[] = [];
   /** Ends the episode after its present command. */
   isInterrupted = false;
+  /** Daemons may log errors until then. Null: a mishap has struck in this step. */
+  private quietSince: string | null = '';
   private readonly servers = new Set<Server>();
   private counter = 0;
 
@@ -93,6 +102,38 @@ export class World {
     }
   }
 
+  /** Notes that daemons have a reason to log errors, until the end of the step. */
+  disturb(what: string): void {
+    this.note(what);
+    if (this.quietSince !== null) for (const cluster of this.clusters) this.checkLogs(cluster);
+    this.quietSince = null;
+  }
+
+  /** Looks for what a step must not leave behind: branches that the model lacks, and errors without a mishap. */
+  async checkTraces(): Promise<void> {
+    for (const cluster of this.clusters) {
+      const names = (branches: readonly { name: string }[]): string[] =>
+        branches.map(({ name }) => name).sort();
+      assert.deepEqual(
+        names(await cluster.listed()),
+        names(cluster.model.branches),
+        `the branches of ${cluster.name}`,
+      );
+      this.checkLogs(cluster);
+    }
+    this.quietSince ??= new Date(Date.now() + AFTERMATH_MS).toISOString();
+    const { poolCheck } = this.setting;
+    assert.equal((poolCheck && readIfThere(poolCheck)) ?? '', '', 'the pool differs from storage');
+  }
+
+  private checkLogs({ root, name }: Cluster): void {
+    const errors = this.quietSince === null ? [] : loggedErrors(root, this.quietSince);
+    assert.ok(
+      errors.length === 0,
+      `daemons of ${name} log errors without a mishap:\n${errors.slice(0, 5).join('\n')}`,
+    );
+  }
+
   get state(): State {
     return this.primary instanceof Cluster ? this.primary.model.main.state : this.plainState;
   }
@@ -105,7 +146,13 @@ export class World {
   async place(): Promise<Cluster> {
     const root = path.join(this.dir, `c${this.next()}`);
     // Killed commands leave temporary files. Nodes that die stay down, so that their death is noticed.
-    const env = { ...this.setting.env, TMPDIR: path.join(this.dir, 't'), AURORA_RESTART: 'off' };
+    const { poolCheck } = this.setting;
+    const env = {
+      ...this.setting.env,
+      ...(poolCheck && { AURORA_POOL_CHECK: poolCheck }),
+      TMPDIR: path.join(this.dir, 't'),
+      AURORA_RESTART: 'off',
+    };
     const cluster = new Cluster(root, {
       program: this.setting.program,
       env,
@@ -138,6 +185,7 @@ export class World {
   }
 
   async discard(server: Server): Promise<void> {
+    if (server instanceof Cluster) this.checkLogs(server);
     await server.remove();
     this.servers.delete(server);
     if (server === this.standby) this.standby = null;
@@ -200,7 +248,7 @@ export class World {
       if (outcome.ok) usualMs.set(kind, Date.now() - begun);
       return { ...outcome, isDisturbed: false };
     }
-    this.note(`during the next command, ${mishap}`);
+    this.disturb(`during the next command, ${mishap}`);
     const scene = { cluster, random: this.random, usualMs: usualMs.get(kind) ?? 2000 };
     return {
       ...(await during(mishap, scene, (started) => cluster.attempt(args, started))),

@@ -87,7 +87,7 @@ export async function writeThrough(
 ): Promise<void> {
   let sent = world.state;
   const target: Target = { ...mainOf(world), sending: (state) => (sent = state) };
-  world.note(`${victim.name}: during writes, ${mishap}`);
+  world.disturb(`${victim.name}: during writes, ${mishap}`);
   await during(mishap, { cluster: victim, random: world.random, usualMs: 1000 }, async () => {
     try {
       await writeTo(world, world.primary.port, target, writers);
