@@ -4,7 +4,12 @@
  */
 
 /** The tests that cannot run on every machine of CI, by their full titles. */
-const EXPECTED = [];
+const EXPECTED = [
+  // The long tier installs these programs, and runs the same templates with them.
+  /pass systemd-analyze verify$/,
+  /are built by kustomize$/,
+  /have rules that promtool accepts$/,
+];
 
 /** Lists the skipped tests of a mocha suite that has run. */
 export function unexpectedSkips(suite) {

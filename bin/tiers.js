@@ -116,6 +116,7 @@ export const LONG_TIER = {
   hosts: { program: 'test/hosts/run.ts' },
   rolling: { program: 'test/hosts/rolling.ts' },
   forming: tests({ KILLS: '50' }, 'e2e/serve-kills.test'),
+  'rolling-update': { env: { EARLIER: '7648d646' }, program: 'test/hosts/rolling.ts' },
   regions: { program: 'test/hosts/regions.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },

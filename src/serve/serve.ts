@@ -99,6 +99,10 @@ export class Host {
     const hasCluster = clearUnfinished(root, settings.tokens !== null);
     if (hasCluster && settings.creation.password !== null)
       say('note: the cluster exists, so POSTGRES_PASSWORD changes no role; use ALTER ROLE for that');
+    if (hasCluster && settings.restore)
+      say(
+        'warning: the cluster exists, so nothing is restored; remove AURORA_RESTORE_FROM, or empty all volumes',
+      );
     if (hasCluster) await settleDirectory(settings, say);
     const peers = settings.peers && new Peers(root, settings.peers, hasCluster ? 'cluster' : 'nothing');
     this.peers = peers;

@@ -1,6 +1,7 @@
 /** The settings of `aurora serve`, with their defaults filled in. */
 import { isIP } from 'node:net';
 import type { GivenKey } from '../api/server/keyring.js';
+import type { RestoreTarget } from '../archive/catalog.js';
 import { nameOfHost, networkOf, type Network } from '../cluster/network.js';
 import { DbError } from '../engine/errors.js';
 import type { Endpoint } from '../net/storage-client.js';
@@ -41,6 +42,14 @@ export interface ServeSettings {
   readonly ssl: GivenCertificate | IssuedCertificate | null;
   /** Null: backups stay as they are. */
   readonly backups: BackupWish | null;
+  /** A new cluster is made from these backups; null: it is empty. */
+  readonly restore: RestoreWish | null;
+}
+
+export interface RestoreWish {
+  readonly url: string;
+  readonly target: RestoreTarget;
+  readonly passphrase: string | null;
 }
 
 /** Files that someone else renews. */

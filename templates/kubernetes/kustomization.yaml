@@ -19,11 +19,13 @@ images:
     newName: openaurora
     newTag: latest
 configMapGenerator:
-  # The settings that are not secret. Applying a change restarts the pods, one at a time.
+  # The settings that are not secret. After applying a change, run update.sh, which restarts the pods one at a time.
   - name: openaurora
     literals:
       - AURORA_DRAIN=10
       # - AURORA_BACKUP_TO=s3://BUCKET/PREFIX
+      # Only for a restore, on empty volumes:
+      # - AURORA_RESTORE_FROM=s3://BUCKET/FORMER-PREFIX
       # With "kubectl create secret tls openaurora-tls":
       # - AURORA_SSL_CERT=/tls/tls.crt
       # - AURORA_SSL_KEY=/tls/tls.key

@@ -20,6 +20,8 @@ spec:
   replicas: 3
   # A cluster is made only when all pods answer, and later a quorum must start together.
   podManagementPolicy: Parallel
+  # update.sh replaces the pods. A rolling update would delete one while another is down, and so stop all commits.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app.kubernetes.io/component: member }
   template:
@@ -77,7 +79,7 @@ spec:
           # /live also answers while the pod waits for its peers, or gets its copy of the data.
           startupProbe: { httpGet: { path: /live, port: health }, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 60 }
           livenessProbe: { httpGet: { path: /live, port: health }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
-          # The disruption budget and rolling updates count ready pods.
+          # The disruption budget counts ready pods.
           readinessProbe: { httpGet: { path: /ready, port: health }, periodSeconds: 5, timeoutSeconds: 5 }
           resources:
             requests: { cpu: "1", memory: 4Gi }
@@ -94,6 +96,7 @@ spec:
           secret: { secretName: openaurora-tls, optional: true, defaultMode: 0440 }
         - name: shm
           emptyDir: { medium: Memory, sizeLimit: 256Mi }
+  # Never give one pod a volume from a snapshot: it would forget commits. An empty one is safe.
   volumeClaimTemplates:
     - metadata:
         name: data

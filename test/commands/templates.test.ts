@@ -133,7 +133,7 @@ describe('templates', () => {
         ['verify', '--man=no', ...units.map((file) => path.join(dir, file))],
         { encoding: 'utf8' },
       );
-      if (error) return; // no systemd on this machine: the other tests read the units too
+      if (error) this.skip();
       const about = (stdout + stderr)
         .split('\n')
         .filter((line) => line.includes(dir) || /^(openaurora|root)/.test(line));
@@ -148,7 +148,12 @@ describe('templates', () => {
   });
 
   it('have scripts that the shell can parse', () => {
-    for (const script of ['container/member.sh', 'container/entrypoint.sh', 'systemd/watch.sh']) {
+    for (const script of [
+      'container/member.sh',
+      'container/entrypoint.sh',
+      'systemd/watch.sh',
+      'kubernetes/update.sh',
+    ]) {
       const { status, stderr } = spawnSync('sh', ['-n', path.join(TEMPLATES, script)], { encoding: 'utf8' });
       assert.deepEqual([status, stderr], [0, '']);
     }
@@ -237,25 +242,28 @@ describe('templates', () => {
     );
   });
 
-  it('are built by kustomize', () => {
+  it('are built by kustomize', function () {
     const { error, status, stderr } = spawnSync('kubectl', ['kustomize', KUBERNETES], { encoding: 'utf8' });
-    if (error) return; // no kubectl on this machine: the test before reads them too
+    if (error) this.skip();
     assert.equal(status, 0, stderr);
   });
 
-  it('have a line in the operations manual for each alert, and rules that promtool accepts', () => {
+  it('have a line in the operations manual for each alert', () => {
     const file = path.join(TEMPLATES, 'monitoring/alerts.yml');
     const { groups } = load(readFileSync(file, 'utf8')) as { groups: { rules: { alert: string }[] }[] };
     const page = readFileSync(path.join(ROOT, 'docs/OPERATIONS.md'), 'utf8');
     const alerts = groups.flatMap(({ rules }) => rules.map(({ alert }) => alert));
     assert.deepEqual(new Set(page.match(/(?<=`)Aurora\w+(?=`)/g)), new Set(alerts));
     JSON.parse(readFileSync(path.join(TEMPLATES, 'monitoring/dashboard.json'), 'utf8'));
+  });
+
+  it('have rules that promtool accepts', function () {
     const { error, status, stderr } = spawnSync(
       'promtool',
       ['check', 'config', path.join(TEMPLATES, 'monitoring/prometheus.yml')],
       { encoding: 'utf8' },
     );
-    if (error) return; // no promtool on this machine
+    if (error) this.skip();
     assert.equal(status, 0, stderr);
   });
 

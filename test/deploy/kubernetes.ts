@@ -61,7 +61,7 @@ async function startControlPlane(): Promise<void> {
   const client = `--kubeconfig ${config} --leader-elect=false --secure-port 0`;
   start(`kube-scheduler ${client}`);
   start(`kube-controller-manager ${client}
-    --controllers statefulset,serviceaccount,disruption,pvc-protection,persistentvolume-binder,endpointslice`);
+    --controllers statefulset,garbagecollector,serviceaccount,disruption,pvc-protection,persistentvolume-binder,endpointslice`);
   start('kubectl proxy');
   await sh(
     'kubectl create namespace db; kubectl label namespace db pod-security.kubernetes.io/{enforce,warn}=restricted',
@@ -101,8 +101,23 @@ async function whole(former: readonly Pod[] = []): Promise<Pod[]> {
     const ready = (await listPods()).filter((pod) => isReady(pod) && isNew(pod));
     return ready.length === 3 && ready;
   });
-  assert.match(await sh('podman exec openaurora-1 aurora status --check'), /copies 3, write quorum 2/);
+  // New backups take a moment.
+  await until(
+    'a good status',
+    async () => (await attempt('podman exec openaurora-1 aurora status --check')).ok,
+  );
+  assert.match(await sh('podman exec openaurora-1 aurora status'), /copies 3, write quorum 2/);
   return pods;
+}
+
+/** Applies these settings in place of those in kustomization.yaml. */
+async function configure(...settings: string[]): Promise<void> {
+  await sh(
+    `sed "s|- AURORA_DRAIN=10|$2|" "$1/kubernetes/kustomization.yaml" > "$TMPDIR/kubernetes/kustomization.yaml"
+     kubectl apply -k "$TMPDIR/kubernetes"`,
+    TEMPLATES,
+    settings.map((setting) => `- ${setting}`).join(String.raw`\n      `),
+  );
 }
 
 describe('the manifests for Kubernetes', function () {
@@ -158,16 +173,21 @@ describe('the manifests for Kubernetes', function () {
     }
   });
 
-  it('roll after a change of settings without losing a row', async () => {
+  it('are not replaced while one is down, and then one by one without losing a row', async () => {
     const former = await listPods();
+    const uids = async (): Promise<string[]> => (await listPods()).map(({ metadata }) => metadata.uid);
     await whileWriting(GATEWAYS, async () => {
-      await sh(
-        'cd "$TMPDIR/kubernetes"; sed -i s/AURORA_DRAIN=10/AURORA_DRAIN=5/ kustomization.yaml; kubectl apply -k .',
+      await sh('podman exec openaurora-0 aurora storage stop');
+      await until('a pod that is not ready', async () => !isReady((await listPods())[0]!));
+      await configure('AURORA_DRAIN=5', 'AURORA_BACKUP_TO=file:///backups/first');
+      // The pod that is down is the only one that may go.
+      await attempt('UPDATE_TIMEOUT=5 sh "$TMPDIR/kubernetes/update.sh"');
+      assert.deepEqual((await listPods()).slice(-2).filter(isReady).length, 2);
+      assert.deepEqual(
+        (await uids()).slice(-2),
+        former.slice(1).map(({ metadata }) => metadata.uid),
       );
-      for (const { metadata } of former.toReversed())
-        await until(`${metadata.name} is replaced`, async () =>
-          (await listPods()).every((pod) => pod.metadata.uid !== metadata.uid),
-        );
+      assert.match(await sh('sh "$TMPDIR/kubernetes/update.sh"'), /all 3 pods are up to date and ready/);
       await whole(former);
     });
   });
@@ -186,5 +206,25 @@ describe('the manifests for Kubernetes', function () {
     await addDisk('d');
     await whole([first!]);
     assert.equal(await sql(urlOf(GATEWAYS[0]!), 'table kept'), '42');
+  });
+
+  it("are restored from their backups by the manual's recipe", async () => {
+    const former = await listPods();
+    await sh('podman exec openaurora-1 aurora backup start --wait');
+    await sql(urlOf(GATEWAYS[0]!), 'insert into kept values (43)');
+    await until(
+      'the archive',
+      async () => (await attempt('sleep 5; podman exec openaurora-1 aurora backup check')).ok,
+    );
+    const claims = PODS.map((pod) => `data-${pod}`);
+    await sh(
+      'kubectl delete statefulset openaurora --cascade=foreground; kubectl delete persistentvolumeclaim "$@"',
+      ...claims,
+    );
+    await sh('rm -r "$@"', ...claims.map(volumeOf));
+    for (const name of ['e', 'f', 'g']) await addDisk(name);
+    await configure('AURORA_RESTORE_FROM=file:///backups/first', 'AURORA_BACKUP_TO=file:///backups/second');
+    await whole(former);
+    assert.equal(await sql(urlOf(GATEWAYS[2]!), 'table kept'), '42\n43');
   });
 });

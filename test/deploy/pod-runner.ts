@@ -80,7 +80,9 @@ async function environment({ spec }: Pod): Promise<string[]> {
 }
 
 async function mounts({ metadata, spec }: Pod): Promise<string[]> {
-  const options: string[] = [];
+  // It stands in for an object store.
+  await sh('mkdir -p -m 777 "$TMPDIR"/backups{,/first,/second}');
+  const options = [`--volume=${path.join(os.tmpdir(), 'backups')}:/backups`];
   for (const { name, mountPath } of spec.containers[0].volumeMounts) {
     const { persistentVolumeClaim: claim } = spec.volumes.find((volume) => volume.name === name)!;
     const dir = claim ? volumeOf(claim.claimName) : path.join(os.tmpdir(), 'pods', metadata.uid, name);

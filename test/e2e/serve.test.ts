@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { neon, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { branchLayouts, clusterLayout } from '../../src/cluster/directory/layout.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -23,6 +24,7 @@ describe('aurora serve on one host', function () {
   let child: ChildProcess | undefined;
   let ended: Promise<CliResult> | undefined;
   let output = '';
+  let firstVolume: string;
 
   const url = (variable: string, rest: string): string => `http://127.0.0.1:${env[variable]}${rest}`;
   const pidOf = (name: string): number => Number(readFileSync(path.join(root, 'run', `${name}.pid`), 'utf8'));
@@ -226,6 +228,7 @@ describe('aurora serve on one host', function () {
   });
 
   it('makes no new cluster on an empty volume if there are backups, and serves them once restored', async () => {
+    firstVolume = Cluster.use(root, ({ manifest }) => manifest.volume.volumeId);
     rmSync(root, { recursive: true });
     mkdirSync(path.join(root, 'lost+found'), { recursive: true });
     const refused = await aurora(['serve'], { env });
@@ -234,6 +237,19 @@ describe('aurora serve on one host', function () {
     const restored = await aurora(advice?.split(' ') ?? assert.fail(refused.stderr));
     assert.equal(restored.status, 0, restored.stderr);
     await start();
+    assert.deepEqual(await query('table t'), [{ place: 'main' }]);
+  });
+
+  it('restores by its settings, if its own backups go to another place', async () => {
+    child!.kill('SIGTERM');
+    await ended;
+    rmSync(root, { recursive: true });
+    env['AURORA_RESTORE_FROM'] = `${env['AURORA_BACKUP_TO']}/${firstVolume}`;
+    assert.match((await aurora(['serve'], { env })).stderr, /has backups of one/);
+    mkdirSync(path.join(temp.dir, 'second'));
+    env['AURORA_BACKUP_TO'] = `file://${temp.dir}/second`;
+    await start();
+    assert.match(output, /restored up to/);
     assert.deepEqual(await query('table t'), [{ place: 'main' }]);
   });
 });

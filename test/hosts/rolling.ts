@@ -1,11 +1,11 @@
 /**
  * npm run test:long -- rolling: a rolling restart of three hosts that run `aurora serve` (network namespaces; root,
- * iproute2), while a client writes through each gateway. With EARLIER (a directory with a build, or a commit, of a
- * release that has its own member.sh), the hosts begin with that release, and a rolling update comes first. The waits
+ * iproute2), while a client writes through each gateway. With EARLIER (a directory with a build, or a commit),
+ * the hosts begin with that release, and a rolling update comes first. The waits
  * are compared with those for PROMOTIONS (3) runs of `aurora promote` on the same cluster. Prints Markdown.
  */
 import assert from 'node:assert/strict';
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import {
   describeMachine,
@@ -39,6 +39,10 @@ interface Measured {
 /** Starts the hosts as the earlier release's containers do. */
 async function startEarlier(served: ServedHosts, release: string): Promise<void> {
   const { hosts } = served;
+  if (existsSync(path.join(release, 'commands/serve.ts')))
+    return MEMBERS.forEach((host) =>
+      served.start(host, [process.execPath, path.join(release, 'bin/run.js'), 'serve']),
+    );
   const [bin, tokens, password] = ['bin', 'tokens', 'password'].map((name) =>
     path.join(hosts.root, name),
   ) as [string, string, string];

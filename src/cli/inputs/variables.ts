@@ -117,6 +117,12 @@ const VARIABLES: readonly Variables[] = [
     about: 'For `aurora serve`: backups, as with the flags of those names.',
   },
   {
+    names: ['AURORA_RESTORE_FROM', 'AURORA_RESTORE_TARGET'],
+    kind: 'setting',
+    about:
+      'For `aurora serve`: the backups that a new cluster is made from, as with the flags of those names.',
+  },
+  {
     names: ['AURORA_BACKUP_PASSPHRASE'],
     kind: 'secret',
     about: 'Passphrase that encrypts and decrypts backups.',

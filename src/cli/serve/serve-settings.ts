@@ -21,7 +21,7 @@ import { apiKey, textIn } from '../flags/input-files.js';
 import { parseServerWords } from '../flags/server-options.js';
 import { creationOf, SCRIPT_DIRECTORY } from './creation-settings.js';
 import { memberVariables } from './member-variables.js';
-import { backupWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
+import { backupWish, restoreWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
 import { withoutEffect } from './without-effect.js';
 import { variablesOf } from '../inputs/variables.js';
 
@@ -237,6 +237,7 @@ export function serveSettings(
     isPlainHttp,
     ssl,
     backups: backupWish(flags),
+    restore: restoreWish(flags),
   };
   for (const line of withoutEffect(flags, settings, process.env)) warn(`warning: ${line}`);
   return settings;

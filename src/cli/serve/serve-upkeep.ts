@@ -5,8 +5,9 @@ import { Flags, type Interfaces } from '@oclif/core';
 import { lastDue } from '../../archive/schedule.js';
 import { storePlace } from '../../archive/stores/open.js';
 import { DbError } from '../../engine/errors.js';
+import { microsOf, parseMoment } from '../../engine/moment.js';
 import { certificateLifetimeMs } from '../../net/renewal.js';
-import type { BackupWish, ServeSettings } from '../../serve/settings.js';
+import type { BackupWish, RestoreWish, ServeSettings } from '../../serve/settings.js';
 import { readGiven } from '../../serve/upkeep/given-certificate.js';
 import { passphrase, retentionFlag } from '../flags/backup-flags.js';
 import { passwordIn } from '../flags/input-files.js';
@@ -55,6 +56,17 @@ export const upkeepFlags = {
     description:
       'file with a passphrase that encrypts the backups (default: AURORA_BACKUP_PASSPHRASE, or none)',
   }),
+  'restore-from': Flags.string({
+    env: 'AURORA_RESTORE_FROM',
+    helpValue: 'URL',
+    description:
+      'make a new cluster from these backups, as "aurora restore" does; --backup-to must be another place',
+  }),
+  'restore-target': Flags.string({
+    env: 'AURORA_RESTORE_TARGET',
+    helpValue: 'MOMENT',
+    description: 'time or LSN up to which they are restored (default: their end)',
+  }),
 };
 
 type UpkeepFlags = Partial<Interfaces.InferredFlags<typeof upkeepFlags>>;
@@ -99,4 +111,18 @@ export function backupWish(flags: UpkeepFlags): BackupWish | null {
     retentionMs,
     passphrase: file ? passwordIn(file) : passphrase(),
   };
+}
+
+/** Throws USAGE_RESTORE, USAGE_MOMENT, MOMENT_AHEAD, and as backupWish(). */
+export function restoreWish(flags: UpkeepFlags): RestoreWish | null {
+  const { 'restore-from': url, 'restore-target': moment, 'backup-passphrase-file': file } = flags;
+  if (!url) {
+    if (!moment) return null;
+    throw new DbError('USAGE_RESTORE', '--restore-target needs --restore-from');
+  }
+  storePlace(url);
+  const target = moment ? parseMoment(moment, new Date()) : ({ kind: 'latest' } as const);
+  if (target.kind === 'time' && target.micros > microsOf(new Date()))
+    throw new DbError('MOMENT_AHEAD', `"${moment}" is in the future`);
+  return { url, target, passphrase: file ? passwordIn(file) : passphrase() };
 }

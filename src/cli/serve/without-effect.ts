@@ -4,7 +4,7 @@ import { DEFAULT_PEER_PORT, type ServeSettings } from '../../serve/settings.js';
 
 export function withoutEffect(
   flags: Readonly<Record<string, unknown>>,
-  { root, peers, tokens, gateway, api, ssl, backups }: ServeSettings,
+  { root, peers, tokens, gateway, api, ssl, backups, restore }: ServeSettings,
   env: NodeJS.ProcessEnv,
 ): string[] {
   const lines: string[] = [];
@@ -21,7 +21,7 @@ export function withoutEffect(
   unless(!api || !env['AURORA_API_KEY_FILE'], 'beside AURORA_API_KEY_FILE', 'AURORA_API_KEY');
   unless(ssl, 'because TLS is turned off', 'ssl-cert', 'ssl-key', 'ssl-hosts');
   unless(!ssl || 'hosts' in ssl, 'beside --ssl-cert', 'ssl-hosts');
-  unless(backups, 'without --backup-to', 'backup-passphrase-file', 'AURORA_BACKUP_PASSPHRASE');
+  unless(backups ?? restore, 'without --backup-to', 'backup-passphrase-file', 'AURORA_BACKUP_PASSPHRASE');
   unless(
     !backups || !flags['backup-passphrase-file'],
     'beside a file with the passphrase',

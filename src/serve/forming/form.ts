@@ -13,6 +13,7 @@ import { parseConfiguration } from '../../engine/quorum/index.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
 import { firstStartOptions } from '../first-start/options.js';
+import { restoreAtFirstStart } from '../first-start/restore.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import { assertNoBackups } from '../upkeep/backups.js';
@@ -140,21 +141,23 @@ export class Forming {
     const network = ownNetwork(settings, this.self);
     const isAmongOthers = this.self !== null || settings.advertise !== undefined;
     if (settings.backups) await untilStopped(assertNoBackups(root, settings.backups.to, say), stop);
-    const options = await firstStartOptions(settings, say, stop);
-    recordProgress(root, { step: 'building' });
-    await createCluster({
-      ...options,
+    const place = {
       root,
       beside: BESIDE_CLUSTER,
       port: settings.port ?? DEFAULT_PORT,
       network,
-      tls: network && 'own',
+      tls: network && ('own' as const),
       storageNodes: 1,
       computeName: isAmongOthers ? computeName(settings, network!) : settings.name,
       progress: say,
       warn: say,
       signal: stop,
-    });
+    };
+    const options = settings.restore ?? (await firstStartOptions(settings, say, stop));
+    recordProgress(root, { step: 'building' });
+    await ('url' in options
+      ? restoreAtFirstStart(options, place, say)
+      : createCluster({ ...options, ...place }));
     recordProgress(root, { step: 'member' });
     say('made a new cluster');
     return 'formed';

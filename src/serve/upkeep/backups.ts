@@ -18,7 +18,7 @@ export async function assertNoBackups(root: string, to: string, say: Say): Promi
   });
   if (found.length > 0)
     throw new DbError('CLUSTER_MISSING', `directory "${root}" has no cluster, but ${to} has backups of one`, {
-      hint: `Mount its volume, or run: aurora restore ${shellWord(to)} -D ${shellWord(root)} --storage-nodes 1. A new cluster needs another destination.`,
+      hint: `Mount its volume, or run: aurora restore ${shellWord(to)} -D ${shellWord(root)} --storage-nodes 1. A new cluster, also one from AURORA_RESTORE_FROM, needs another destination.`,
     });
 }
 

@@ -1,0 +1,24 @@
+/** A first start that makes the cluster from backups, for platforms on which no command can run before the service. */
+import { openCatalog } from '../../archive/catalog.js';
+import type { ClusterOptions } from '../../cluster/create/create.js';
+import { restoreCluster } from '../../cluster/create/restore.js';
+import type { Say } from '../output.js';
+import type { RestoreWish } from '../settings.js';
+
+/** Throws BACKUP_*, and as restoreCluster(). */
+export async function restoreAtFirstStart(
+  { url, target, passphrase }: RestoreWish,
+  options: ClusterOptions,
+  say: Say,
+): Promise<void> {
+  say(`restoring from ${url}; the roles and passwords are those of the backups`);
+  const catalog = await openCatalog(url, passphrase, process.env, target);
+  const made = await restoreCluster({ ...options, catalog, target });
+  for (const { problem } of made.broken) say(`warning: ${problem}`);
+  if (made.clockWarning !== null) say(`warning: ${made.clockWarning}`);
+  if (!made.reached) say('warning: the backups end before the target, and so does the cluster');
+  say(
+    `restored up to ${made.lsn}${made.committedAt === null ? '' : `; the newest commit is of ${made.committedAt}`}`,
+  );
+  for (const line of made.notice) say(line);
+}
