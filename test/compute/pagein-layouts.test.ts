@@ -16,7 +16,8 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   access/xlog_internal access/xloginsert catalog/objectaccess catalog/pg_control catalog/pg_database
   catalog/pg_tablespace catalog/storage commands/tablespace executor/instrument libpq/auth libpq/crypt libpq/pqcomm
   miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
-  replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
+  replication/walsender replication/walsender_private replication/worker_internal storage/lmgr storage/pmsignal
+  storage/proc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
   access/nbtxlog utils/rel`.split(/\s+/);
