@@ -1,6 +1,6 @@
 /**
  * The owner of a volume's backups: the one cluster that may write them. A copied or moved cluster has another identity.
- * It can take them over only if its WAL continues theirs, which shows that the former owner has archived nothing of
+ * It can take them over only on request, and only if its WAL continues theirs, which shows that the former owner has archived nothing of
  * its own since. That one then finds another owner, fails the same test, and writes nothing more.
  */
 import { createHmac } from 'node:crypto';
@@ -27,7 +27,9 @@ export interface Claim {
   /** The claimant's WAL of that volume; null if it has none. */
   readonly log: CommittedSource | null;
   /** The number of periods in its history of main. */
-  readonly periods: number;
+  readonly periods?: number;
+  /** The user has named this destination for the cluster. A storage node takes nothing over by itself. */
+  readonly isRequested?: boolean;
   /** The user has said that the former owner is gone for good. Only WAL that does not continue is refused then. */
   readonly isForced?: boolean | undefined;
   /** The claimant is known to be a copy, or moved. It matters for backups that record no owner. */
@@ -48,7 +50,12 @@ export async function claimVolume(
   if (former?.id === owner.id) return facts;
   const isDoubted = former !== undefined || claim.isCopy;
   if (former && !isForced && isStillThere(former)) throw otherOwner(place, path.dirname(former.secretFile));
-  if (isDoubted && (facts.mainHistory?.length ?? 0) > claim.periods)
+  if (former && !claim.isRequested)
+    throw new DbError(
+      'BACKUP_OTHER_OWNER',
+      `the backups in ${place.url} belong to another copy of this cluster: if this one replaces it, run "aurora backup configure --to" again`,
+    );
+  if (isDoubted && (facts.mainHistory?.length ?? 0) > (claim.periods ?? 0))
     throw new DbError(
       'BACKUP_OTHER_HISTORY',
       `${place.url} has the backups of a cluster whose main has changed since this one was copied from it`,

@@ -87,7 +87,7 @@ describe('the chain of backups in a destination', () => {
       return owner;
     }
     const claim = (facts: VolumeFacts, log: Claim['log'], more: Partial<Claim> = {}): Promise<VolumeFacts> =>
-      claimVolume(place, facts, { owner: cluster(), key: null, log, periods: 1, ...more });
+      claimVolume(place, facts, { owner: cluster(), key: null, log, periods: 1, isRequested: true, ...more });
 
     it('which a copy cannot replace while the original is there, unless the user says so', async () => {
       const owner = cluster();
@@ -98,10 +98,12 @@ describe('the chain of backups in a destination', () => {
       await assert.rejects(claim(taken, logOf(END, END + 70), { owner }), { code: 'BACKUP_OTHER_OWNER' });
     });
 
-    it("which a moved cluster becomes, also of main's earlier volumes", async () => {
+    it("which a moved cluster becomes on request, also of main's earlier volumes", async () => {
       const [former, owner] = [gone(), cluster()];
       await volume('a', logOf(END, END), { owner: former });
       const facts = await volume('b', logOf(END, END), { owner: former, mainHistory: periods('a', 'b') });
+      const unasked = claim(facts, logOf(END, END + 50), { owner, periods: 2, isRequested: false });
+      await assert.rejects(unasked, { code: 'BACKUP_OTHER_OWNER' });
       await claim(facts, logOf(END, END + 50), { owner, periods: 2 });
       for (const id of ['a', 'b']) assert.deepEqual((await readVolumeFacts(place, id))!.owner, owner);
     });

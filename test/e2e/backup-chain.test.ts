@@ -117,17 +117,25 @@ describe('e2e: the chain of backups', function () {
     assert.deepEqual(await at(Date.parse(second!.since) - 1), [first!.volumeId, false]);
   });
 
-  it('gets nothing from a copy, even after that has changed its main', async () => {
-    const copy = beside('copy');
-    cpSync(root, copy, { recursive: true, verbatimSymlinks: true });
+  it("gets nothing from a copy, also in the original's place and after a change of main", async () => {
     const volumes = readdirSync(beside('backups'));
+    const { volume } = await openCatalog(url, PASSPHRASE);
+    const [copy, original] = [beside('copy'), beside('original')];
+    cpSync(root, copy, { recursive: true, verbatimSymlinks: true });
     await start(copy);
-    const kept = BranchRegistry.use(copy, ({ all }) => all[0]!.name);
-    await run(copy, ['restore', '--to', kept]);
     assert.match(await run(copy, ['backup', 'configure', '--to', url], 1), /belong to the cluster in/);
-    await run(copy, ['stop']);
+    await run(copy, ['stop', '-m', 'immediate']);
+
+    renameSync(root, original);
+    cpSync(original, root, { recursive: true, verbatimSymlinks: true });
+    await start(root);
+    const kept = BranchRegistry.use(root, ({ all }) => all[0]!.name);
+    assert.match(await run(root, ['restore', '--to', kept]), /warning: .* belong to another copy/);
+    await run(root, ['stop']);
+    rmSync(root, { recursive: true });
+    renameSync(original, root);
     assert.deepEqual(readdirSync(beside('backups')), volumes);
-    assert.equal((await openCatalog(url, PASSPHRASE)).volume.mainHistory!.length, 2);
+    assert.deepEqual((await openCatalog(url, PASSPHRASE)).volume, volume);
   });
 
   it('continues after a move, and a stop says when it cannot be completed', async () => {

@@ -19,6 +19,8 @@ export interface ClaimOptions {
   /** Main's, if the volume is main. */
   readonly history: readonly MainPeriod[] | undefined;
   readonly passphrase: string | null;
+  /** The user has named the destination. */
+  readonly isRequested: boolean;
   readonly takeOver: boolean;
 }
 
@@ -28,7 +30,7 @@ export async function claimBackups(
   store: ObjectStore,
   options: ClaimOptions,
 ): Promise<string[]> {
-  const { owner, before, isInUse, history = [], passphrase, takeOver } = options;
+  const { owner, before, isInUse, history = [], passphrase, isRequested, takeOver } = options;
   const { volumeId } = nodes.members().volume;
   const ownIds = [...history.flatMap((period) => period.volumeId ?? []), volumeId];
   let newest: VolumeFacts | null = null;
@@ -52,7 +54,7 @@ export async function claimBackups(
   // A history that leads to an unknown volume is newer than ours, however long it is.
   const periods = history.length === 0 || lastId === null || ownIds.includes(lastId) ? history.length : 0;
   const facts = newest;
-  const claim = { owner, key, periods, isForced: takeOver, isCopy: movedFrom !== undefined };
+  const claim = { owner, key, periods, isRequested, isForced: takeOver, isCopy: movedFrom !== undefined };
   const claimed = await withNodes(
     nodes.home,
     { clientId: 'backup', volumeId: facts.volumeId },

@@ -72,10 +72,8 @@ export async function configureBackup(
     const { volumeId, systemId: systemIdentifier, superuser, postgresMajor } = volume;
     const { passphrase = null, schedule = before ? before.schedule : SCHEDULE } = choice;
     const owner = ownerOf(clusterLayout(nodes.home).secret);
-    const takeOver = choice.takeOver ?? false;
-    notes.push(
-      ...(await claimBackups(nodes, store, { owner, before, isInUse, history, passphrase, takeOver })),
-    );
+    const wish = { passphrase, isRequested: choice.to !== undefined, takeOver: choice.takeOver ?? false };
+    notes.push(...(await claimBackups(nodes, store, { owner, before, isInUse, history, ...wish })));
     if (before && isInUse) {
       const own = {
         volumeId,

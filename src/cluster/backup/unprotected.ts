@@ -20,10 +20,7 @@ export async function warnIfUnprotected(home: string, warn: (line: string) => vo
     if (!isDbError(err)) throw err;
     return err.message;
   });
-  if (why !== null)
-    warn(
-      `warning: main's new commits cannot be restored from backups until its first base backup is complete (${why}); wait for it with: aurora backup start --wait`,
-    );
+  if (why !== null) warn(`warning: main's new commits cannot be restored from backups yet: ${why}`);
 }
 
 async function obstacle(home: string): Promise<string | null> {
@@ -41,6 +38,6 @@ async function obstacle(home: string): Promise<string | null> {
   const { store, volume } = await clusterCatalog(home);
   const survey = await surveyBackups(store, volume);
   return survey.ids.length === 0
-    ? 'no earlier one leads to this state'
+    ? 'that takes a new base backup; wait for it with: aurora backup start --wait'
     : shortfall(survey, parseLsn(report.archivedLsn));
 }

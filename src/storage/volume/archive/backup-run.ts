@@ -143,6 +143,11 @@ export class BackupRun {
     return { base: { id, lsn: at, startedAt, request }, lost };
   }
 
+  /** Whether the archive is known to be this cluster's. */
+  get isContinued(): boolean {
+    return this.opened.archive.isContinued;
+  }
+
   get archivedLsn(): Lsn {
     return this.opened.archive.archivedLsn;
   }
@@ -383,8 +388,7 @@ async function requireVolume(
   const { volumeId, pages } = parts;
   const [owner, key] = [parts.owner(), keyOf(settings)];
   const there = await readableFacts(place, volumeId);
-  const periods = settings.volume?.mainHistory?.length ?? 0;
-  if (there) await claimVolume(place, there, { owner, key, log: committedLog(parts), periods });
+  if (there) await claimVolume(place, there, { owner, key, log: committedLog(parts) });
   const { systemIdentifier, postgresMajor } = pages.controlSnapshot(pages.appliedLsn)?.state ?? {};
   const facts = await recoverVolumeFacts(place, {
     volumeId,

@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import type { Owner } from '../../../archive/format/volume.js';
 import { isRefusal } from '../../../archive/ownership.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
@@ -35,6 +36,7 @@ const COMMIT_MS = 1500;
 const COMMIT_POLL_MS = 10;
 /** The limit of the last upload. With that of a branch, it fits into the 20 s in which `aurora serve` stops a node. */
 const LAST_UPLOAD_MS = 7000;
+const ANOTHER_CLUSTER: Owner = { id: '', secretFile: '' };
 const MAX_LAG = 4 * 1024 ** 3;
 
 export class BackupService {
@@ -50,8 +52,6 @@ export class BackupService {
   private learning = false;
   /** Those that were connected when the stop began. */
   private lastPeers: readonly string[] = [];
-  /** The last attempt has found the backups to be another cluster's. */
-  private isRefused = false;
   /** Failures, without the failed base backups of the current run, which counts those itself. */
   private failed = 0;
   private readonly stopping = new AbortController();
@@ -123,7 +123,6 @@ export class BackupService {
     if (settings.place?.url !== this.settings?.place?.url) this.lastBase = null;
     this.keep(settings);
     this.problem = settings.offReason ?? null;
-    this.isRefused = false;
     this.archived = null;
     this.movedMs = performance.now();
     if (this.run?.adopt(settings) === false) this.run.stop();
@@ -197,7 +196,7 @@ export class BackupService {
 
   private get isOwner(): boolean | undefined {
     const recorded = this.settings?.volume?.owner;
-    return this.isRefused ? false : recorded && recorded.id === this.parts.owner().id;
+    return recorded && recorded.id === this.parts.owner().id;
   }
 
   private async work(): Promise<void> {
@@ -210,14 +209,10 @@ export class BackupService {
         if (!this.isOurTurn() || !(this.run?.adopt(settings) ?? true)) await this.leave();
         else {
           this.run ??= await BackupRun.begin(this.parts, settings, this.logger);
-          const { volume } = this.run;
-          if (
-            this.settings === settings &&
-            (!settings.volume || settings.volume.owner?.id !== volume.owner?.id)
-          )
-            this.keep({ ...settings, volume: { ...(settings.volume ?? volume), owner: volume.owner } });
+          if (this.settings === settings && !settings.volume)
+            this.keep({ ...settings, volume: this.run.volume });
           await this.run.round();
-          this.isRefused = false;
+          if (this.run.isContinued && !this.run.isStopped) this.recordOwner(this.parts.owner());
           this.recordArchived(this.run.archivedLsn);
           this.problem = this.run.problem;
         }
@@ -226,7 +221,7 @@ export class BackupService {
         if (this.settings !== settings) continue; // the run was stopped for the new settings, which is no failure
         if (this.problem !== errorMessage(err)) this.logger.error({ err }, `backup: ${errorMessage(err)}`);
         this.problem = errorMessage(err);
-        this.isRefused ||= isRefusal(err);
+        if (isRefusal(err)) this.recordOwner(ANOTHER_CLUSTER);
         this.failed++;
         pause = PAUSE_MS;
       }
@@ -235,6 +230,17 @@ export class BackupService {
       await this.parts.pace.pause(pause, isDone ? IDLE_MODE_MS : pause, signal);
     }
     await this.leave();
+  }
+
+  /** Durably, because a change of main asks for it as soon as the node has started. */
+  private recordOwner(owner: Owner): void {
+    const { settings } = this;
+    if (!settings?.volume || settings.volume.owner?.id === owner.id) return;
+    try {
+      this.keep({ ...settings, volume: { ...settings.volume, owner } });
+    } catch (err) {
+      this.logger.warn({ err }, `backup: their owner is not recorded yet: ${errorMessage(err)}`);
+    }
   }
 
   private keep(settings: BackupSettings): void {
