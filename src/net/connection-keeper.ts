@@ -13,6 +13,11 @@ export interface KeeperOptions {
   sleep?: (ms: number, signal: AbortSignal) => Promise<void>;
 }
 
+/** The level at which a refusal is logged. A new member refuses each branch until it has opened it. */
+export function levelOfRefusal({ code }: DbError): 'warn' | 'error' {
+  return code === 'NET_WRONG_VOLUME' ? 'warn' : 'error';
+}
+
 /**
  * Keeps one connection to one node open: calls `onOpen` with each new client, and reconnects after its close,
  * with exponential backoff and jitter, until close(). A node that refuses (wrong secret, wrong volume for

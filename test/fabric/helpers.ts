@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { canCompileFabric } from '../../src/net/fabric/build.js';
 
-/** Skips the tests where libfabric is not installed. CI and the long tier install it and set NEEDS_FABRIC, and then they fail. */
+/** Skips the tests where libfabric is not installed. The long tier installs it and sets NEEDS_FABRIC, and then they fail. */
 export function needFabric(context: Mocha.Context): void {
   if (!canCompileFabric() && !process.env['NEEDS_FABRIC']) context.skip();
 }

@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
 import type { DbError } from '../../engine/errors.js';
-import { ConnectionKeeper } from '../../net/connection-keeper.js';
+import { ConnectionKeeper, levelOfRefusal } from '../../net/connection-keeper.js';
 import { Pace } from '../../net/time/pace.js';
 import { StorageClient, type Endpoint } from '../../net/storage-client.js';
 import { routed, type Routes } from '../../net/routes.js';
@@ -125,7 +125,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
           this.emit('down', current);
         },
         onRefused: (err) => {
-          log.error({ node: node.id, code: err.code }, err.message);
+          log[levelOfRefusal(err)]({ node: node.id, code: err.code }, err.message);
           this.refused.set(node.id, err);
           this.emit('unusable', node.id, err);
         },

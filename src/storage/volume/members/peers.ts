@@ -17,7 +17,7 @@ import {
   type MemberUpdate,
   type StateVector,
 } from '../../../engine/gossip/index.js';
-import { ConnectionKeeper } from '../../../net/connection-keeper.js';
+import { ConnectionKeeper, levelOfRefusal } from '../../../net/connection-keeper.js';
 import { GOSSIP_DETAILS_FEATURE, lacking } from '../../../net/features.js';
 import { checkNodeStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
@@ -187,7 +187,8 @@ export class Peers extends EventEmitter<PeersEvents> {
           clearTimeout(peer.pollTimer);
           if (!this.stopping) logger.info({ peer: id, reason: err?.message }, 'peer lost');
         },
-        onRefused: (err) => logger.error({ peer: id, err }, `peer ${id} refused us: ${err.message}`),
+        onRefused: (err) =>
+          logger[levelOfRefusal(err)]({ peer: id, err }, `peer ${id} refused us: ${err.message}`),
       },
       { backoffMsMin: 100, backoffMsMax: 2000 },
     );
