@@ -136,7 +136,8 @@ describe('the manifests for Kubernetes', function () {
     for (const name of ['a', 'b']) await addMachine(name);
     for (const name of ['a', 'b', 'c']) await addDisk(name);
     await sh(
-      'kubectl create secret generic openaurora --from-literal="POSTGRES_PASSWORD=$1" --from-literal="AURORA_SECRET=$2"',
+      String.raw`printf 'POSTGRES_PASSWORD=%s\nAURORA_SECRET=%s\n' "$1" "$2" |
+       kubectl create secret generic openaurora --from-env-file=/dev/stdin`,
       PASSWORD,
       SECRET,
     );

@@ -200,7 +200,10 @@ describe('aurora serve on one host', function () {
       [PASSWORD, 200],
     ] as const) {
       const alter = `alter role current_user password '${password}'`;
-      assert.equal((await aurora(['psql', '-D', root, '-c', alter, 'postgres'])).status, 0);
+      assert.equal(
+        (await aurora(['psql', '-c', alter, 'postgres'], { env: { AURORA_HOME: root } })).status,
+        0,
+      );
       assert.equal(await status(), expected);
     }
   });

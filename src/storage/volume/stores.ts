@@ -105,7 +105,17 @@ export async function openStores(
         throw new DbError('USAGE_WAL_DIR', `the link from storage node ${nodeId} to its WAL is missing`, {
           hint: `Make "${path.join(dir, WAL_LINK)}" a symbolic link to the node's WAL directory again. If the WAL is lost, run: aurora storage replace ${nodeId}`,
         });
-      const { log, lost } = await openLog(config, logDir, identity, onDamage, knownLog ?? null, logger);
+      // An empty directory is also that of a new member, which has lost nothing.
+      const level = hadIdentity ? 'error' : 'warn';
+      const { log, lost } = await openLog(
+        config,
+        logDir,
+        identity,
+        onDamage,
+        knownLog ?? null,
+        logger,
+        level,
+      );
       opened = log;
       const record = identity.record();
       // Pages prove nothing while they are known to be absent.
@@ -122,7 +132,7 @@ export async function openStores(
       const { learner, scl } = acceptor.state;
       pages.flushAfterReplay(scl);
       if (learner)
-        logger.error(
+        logger[level](
           {
             learner,
             hadIdentity,
@@ -192,6 +202,7 @@ async function openLog(
   onDamage: (damage: Damage) => void,
   known: Recovered | null,
   logger: Logger,
+  levelOfLoss: 'error' | 'warn',
 ): Promise<{ log: LogStore; lost: boolean }> {
   const { volumeId, nodeId, logFileBytes: fileBytes, logCacheBytes: cacheBytes } = config;
   const indexFile = path.join(config.dir, LOG_INDEX_FILE);
@@ -211,7 +222,7 @@ async function openLog(
   } catch (err) {
     const unreadable = isDbError(err, 'LOG_DAMAGED');
     if (!unreadable && !isDbError(err, 'LOG_MISSING')) throw err;
-    logger.error({ err }, `the WAL of this node is lost: ${err.message}`);
+    logger[unreadable ? 'error' : levelOfLoss]({ err }, `the WAL of this node is lost: ${err.message}`);
     if (unreadable && existsSync(dir)) renameSync(dir, `${dir}.damaged-${generation}`);
     return { log: await LogStore.create(dir, options, lsn(0), []), lost: true };
   }
