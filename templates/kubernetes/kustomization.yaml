@@ -1,5 +1,5 @@
 # A cluster in Kubernetes: three pods, each with a storage node on a volume, a compute whose disk is a cache, and a gateway.
-#   kubectl create secret generic openaurora --from-literal=POSTGRES_PASSWORD=... --from-literal=AURORA_SECRET=...
+#   kubectl create secret generic openaurora --from-env-file=FILE      # with POSTGRES_PASSWORD and AURORA_SECRET
 #   kubectl apply -k templates/kubernetes
 # Clients connect to the services openaurora-rw (the primary, wherever it is) and openaurora-ro (replicas), port 5432.
 # See docs/SERVICE.md.
