@@ -5,6 +5,7 @@ import path from 'node:path';
 import { openCatalog } from '../../src/archive/catalog.js';
 import { writeVolumeFacts } from '../../src/archive/format/volume.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../src/cluster/status/node-clients.js';
@@ -142,6 +143,11 @@ describe('e2e: the chain of backups', function () {
     const moved = beside('moved');
     renameSync(root, moved);
     await start(moved);
+    // The settings of a service, which a copy of it has too.
+    const settings = { to: url, passphrase: PASSPHRASE, isRepeated: true };
+    await assert.rejects(new ClusterManager(moved).backups.configure(settings), {
+      code: 'BACKUP_OTHER_OWNER',
+    });
     assert.match(
       await run(moved, ['backup', 'configure', '--to', url]),
       /encrypted[^]*taken the backups over/,

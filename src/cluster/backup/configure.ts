@@ -40,7 +40,7 @@ export interface BackupChoice {
   readonly passphrase?: string | null;
   /**
    * These are a service's settings, which are applied at every start. They do not start over in a destination that has
-   * become empty, and are not sent to nodes that have them.
+   * become empty, take no backups over, since a copy has the same settings, and are not sent to nodes that have them.
    */
   readonly isRepeated?: boolean;
 }
@@ -72,7 +72,11 @@ export async function configureBackup(
     const { volumeId, systemId: systemIdentifier, superuser, postgresMajor } = volume;
     const { passphrase = null, schedule = before ? before.schedule : SCHEDULE } = choice;
     const owner = ownerOf(clusterLayout(nodes.home).secret);
-    const wish = { passphrase, isRequested: choice.to !== undefined, takeOver: choice.takeOver ?? false };
+    const wish = {
+      passphrase,
+      isRequested: choice.to !== undefined && !choice.isRepeated,
+      takeOver: choice.takeOver ?? false,
+    };
     notes.push(...(await claimBackups(nodes, store, { owner, before, isInUse, history, ...wish })));
     if (before && isInUse) {
       const own = {
