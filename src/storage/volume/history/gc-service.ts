@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { PageStore } from '../../../engine/pages/store.js';
@@ -298,8 +298,13 @@ export class GcService {
     await times.ready();
     const horizon = this.firstMoment;
     if (this.kept?.horizon === horizon) return;
-    const { lsn: begin, time } = await times.from(horizon);
-    this.kept = { horizon, lsn: begin, since: time };
+    try {
+      const { lsn: begin, time } = await times.from(horizon);
+      this.kept = { horizon, lsn: begin, since: time };
+    } catch (err) {
+      // The collection runs meanwhile, and may have removed that WAL. The next round reads from the new horizon.
+      if (!isDbError(err, 'LOG_OUT_OF_RANGE') || this.firstMoment === horizon) throw err;
+    }
   }
 
   private async measure(): Promise<void> {
