@@ -18,6 +18,6 @@ export function loggedErrors(root: string, since: string): string[] {
       .filter((line) => /^\{"level":"(error|fatal)"/.test(line))
       // A full disk may have cut the line short.
       .filter((line) => (jsonOrNull<{ time: string }>(line)?.time ?? '') >= since)
-      .map((line) => `${path.relative(root, file)}: ${line.slice(0, 600)}`),
+      .map((line) => `${path.relative(root, file)}: ${line.slice(0, 3000)}`),
   );
 }
