@@ -99,7 +99,8 @@ describe("the cluster's record of what should run", function () {
       'promote',
       (await statusOn(served.hosts, 3)).computes.find(({ elsewhere }) => !elsewhere)!.name,
     );
-    for (let twice = 0; twice < 2; twice++) await aurora(1, 'host', 'remove', address(3));
+    // Once on that host itself, and again on another.
+    for (const on of [3, 2]) await aurora(on, 'host', 'remove', address(3));
     assert.deepEqual(await listed(2), [
       ['member', 1, 1, 'dev'],
       ['member', 1, 1],
@@ -131,5 +132,25 @@ describe("the cluster's record of what should run", function () {
       ['member', 1, 1],
       ['member', 1, 1],
     ]);
+  });
+
+  it('shrinks to one host, past one that is lost and comes back', async () => {
+    await served.powerOff(3);
+    await aurora(2, 'host', 'remove', address(3));
+    served.start(3);
+    await served.says(3, /was removed from the cluster/);
+    assert.doesNotMatch(served.output(3), /starting/);
+    // This host's record of the branches' members is from before that removal.
+    await aurora(1, 'host', 'remove', address(1));
+    assert.equal(await served.signal(2, 'SIGTERM'), 0);
+    for (const host of [1, 3]) await served.powerOff(host);
+    served.start(2);
+    await served.ready(2);
+    assert.deepEqual(await listed(2), [
+      ['removed', 0, 0],
+      ['member', 1, 1, 'dev'],
+      ['removed', 0, 0],
+    ]);
+    assert.equal(await onDev(2, 'table item'), 'pen');
   });
 });

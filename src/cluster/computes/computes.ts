@@ -122,7 +122,9 @@ export async function removeReplica(options: {
     if (isSpread && !manifest.computes.some(({ name }) => name === options.name))
       return forgetEverywhere({ layout, manifest }, options.name, true);
     const compute = computeNamed(manifest.computes, options.name);
-    assertReplica(compute);
+    // The manifest does not know of a successor on another host.
+    const known = isSpread ? await withComputes({ layout, manifest }, async (_, all) => all) : [compute];
+    assertReplica(computeNamed<Pick<ComputeInfo, 'name' | 'role'>>(known, compute.name));
     await stopCompute(layout, manifest.volume, compute, { ...options, wait: true });
     manifest.removeCompute(compute.name);
     forgetDaemon(layout.run, computeDaemonName(compute.name));

@@ -6,7 +6,7 @@ import { adoptDocument } from '../../cluster/directory/members-document.js';
 import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
 import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';
-import { isRemoved } from '../../cluster/hosts/record/host-list.js';
+import { isRemoved, syncHosts } from '../../cluster/hosts/record/host-list.js';
 import type { Network } from '../../cluster/network.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
@@ -123,6 +123,13 @@ export class Forming {
     // A member needs no secret to start, so the mistake would show only when a volume is replaced.
     for (const one of answers)
       if (!one.report && one.hasOtherSecret) say(`warning: ${one.peer} ${one.problem}`);
+    // This host may have been removed while it was off.
+    if (
+      answers.some(({ report }) => report?.holding.kind === 'cluster' && report.holding.isWaiting === false)
+    )
+      await syncHosts(root).catch((err: unknown) => {
+        if (!isDbError(err)) throw err; // it looks again once it runs
+      });
     forgetCopy(root);
     return 'formed';
   }

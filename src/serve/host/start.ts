@@ -34,6 +34,10 @@ export function wantedNetwork(settings: ServeSettings, self: string | null, say:
     const now = volume.network;
     const isKept = now !== undefined && !isLoopback(now.advertise) && settings.advertise === undefined;
     const listen = settings.isListenGiven || !isKept ? settings.listen : now.listen;
+    if (isKept && !settings.isListenGiven && isLoopback(settings.listen))
+      say(
+        `warning: the gateway listens on loopback only; for clients of ${now.advertise}, set AURORA_LISTEN`,
+      );
     if (!settings.isListenGiven && !settings.peers && settings.advertise === undefined) return null;
     const wanted = isKept ? { ...now, listen } : ownNetwork(settings, self);
     if (!wanted || (wanted.listen === now?.listen && wanted.advertise === now.advertise)) return null;

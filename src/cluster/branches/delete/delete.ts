@@ -14,9 +14,9 @@ import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp, whileChanging, whileNaming } from '../../directory/lock.js';
 import { configureHistory } from '../../hosts/members/history-window.js';
 import { shellWord } from '../../shell-word.js';
-import { assertHere, withComputes } from '../../status/all-computes.js';
+import { withComputes } from '../../status/all-computes.js';
 import { withNodes, type NodeClients } from '../../status/node-clients.js';
-import { homeOf, removeDirectory, stopComputes } from '../registry/branch-directory.js';
+import { homeOf, nameOfRoot, removeDirectory, stopComputes } from '../registry/branch-directory.js';
 import { expiring, recordNextExpiry, unfinishedVolumes } from '../registry/expiry.js';
 import { changeBranches, syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, MAIN, type Branch } from '../registry/registry.js';
@@ -177,7 +177,16 @@ export async function assertUnused(root: string): Promise<void> {
     if (!cluster.manifest.volume.network) return;
     await withComputes(cluster, async (computes, all) => {
       for (const compute of all)
-        if (compute.isRunning || (await computes.sleepsElsewhere(compute))) assertHere(compute, 'Stop');
+        if (!compute.isHere && (compute.isRunning || (await computes.sleepsElsewhere(compute)))) {
+          const branch = nameOfRoot(root);
+          throw new DbError(
+            'CLUSTER_ELSEWHERE',
+            `compute "${compute.name}" of branch "${branch}" is on another host, ${compute.host}`,
+            {
+              hint: `Stop it first, from any host: aurora compute stop ${compute.name} --branch ${shellWord(branch)}`,
+            },
+          );
+        }
     });
   });
 }

@@ -10,6 +10,7 @@ import { branchDirectory } from '../../directory/layout.js';
 import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../hosts/members/change.js';
 import { withComputes } from '../../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { syncMembers } from '../../status/sync-members.js';
 import { HistoryLoss } from './history-loss.js';
 import { syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, MAIN } from '../registry/registry.js';
@@ -49,10 +50,11 @@ async function syncBranchVoters(options: ChangeOptions, without?: string): Promi
   if (without !== undefined && progress) await new HistoryLoss(home, progress).warn(without);
   const wanted = configuration.members.filter(({ id, voter }) => voter && id !== without);
   for (const { name, root, isGivenUp } of branches) {
-    const { members }: Configuration = Cluster.use(root, ({ manifest }) => manifest.configuration);
-    const joining = wanted.filter(({ id }) => !members.some((member) => member.id === id && member.voter));
-    const leaving = members.filter(({ id }) => !wanted.some((member) => member.id === id));
-    if (joining.length + leaving.length === 0) continue;
+    if (isAlike(differenceIn(root, wanted))) continue;
+    // A command on another host may have changed its members.
+    await Cluster.use(root, (branch) => withNodes(root, 'storage', (nodes) => syncMembers(branch, nodes)));
+    const { joining, leaving } = differenceIn(root, wanted);
+    if (isAlike({ joining, leaving })) continue;
     progress?.(isGivenUp ? 'a branch that was given up follows' : `branch "${name}" follows`);
     const change = { ...options, root, progress: undefined };
     // The computes in the cluster's own directory write in the main branch.
@@ -63,6 +65,19 @@ async function syncBranchVoters(options: ChangeOptions, without?: string): Promi
     });
   }
 }
+
+type Members = Configuration['members'];
+type Difference = Record<'joining' | 'leaving', Members>;
+
+function differenceIn(root: string, wanted: Members): Difference {
+  const { members } = Cluster.use(root, ({ manifest }) => manifest.configuration);
+  return {
+    joining: wanted.filter(({ id }) => !members.some((member) => member.id === id && member.voter)),
+    leaving: members.filter(({ id }) => !wanted.some((member) => member.id === id)),
+  };
+}
+
+const isAlike = ({ joining, leaving }: Difference): boolean => joining.length + leaving.length === 0;
 
 /** As whileElected, but it does not fence a primary on another host. */
 async function withWriter<T>(root: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
