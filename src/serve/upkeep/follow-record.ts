@@ -31,6 +31,7 @@ export class RecordFollower {
   hasFollowed: boolean;
   private readonly watch: DocumentWatch;
   private announcedMs = -Infinity;
+  private hasLeft = false;
 
   /** `peer`: this host's entry in its peers. */
   constructor(
@@ -45,6 +46,8 @@ export class RecordFollower {
 
   /** Call it every few seconds. Throws DOCUMENT_*. */
   async check(): Promise<void> {
+    // A removal that was run on this host has stopped the daemons, so no document announces it.
+    if (isRemoved(this.home)) return this.leaveOnce();
     // After "aurora stop" nothing is to start.
     if (!this.isAmongOthers || wantedIn(clusterLayout(this.home).run).length === 0) return;
     const isDue = performance.now() - this.announcedMs > AGAIN_MS;
@@ -64,10 +67,15 @@ export class RecordFollower {
     );
   }
 
+  private async leaveOnce(): Promise<void> {
+    if (!this.hasLeft) await leave(this.home, this.say);
+    this.hasLeft = true;
+  }
+
   private async follow(document: MembersDocument | null, announcesBranches: boolean): Promise<void> {
     const { home } = this;
     storeKnownHosts(clusterLayout(home), hostsIn(document));
-    if (isRemoved(home)) return leave(home, this.say);
+    if (isRemoved(home)) return this.leaveOnce();
     await syncBranchesWith(home, document);
     const { address } = ownHost(home)!;
     const given = BranchRegistry.use(home, (registry) =>
