@@ -72,8 +72,11 @@ describe('aurora serve on three hosts', function () {
     execFileSync('cp', ['-a', directory(1), snapshot()]);
     for (const host of MEMBERS) served.start(host);
     await served.ready(...MEMBERS);
-    // Its directory has not heard of the others, and they do not answer as peers: so it is when tokens are given up.
+    // Its cluster.db has not heard of the others, as after a crash just behind their joins, and they do not answer
+    // as peers: so it is when tokens are given up.
     await served.powerOff(1);
+    await fs.rm(path.join(directory(1), 'cluster.db-journal'), { force: true });
+    await fs.copyFile(path.join(snapshot(), 'cluster.db'), path.join(directory(1), 'cluster.db'));
     assert.equal(
       Cluster.use(directory(1), ({ manifest }) => manifest.storageNodes.length),
       1,
