@@ -360,13 +360,14 @@ describe("Neon's serverless driver", function () {
     });
     const url = urlOf('preview', 'secret of preview');
     const { label, url: handedOut } = await branches.get('preview');
-    const byOption = handedOut!;
+    const withoutOption = handedOut!.split('?')[0]!;
     const rows = 'select count(*)::int from item where id = 77';
     await overHttpValue(url, 'insert into item values (77, 1)');
     for (const valueOf of BOTH_WAYS) {
       for (const one of [
         url,
-        byOption,
+        handedOut!,
+        withoutOption,
         ...[label, 'preview'].map((one) => urlOf(`${one}-pooler`, 'secret of preview')),
       ])
         assert.equal(await valueOf(one, rows), 1);
@@ -377,7 +378,9 @@ describe("Neon's serverless driver", function () {
         code: '08004',
         message: 'there is no branch "gone"',
       });
-      await assert.rejects(valueOf(byOption.split('?')[0]!, rows), { message: 'no branch is named' });
+      await assert.rejects(valueOf(withoutOption.replace(`.${label}:`, ':'), rows), {
+        message: 'no branch is named',
+      });
     }
     const { computes } = await cluster.manager.forBranch('preview');
     const [primary] = await computes.list('primary');
