@@ -2,7 +2,7 @@
 import { operations, type Operations } from './operations.js';
 import { packError, type Call, type FromOperator, type ToOperator } from './operator-messages.js';
 
-/** A test runner may load the library anew for each file, and would otherwise collect these processes. */
+/** A test runner may load the library again for each file, and would otherwise collect these processes. */
 const IDLE_MS = 5000;
 
 const running = new Map<number, AbortController>();

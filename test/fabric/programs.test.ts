@@ -189,7 +189,7 @@ describe('the programs for remote memory', function () {
     fs.truncateSync(sparse, size);
     const options = { provider: 'tcp', host: '127.0.0.1', port: 0, file: sparse, dir, log };
     const failing = new FabricServer({ ...options, reserveBytes: Number.MAX_SAFE_INTEGER });
-    await eventually('no reason', () => logged.includes('no room for the whole pool')).finally(() =>
+    await eventually('no reason', () => logged.includes('too little space for the pool')).finally(() =>
       failing.close(),
     );
     assert.equal(fs.statSync(sparse).blocks, 0);

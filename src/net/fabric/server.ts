@@ -73,7 +73,7 @@ async function assertRoom(file: string, reserveBytes: number): Promise<void> {
   // A tmpfs without a limit has no blocks.
   if (holeBytes <= 0 || system.blocks === 0 || system.bavail * system.bsize - holeBytes >= reserveBytes)
     return;
-  throw new DbError('FABRIC_FAILED', 'the file system has no room for the whole pool', {
+  throw new DbError('FABRIC_FAILED', 'the file system has too little space for the pool', {
     hint: 'Free some space there, or choose a smaller pool with: aurora storage pool --size SIZE',
   });
 }
