@@ -11,6 +11,7 @@ import { promptPasswords } from '../../src/terminal/progress.js';
 import { DbError } from '../../src/engine/errors.js';
 
 export default class BackupConfigure extends ClusterCommand {
+  static override usage = ['backup configure [OPTION]...', 'backup configure --off'];
   static override summary = 'Enable backups of a running cluster, or change their settings.';
   static override description = `Storage nodes archive WAL continuously, and copy the pages when a base backup is due; computes are not involved. A setting that is not given keeps its value.
 
