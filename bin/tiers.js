@@ -24,20 +24,39 @@ const CORE = [
 
 /** Short forms of soaks, and long variants. The tests named beside each take the same path in an earlier tier. */
 const LONG = [
+  'e2e/branch-operations', // e2e/branches, e2e/killed-reset
   'e2e/chaos', // e2e/faults, e2e/failover-network
   'e2e/custom-rmgr', // compute/custom-rmgr
+  'e2e/dead-entries', // e2e/changes-without-wal
+  'e2e/disk-cache', // compute/pagein-cache, e2e/disk-is-a-cache
   'e2e/failover-blackout', // sim/failover, e2e/failover, e2e/faults
+  'e2e/follow-checks', // e2e/follow
+  'e2e/follow-recipes', // e2e/follow
+  'e2e/garbage-collection', // storage/gc
+  'e2e/hosts', // e2e/serve-record, e2e/failover-network
+  'e2e/main-history', // e2e/restore-in-place, e2e/backup-chain
   'e2e/point-in-time-lsn', // e2e/point-in-time-computes
   'e2e/previous-release', // cluster/stored, cluster/stored-upgraded
   'e2e/rebuild', // storage/rebuild, e2e/membership
   'e2e/replicas-load', // e2e/replicas
-  'e2e/garbage-collection', // storage/gc
-  'e2e/two-hosts', // e2e/hosts, cluster/document, sim/register
+  'e2e/serve-certificates', // e2e/security, e2e/serve
+  'e2e/serve-hosts', // e2e/serve-record, serve/decide, sim/forming
+  'e2e/serve-kills', // e2e/serve, sim/forming
+  'e2e/serve-stops', // e2e/serve, e2e/switchover
+  'e2e/serverless-limits', // e2e/serverless
+  'e2e/serverless-load', // e2e/serverless
+  'e2e/timelines', // e2e/copies
+  'e2e/two-hosts', // e2e/serve-record, cluster/document, sim/register
+  'e2e/upgrade-keeps', // e2e/upgrade
   'e2e/upgrade-mishaps', // e2e/upgrade
   'engine/pages/gc-recorded', // engine/pages/gc, storage/gc
+  'engine/pages/holdings-model', // engine/pages/holdings, engine/pages/share-model
+  'engine/pages/replayed-log', // engine/redo/replay
   'engine/redo/gin-deep', // engine/redo/gin, engine/redo/gin-pages
   'psql/older-server', // psql/transcript
+  'states/states', // e2e/failover, e2e/stop-start
   'storage/database-copy', // engine/pages/database-copy, e2e/create-database
+  'walk/walk', // e2e/restore-in-place, e2e/upgrade
 ].map((name) => `test/${name}.test.ts`);
 
 /** Each e2e/spread-* repeats one subject on a spread cluster, of which e2e/spread takes the main paths. */
