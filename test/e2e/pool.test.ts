@@ -127,36 +127,6 @@ describe('e2e: the page pool', function () {
     await branch.stop();
   });
 
-  it('keeps the rows of a database that is copied or moved to the files of an earlier one', async () => {
-    await cluster.sql('create database fixture template postgres');
-    await cluster.sql('create table small as select generate_series(1, 50) id', 'fixture');
-    await cluster.sql('vacuum small', 'fixture');
-    await cluster.sql('create database copied template fixture oid 50000');
-    await cluster.sql('create database moved template fixture');
-    await cluster.sql(`create tablespace other location ''`);
-    const counts = async (of: TestCluster): Promise<unknown[]> => {
-      const found = [];
-      for (const database of ['copied', 'moved'])
-        found.push(
-          (await of.sql('select count(*) from t; select count(*)::int from small', database))[0]!['count'],
-        );
-      return found;
-    };
-    // The first brings the pages into the pool.
-    const filling = await cluster.branch('filling');
-    await counts(filling);
-    await filling.stop();
-    const branch = await cluster.branch('copying');
-    await counts(branch);
-    await branch.sql('drop database copied');
-    await branch.sql('create database copied template fixture oid 50000');
-    for (const space of ['other', 'pg_default'])
-      await branch.sql(`alter database moved set tablespace ${space}`);
-    assert.deepEqual(await counts(branch), [50, 50]);
-    await branch.stop();
-    for (const name of ['fixture', 'copied', 'moved']) await cluster.sql(`drop database ${name}`);
-  });
-
   it('does not give back the earlier page of a block that was changed and then evicted', async () => {
     const cacheBytes = 4 * 1024 ** 2;
     const branch = await withEnvironment({ AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes }) }, () =>
@@ -173,6 +143,10 @@ describe('e2e: the page pool', function () {
 
   it('costs only time when it is overwritten, truncated or deleted under a running compute', async () => {
     const expected = await digest(cluster);
+    // The versions of the branch above may have replaced the parent's.
+    const filling = await cluster.branch('refilling');
+    await digest(filling);
+    await filling.stop();
     const branch = await cluster.branch('third');
     assert.equal(await digest(branch), expected);
     await mostAreHits(branch);
@@ -206,6 +180,37 @@ describe('e2e: the page pool', function () {
       assert.deepEqual(poolFiles(), []);
       await cluster.start();
     }
+  });
+
+  // Its databases fill the pool, so it follows the tests that count hits in this one.
+  it('keeps the rows of a database that is copied or moved to the files of an earlier one', async () => {
+    await cluster.sql('create database fixture template postgres');
+    await cluster.sql('create table small as select generate_series(1, 50) id', 'fixture');
+    await cluster.sql('vacuum small', 'fixture');
+    await cluster.sql('create database copied template fixture oid 50000');
+    await cluster.sql('create database moved template fixture');
+    await cluster.sql(`create tablespace other location ''`);
+    const counts = async (of: TestCluster): Promise<unknown[]> => {
+      const found = [];
+      for (const database of ['copied', 'moved'])
+        found.push(
+          (await of.sql('select count(*) from t; select count(*)::int from small', database))[0]!['count'],
+        );
+      return found;
+    };
+    // The first brings the pages into the pool.
+    const filling = await cluster.branch('filling');
+    await counts(filling);
+    await filling.stop();
+    const branch = await cluster.branch('copying');
+    await counts(branch);
+    await branch.sql('drop database copied');
+    await branch.sql('create database copied template fixture oid 50000');
+    for (const space of ['other', 'pg_default'])
+      await branch.sql(`alter database moved set tablespace ${space}`);
+    assert.deepEqual(await counts(branch), [50, 50]);
+    await branch.stop();
+    for (const name of ['fixture', 'copied', 'moved']) await cluster.sql(`drop database ${name}`);
   });
 
   it('outlasts a clean stop in a directory of its own, but not storage that was put back', async () => {
