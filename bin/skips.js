@@ -9,6 +9,8 @@ const EXPECTED = [
   /pass systemd-analyze verify$/,
   /are built by kustomize$/,
   /have rules that promtool accepts$/,
+  // conda-forge's PostgreSQL is built without copy_file_range.
+  /makes whole clones of a cold database$/,
 ];
 
 /** Lists the skipped tests of a mocha suite that has run. */
