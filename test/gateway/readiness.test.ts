@@ -33,6 +33,9 @@ describe("a gateway's own storage node", () => {
         membership: {},
         voter: true,
         rebuild: null,
+        writeError: null,
+        ingestError: null,
+        disk: { problem: null },
         ...known,
         scl: ends[nodeId],
         commitLsn: ends[nodeId],
@@ -70,6 +73,9 @@ describe("a gateway's own storage node", () => {
       assert.deepEqual(await problemsAfter(20), ['storage node 1 is being rebuilt from its peers'], field);
       known[field] = undefined;
     }
+    known['writeError'] = 'EIO';
+    assert.deepEqual(await problemsAfter(20), ['storage node 1: cannot write its WAL: EIO']);
+    known['writeError'] = null;
     nodes['configuration'] = withOwn({ host: 'elsewhere', voter: true });
     assert.deepEqual(await problemsAfter(1), ['no storage node of this host is a member']);
     // Without a vote it is joining, unless it is a page node.
