@@ -1,8 +1,10 @@
 /** A manifest puts the records of the cluster and of the served volume together. No daemon runs here. */
 import assert from 'node:assert/strict';
+import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
-import { branchDirectory } from '../../src/cluster/directory/layout.js';
+import { branchDirectory, clusterLayout } from '../../src/cluster/directory/layout.js';
+import { RecordFile } from '../../src/cluster/directory/record-file.js';
 import { tempDirectory } from '../commands/cli.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 
@@ -23,6 +25,22 @@ describe('the manifest of a cluster that was restored in place', function () {
   after(async () => {
     cluster.close();
     await remove();
+  });
+
+  it('gets its name only when it is complete, so that a failed creation can be repeated', () => {
+    const layout = clusterLayout(`${cluster.layout.root}-other`);
+    mkdirSync(layout.root);
+    const { volume, storageNodes } = cluster.manifest;
+    assert.throws(
+      () => RecordFile.create(layout, volume, [...storageNodes, ...storageNodes], null),
+      /UNIQUE/,
+    );
+    assert.equal(existsSync(layout.manifest), false);
+    RecordFile.create(layout, volume, storageNodes, null);
+    assert.deepEqual(readdirSync(layout.root), ['cluster.db']);
+    const file = RecordFile.open(layout);
+    assert.equal(file.standing, 'here');
+    file.close();
   });
 
   it('describes main, with the storage nodes of this host', () => {

@@ -27,6 +27,8 @@ const MAKER = 'initdb.pid';
 const PARTS = [
   'cluster.db',
   'cluster.db-journal',
+  'cluster.db.new',
+  'cluster.db.new-journal',
   'secret',
   'secret.new',
   'tls',

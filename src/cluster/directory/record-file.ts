@@ -4,10 +4,11 @@
  * file's own, wherever that is now. The storage nodes of a copied or moved cluster have port 0 until its next
  * start, because the stored ports may belong to another cluster.
  */
-import { accessSync, chmodSync, constants } from 'node:fs';
+import { accessSync, chmodSync, constants, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { syncPathNow } from '../../engine/sync-path.js';
 import { shellWord } from '../shell-word.js';
 import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { connect, type Connection } from './connections.js';
@@ -36,9 +37,11 @@ export class RecordFile {
     nodes: readonly StorageNodeInfo[],
     compute: ComputeInfo | null,
   ): void {
-    const { db, close } = connect(layout.manifest);
-    chmodSync(layout.manifest, 0o600); // SQLite's journals get the same mode
-    db.transaction(() => {
+    // A directory counts as complete once it has this file, so the file gets its name only with its contents.
+    const unfinished = `${layout.manifest}.new`;
+    for (const file of [`${unfinished}-journal`, unfinished]) rmSync(file, { force: true });
+    const { db } = connect(unfinished);
+    const write = db.transaction(() => {
       db.exec(`
       create table volume (format integer not null, info text not null) strict;
       create table storage_node (id text primary key, host text not null, port integer not null, dir text not null) strict;
@@ -52,13 +55,20 @@ export class RecordFile {
             : compute === null
               ? FORMAT_HOSTS
               : FORMAT,
-        JSON.stringify({ ...volume, place: placeOf(layout) }),
+        JSON.stringify({ ...volume, place: placeOf({ ...layout, manifest: unfinished }) }),
       );
       const addNode = db.prepare('insert into storage_node values (@id, @host, @port, @dir)');
       for (const node of nodes) addNode.run(node);
       if (compute) db.prepare('insert into compute values (@name, @role, @port, @dir)').run(compute);
-    })();
-    close();
+    });
+    try {
+      chmodSync(unfinished, 0o600); // SQLite's journals get the same mode
+      write();
+    } finally {
+      db.close();
+    }
+    renameSync(unfinished, layout.manifest);
+    syncPathNow(layout.root);
   }
 
   /**
