@@ -107,7 +107,7 @@ const LONG_FIRST = [
 ];
 
 /** How long the tests of each selection take on two processors. */
-const DURATIONS = { first: 'about 5 minutes', second: 'about 25 minutes', all: 'over an hour' };
+const DURATIONS = { first: 'about 5 minutes', second: 'about 30 minutes', all: 'over an hour' };
 
 /** Lists the test files of a tier, in an order that keeps all JOBS busy until the end. */
 function inOrder(tier) {

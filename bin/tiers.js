@@ -53,9 +53,12 @@ const LONG = [
   'engine/pages/holdings-model', // engine/pages/holdings, engine/pages/share-model
   'engine/pages/replayed-log', // engine/redo/replay
   'engine/redo/gin-deep', // engine/redo/gin, engine/redo/gin-pages
+  'install/install', // install/set-up, and the part "install" in .ci/run
   'psql/older-server', // psql/transcript
   'states/states', // e2e/failover, e2e/stop-start
   'storage/database-copy', // engine/pages/database-copy, e2e/create-database
+  'storage/failed-writes', // backup/failed-writes, e2e/disk-full
+  'storage/moves', // e2e/spread, sim/placement
   'walk/walk', // e2e/restore-in-place, e2e/upgrade
 ].map((name) => `test/${name}.test.ts`);
 
