@@ -62,8 +62,11 @@ const LONG = [
   'walk/walk', // e2e/restore-in-place, e2e/upgrade
 ].map((name) => `test/${name}.test.ts`);
 
-/** Each e2e/spread-* repeats one subject on a spread cluster, of which e2e/spread takes the main paths. */
-const isLong = (file) => LONG.includes(file) || file.startsWith('test/e2e/spread-');
+/**
+ * Each e2e/spread-* repeats one subject on a spread cluster, of which e2e/spread takes the main paths. The tests in
+ * lab/long are the long forms of those in lab.
+ */
+const isLong = (file) => LONG.includes(file) || /^test\/(e2e\/spread-|lab\/long\/)/.test(file);
 
 /**
  * A job is a `program` in TypeScript, a list of `tests` for mocha, or another `command`. `env` has defaults

@@ -66,7 +66,7 @@ export {
 export { fewestSessions, type BalancingPolicy, type ReaderLoad } from './gateway/routing.js';
 
 /** A custom experiment, for `aurora lab run FILE`. */
-export type { Bench, Chart, Experiment, Figures, Plan, Point, Session, Trial } from './experiment.js';
+export type { Bench, Chart, Experiment, Figures, Plan, Point, Session, Trial } from './experiment/index.js';
 
 /** The durable WAL of a storage node. */
 export { LogStore, type Damage, type LogOptions } from './engine/log/index.js';

@@ -6,10 +6,11 @@ import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { DbError } from '../../src/engine/errors.js';
 import { removeLeftovers } from '../../lab/servers/leftovers.js';
 import { chosenExperiments } from '../../lab/experiments/all.js';
-import type { Plan } from '../../src/experiment.js';
+import type { Plan } from '../../src/experiment/index.js';
 import { isInMemory } from '../../lab/results/machine.js';
 import type { Results } from '../../lab/results/results.js';
-import { REPORT, runLab } from '../../lab/run/lab.js';
+import { REPORT } from '../../lab/report/report.js';
+import { runLab } from '../../lab/run/lab.js';
 
 const QUICK: Plan = { quick: true, rounds: 3, seconds: 2 };
 const LONG: Plan = { quick: false, rounds: 5, seconds: 10 };

@@ -4,7 +4,7 @@
  * collection is not paced, so each round pays for its own garbage. Cold reads follow. ROUNDS (6), PEERS
  * ("uncollected,standby": this build without garbage collection, and PostgreSQL).
  */
-import type { DaemonSettings, Figures } from '../../src/experiment.js';
+import type { DaemonSettings, Figures } from '../../src/experiment/index.js';
 import type { LabBench } from '../servers/bench.js';
 import { BuildCluster } from '../servers/build-cluster.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';

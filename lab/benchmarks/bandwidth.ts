@@ -3,7 +3,7 @@
  * and so does all that it receives. OpenAurora sends to three storage nodes, PostgreSQL to two synchronous standbys.
  * MBITS ("10,100": the line's Mbit/s), SCALE (20), SECONDS_EACH (3), ROUNDS (3; the median counts).
  */
-import type { Server, Settings } from '../../src/experiment.js';
+import type { Server, Settings } from '../../src/experiment/index.js';
 import { SharedLine } from '../servers/fault-net.js';
 import { sql } from '../servers/sessions.js';
 import { until } from '../servers/waiting.js';

@@ -4,7 +4,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
-import type { Plan } from '../../src/experiment.js';
+import type { Plan } from '../../src/experiment/index.js';
 import { machineText } from '../report/report.js';
 import { machine } from '../results/machine.js';
 import { LabBench } from '../servers/bench.js';

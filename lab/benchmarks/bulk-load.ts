@@ -1,9 +1,9 @@
 /** The latency of one client's transactions beside a bulk load. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import type { Server } from '../../src/experiment.js';
+import type { Server } from '../../src/experiment/index.js';
 import type { LabBench } from '../servers/bench.js';
-import { pgbench, type PgbenchTarget } from '../servers/pgbench.js';
+import { pgbench, type PgbenchTarget } from '../workloads/pgbench.js';
 import { sql } from '../servers/sessions.js';
 import { quantile } from '../statistics.js';
 import { timed } from './benchmark.js';

@@ -4,7 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import type { Server } from '../../src/experiment.js';
+import type { Server } from '../../src/experiment/index.js';
 import { sql } from '../servers/sessions.js';
 import { judge, numbersSetting, onBench, print, timed, type Goal } from './benchmark.js';
 import { Comparison } from './comparison.js';

@@ -4,7 +4,7 @@
  * same proxy, which holds bytes back in each direction. DELAYS ("0,1,2", milliseconds each way), SECONDS_EACH
  * (6), ROUNDS (3, the median counts).
  */
-import type { Server } from '../../src/experiment.js';
+import type { Server } from '../../src/experiment/index.js';
 import { numberSetting, numbersSetting, print } from './benchmark.js';
 import { onNetwork, WRITER } from './network.js';
 import { runSteps, type Step, type System } from './runner.js';

@@ -1,6 +1,6 @@
 /** The table `filler`, which gives a database a chosen size. */
 import type pg from 'pg';
-import type { Server } from '../../src/experiment.js';
+import type { Server } from '../../src/experiment/index.js';
 import { sql } from '../servers/sessions.js';
 
 const ROWS_PER_MB = 1000;

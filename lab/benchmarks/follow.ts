@@ -9,7 +9,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
-import type { Session } from '../../src/experiment.js';
+import type { Session } from '../../src/experiment/index.js';
 import { ClusterDriver, PRIMARY } from '../servers/cluster-driver.js';
 import type { LabBench } from '../servers/bench.js';
 import { measureLags, PROBE_TABLE } from '../servers/lag.js';

@@ -3,7 +3,7 @@
  * OpenAurora and one PostgreSQL both run, and take turns. MIGRATIONS (200), DATABASES (16), SESSIONS (8; they
  * copy at the same time), ROUNDS (3; the median counts). Prints Markdown.
  */
-import type { Server } from '../../src/experiment.js';
+import type { Server } from '../../src/experiment/index.js';
 import { numberSetting, onBench, print } from './benchmark.js';
 import { runSteps, type Step, type System } from './runner.js';
 

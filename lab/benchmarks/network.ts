@@ -1,5 +1,5 @@
 /** Servers whose primaries reach their copies through one proxy, which can delay, limit and count the bytes. */
-import type { Settings } from '../../src/experiment.js';
+import type { Settings } from '../../src/experiment/index.js';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import type { LabBench } from '../servers/bench.js';
 import { FaultNet, type Address } from '../servers/fault-net.js';

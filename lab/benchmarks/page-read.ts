@@ -2,7 +2,7 @@
  * What one page costs that the compute lacks: one backend reads scattered blocks, one after another, from a single
  * storage node with a new store. PAGE_READS (2000) in each pass; the table has 256 kB for each.
  */
-import type { Figures } from '../../src/experiment.js';
+import type { Figures } from '../../src/experiment/index.js';
 import { metricsAt, valueOf } from '../experiments/metrics.js';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';

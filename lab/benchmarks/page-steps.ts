@@ -4,10 +4,10 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type pg from 'pg';
-import type { Session } from '../../src/experiment.js';
+import type { Session } from '../../src/experiment/index.js';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
-import { pgbench } from '../servers/pgbench.js';
+import { pgbench } from '../workloads/pgbench.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';
 
 const run = promisify(execFile);

@@ -8,13 +8,13 @@
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
-import type { Figures } from '../../src/experiment.js';
+import type { Figures } from '../../src/experiment/index.js';
 import { BuildCluster } from '../servers/build-cluster.js';
-import type { PgbenchTarget } from '../servers/pgbench.js';
+import type { PgbenchTarget } from '../workloads/pgbench.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';
 import { DEFAULT_SETTINGS, diskBytes } from '../servers/postgres-instance.js';
 import { databaseBytes, Sessions, sql } from '../servers/sessions.js';
-import { sysbench } from '../servers/sysbench.js';
+import { sysbench } from '../workloads/sysbench.js';
 import {
   describeMachine,
   judge,

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import type { LabBench } from '../servers/bench.js';
-import { pgbench } from '../servers/pgbench.js';
+import { pgbench } from '../workloads/pgbench.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';
 import { sql } from '../servers/sessions.js';
 import { say, secondsText, timed } from './benchmark.js';

@@ -5,7 +5,7 @@
  * ("10,1000"), REPLICAS ("0,1"), SCALE (20), CLIENTS (8), RATE (400 transactions a second), SECONDS_EACH (15),
  * WARM_SECONDS (60: a load in which new readers fill their caches), ROUNDS (3; the median counts). "" leaves a part out.
  */
-import type { Reader } from '../../src/experiment.js';
+import type { Reader } from '../../src/experiment/index.js';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import type { LabBench } from '../servers/bench.js';
 import { measureLags, PROBE_TABLE } from '../servers/lag.js';

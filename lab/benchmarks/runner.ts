@@ -1,5 +1,5 @@
 /** Runs the steps of a benchmark on several systems side by side. */
-import type { Figures } from '../../src/experiment.js';
+import type { Figures } from '../../src/experiment/index.js';
 import { inTurns } from '../turns.js';
 import { say } from './benchmark.js';
 import { Comparison, figuresText } from './comparison.js';

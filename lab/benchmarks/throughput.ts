@@ -5,7 +5,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import type { Figures } from '../../src/experiment.js';
+import type { Figures } from '../../src/experiment/index.js';
 import { AuroraCluster } from '../servers/aurora-cluster.js';
 import type { LabBench } from '../servers/bench.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';

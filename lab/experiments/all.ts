@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { DbError } from '../../src/engine/errors.js';
 import { loadModule } from '../../src/engine/lab/own-policy.js';
-import type { Experiment } from '../../src/experiment.js';
+import type { Experiment } from '../../src/experiment/index.js';
 import { bufferSize } from './buffer-size.js';
 import { hardware } from './hardware.js';
 import { quorums } from './quorum.js';

@@ -1,5 +1,13 @@
 /** Experiment: how much of the data must be in the compute's memory, when the rest comes from storage nodes. */
-import type { Bench, Experiment, Figures, Plan, Point, Server, Settings } from '../../src/experiment.js';
+import type {
+  Bench,
+  Experiment,
+  Figures,
+  Plan,
+  Point,
+  Server,
+  Settings,
+} from '../../src/experiment/index.js';
 
 const CLIENTS = 8;
 /** Size of pgbench's accounts and their index, for each scale. */

@@ -12,7 +12,7 @@ import { StorageLinks } from '../../src/compute/nodes/links.js';
 import type { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { ForkNumber, type RelFileLocator } from '../../src/engine/wal/types.js';
-import type { AuroraServer, Bench, Session } from '../../src/experiment.js';
+import type { AuroraServer, Bench, Session } from '../../src/experiment/index.js';
 import { daemonLogger } from '../../src/net/daemon/daemon-log.js';
 import { until } from '../servers/waiting.js';
 import { quantile } from '../statistics.js';

@@ -1,5 +1,5 @@
 /** Reads of pages that a compute does not have: each is a request to a storage node. */
-import type { Plan, Server, Session } from '../../src/experiment.js';
+import type { Plan, Server, Session } from '../../src/experiment/index.js';
 import { quantile } from '../statistics.js';
 
 /** The tables are so small that no block is fetched together with its neighbours. */

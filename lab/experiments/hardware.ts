@@ -1,7 +1,7 @@
 /** Experiment: what faster disks and networks would be worth, and where the bottleneck goes. */
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
-import type { AuroraServer, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
+import type { AuroraServer, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
 import { metricsAt, microseconds } from './metrics.js';
 
 /** Disks, with the time of a sync in microseconds. */

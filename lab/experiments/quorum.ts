@@ -7,7 +7,7 @@ import type {
   Figures,
   Plan,
   Point,
-} from '../../src/experiment.js';
+} from '../../src/experiment/index.js';
 import { ColdTable } from './cold-table.js';
 
 const SCALE = 1;

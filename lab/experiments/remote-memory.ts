@@ -1,5 +1,5 @@
 /** Experiment: up to which round trip the storage nodes' memory is quicker than the compute's own disk. */
-import type { Bench, Chart, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
+import type { Bench, Chart, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
 import { canCompileFabric } from '../../src/net/fabric/build.js';
 import { CACHE_PAGES, CachedPages, COPIES, DEPTH_MAX, NODES, TABLES, type Prober } from './cached-pages.js';
 

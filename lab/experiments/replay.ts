@@ -5,7 +5,7 @@ import type { Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { CoalescePolicy, PageKey } from '../../src/engine/pages/types.js';
 import { GarbageCollector } from '../../src/engine/pages/upkeep/garbage-collector.js';
-import type { Bench, Experiment, Point } from '../../src/experiment.js';
+import type { Bench, Experiment, Point } from '../../src/experiment/index.js';
 import { measurePolicy, newest, READS } from '../replay/measure-policy.js';
 import { makePages, readPages, type MadePages } from '../replay/page-maker.js';
 import { recordedLog } from '../replay/recorded-log.js';

@@ -8,7 +8,7 @@ import type {
   Reader,
   Server,
   Session,
-} from '../../src/experiment.js';
+} from '../../src/experiment/index.js';
 import { measureLags, PROBE_TABLE } from '../servers/lag.js';
 import { median } from '../statistics.js';
 

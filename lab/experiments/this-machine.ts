@@ -8,7 +8,7 @@ import { STORAGE_SWITCHES } from '../../src/engine/lab/switches.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { logDisk } from '../../src/storage/volume/log/pretended-disk.js';
-import type { Bench, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
+import type { Bench, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
 import { median } from '../statistics.js';
 
 /** The WAL of a small transaction. */

@@ -1,5 +1,5 @@
 /** Experiment: pages and WAL to a remote disk, or WAL alone to storage that turns it into pages. */
-import type { Bench, Experiment, Figures, Plan, Point, Server } from '../../src/experiment.js';
+import type { Bench, Experiment, Figures, Plan, Point, Server } from '../../src/experiment/index.js';
 import { RemoteDisk } from '../remote-disk/remote-disk.js';
 
 const CLIENTS = 8;

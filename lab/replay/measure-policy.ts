@@ -2,7 +2,7 @@
 import type { Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { PageKey } from '../../src/engine/pages/types.js';
-import type { Bench, Figures } from '../../src/experiment.js';
+import type { Bench, Figures } from '../../src/experiment/index.js';
 import { makePages, readPages, type Policy } from './page-maker.js';
 import { recordedLog } from './recorded-log.js';
 

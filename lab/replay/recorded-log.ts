@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import type { Bench } from '../../src/experiment.js';
+import type { Bench } from '../../src/experiment/index.js';
 
 const run = promisify(execFile);
 

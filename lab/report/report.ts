@@ -1,6 +1,6 @@
 /** report.html: the questions, the answers as charts, and the method and figures to check them by. */
 import { longAge, shortBytes } from '../../src/terminal/units.js';
-import type { Axis, Chart } from '../../src/experiment.js';
+import type { Axis, Chart } from '../../src/experiment/index.js';
 import type { Machine } from '../results/machine.js';
 import type { Measured, MeasuredPoint, Results } from '../results/results.js';
 import { drawChart, type Picture, type PicturePoint } from './draw.js';
@@ -128,3 +128,10 @@ const withUnit = ({ title, unit }: Pick<Axis, 'title' | 'unit'>): string =>
   unit === '' ? title : `${title}, ${unit}`;
 
 const axis = (of: Axis): Picture['x'] => ({ title: withUnit(of), isLog: of.scale === 'log' });
+
+export const REPORT = 'report.html';
+
+/** The files that show a whole run, by their names. */
+export function runFiles(results: Results): Map<string, string> {
+  return new Map([[REPORT, reportPage(results)]]);
+}

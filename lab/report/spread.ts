@@ -1,5 +1,5 @@
 /** Summaries of rounds: their median and their spread. */
-import type { Figures } from '../../src/experiment.js';
+import type { Figures } from '../../src/experiment/index.js';
 import { median } from '../statistics.js';
 
 export interface Spread {

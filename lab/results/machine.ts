@@ -74,3 +74,8 @@ function syncMs(directory: string): number {
     rmSync(dir, { recursive: true });
   }
 }
+
+/** Where the results of a run come from. */
+export interface Provenance {
+  readonly machine: Machine;
+}

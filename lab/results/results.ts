@@ -3,19 +3,18 @@ import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, errnoWords } from '../../src/engine/errors.js';
 import type { Setup } from '../servers/bench.js';
-import type { Axis, Chart, Experiment, Figures, Plan } from '../../src/experiment.js';
-import type { Machine } from './machine.js';
+import type { Axis, Chart, Experiment, Figures, Plan } from '../../src/experiment/index.js';
+import type { Provenance } from './machine.js';
 
 /** A change that older releases would misread gets a new number. */
 export const FORMAT = 1;
 export const RESULTS = 'results.json';
 
-export interface Results {
+export interface Results extends Provenance {
   readonly format: typeof FORMAT;
   readonly openaurora: string;
   /** ISO 8601. */
   readonly begunAt: string;
-  readonly machine: Machine;
   readonly plan: Plan;
   readonly experiments: readonly Measured[];
   /** Experiments that failed. Nothing of them is in `experiments`. */

@@ -5,13 +5,11 @@ import { unlessAbsent } from '../../src/engine/absent-files.js';
 import { DbError, errnoWords, errorMessage } from '../../src/engine/errors.js';
 import { jsonText } from '../../src/engine/printable.js';
 import { replaceFile } from '../../src/engine/replace-file.js';
-import type { Experiment, Plan } from '../../src/experiment.js';
-import { chartFiles, reportPage } from '../report/report.js';
+import type { Experiment, Plan } from '../../src/experiment/index.js';
+import { chartFiles, runFiles } from '../report/report.js';
 import { machine } from '../results/machine.js';
 import { FORMAT, RESULTS, type Measured, type Results } from '../results/results.js';
 import { runExperiment, type Watcher } from './run.js';
-
-export const REPORT = 'report.html';
 
 export interface LabOptions {
   readonly experiments: readonly Experiment[];
@@ -44,7 +42,7 @@ export async function runLab(options: LabOptions): Promise<Results> {
     for (const experiment of experiments) {
       results = await runOne(experiment, results, options);
       await replaceFile(path.join(out, RESULTS), `${jsonText(results, 2)}\n`);
-      await replaceFile(path.join(out, REPORT), reportPage(results));
+      for (const [file, text] of runFiles(results)) await replaceFile(path.join(out, file), text);
     }
     return results;
   } catch (err) {

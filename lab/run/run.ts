@@ -1,10 +1,10 @@
 /** Runs an experiment: sets its points up, measures them in turn, and leaves nothing behind. */
 import { DbError, errorMessage } from '../../src/engine/errors.js';
 import { LabBench, type Setup } from '../servers/bench.js';
-import type { Experiment, Figures, Plan, Point, Trial } from '../../src/experiment.js';
-import { pictureOf } from '../report/report.js';
+import type { Experiment, Plan, Point, Round, Trial } from '../../src/experiment/index.js';
 import type { Measured, MeasuredPoint } from '../results/results.js';
 import { inTurns } from '../turns.js';
+import { checkCharts, checkPoints, checkedRound, pointName } from './checks.js';
 
 export interface Watcher {
   /** Reports how many of all measurements are done, and the next step. */
@@ -24,11 +24,8 @@ interface Running {
   readonly point: Point;
   readonly trial: Trial;
   readonly servers: readonly Setup[];
-  readonly rounds: Figures[];
+  readonly rounds: Round[];
 }
-
-/** The name of a point in messages. */
-const pointName = ({ series, x }: Pick<Point, 'series' | 'x'>): string => `${series}, ${x}`;
 
 /**
  * Measures all points, or throws LAB_FAILED, which names the point that failed and says why, or LAB_EXPERIMENT
@@ -37,7 +34,7 @@ const pointName = ({ series, x }: Pick<Point, 'series' | 'x'>): string => `${ser
 export async function runExperiment(experiment: Experiment, options: RunOptions): Promise<Measured> {
   const { plan, watcher, signal } = options;
   const points = experiment.points(plan);
-  check(experiment, points);
+  checkPoints(experiment, points);
   const { name, question, paper, method, expect, charts } = experiment;
   const groups = new Map<string, Point[]>();
   for (const point of points)
@@ -52,9 +49,7 @@ export async function runExperiment(experiment: Experiment, options: RunOptions)
     for (const { point, servers, rounds } of await runGroup(name, group, options, step))
       measured.set(point, { series: point.series, x: point.x, servers, rounds });
   }
-  for (const chart of charts)
-    if (pictureOf(chart, [...measured.values()]).series.length === 0)
-      throw contradiction(name, `no point has the figure of chart "${chart.title}"`);
+  checkCharts(experiment, [...measured.values()]);
   const tookMs = Math.round(performance.now() - begun);
   // In the order of the experiment, whatever the groups were.
   return {
@@ -91,7 +86,7 @@ async function runGroup(
       signal.throwIfAborted();
       at = pointName(one.point);
       step(`round ${round + 1}, ${at}`, done++);
-      one.rounds.push(checked(await one.trial.measure(round), one.rounds[0]));
+      one.rounds.push(checkedRound(await one.trial.measure(round), one.rounds[0]));
     });
   } catch (cause) {
     failure = { cause };
@@ -108,36 +103,4 @@ async function runGroup(
     cause: failure.cause,
     ...(logs > 0 && { hint: `The logs of its servers are in ${logsTo}` }),
   });
-}
-
-function contradiction(name: string, why: string): DbError {
-  return new DbError('LAB_EXPERIMENT', `experiment ${name}: ${why}`, { reaction: 'usage' });
-}
-
-/** Returns the figures. Throws unless they have the first round's names, and all are finite. */
-function checked(figures: Figures, first: Figures | undefined): Figures {
-  const names = Object.keys(figures).sort().join(', ');
-  const wanted = Object.keys(first ?? figures)
-    .sort()
-    .join(', ');
-  if (names !== wanted) throw new Error(`it gave the figures ${names}, and ${wanted} in the first round`);
-  for (const [name, value] of Object.entries(figures))
-    if (!Number.isFinite(value)) throw new Error(`its figure "${name}" is ${value}`);
-  return figures;
-}
-
-/** Checks points and charts before anything is set up: the experiment may be a user's. */
-function check({ name, charts }: Experiment, points: readonly Point[]): void {
-  const bad = (why: string): DbError => contradiction(name, why);
-  if (points.length === 0) throw bad('it has no points');
-  const names = new Set<string>();
-  for (const point of points) {
-    if (names.has(pointName(point))) throw bad(`it has two points "${pointName(point)}"`);
-    names.add(pointName(point));
-  }
-  for (const { kind, title, series } of charts) {
-    const shown = points.filter((point) => series?.includes(point.series) ?? true);
-    if (kind === 'lines' && shown.some(({ x }) => typeof x !== 'number'))
-      throw bad(`chart "${title}" needs numbers as x`);
-  }
 }

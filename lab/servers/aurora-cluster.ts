@@ -15,7 +15,7 @@ import type {
   Reader,
   Settings,
   Stalls,
-} from '../../src/experiment.js';
+} from '../../src/experiment/index.js';
 import { signalTo } from '../../src/net/daemon/pid-file.js';
 import { ClusterDriver, PRIMARY } from './cluster-driver.js';
 import { diskBytes, SHARED_SETTINGS } from './postgres-instance.js';

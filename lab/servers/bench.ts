@@ -5,11 +5,11 @@
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { DbError } from '../../src/engine/errors.js';
 import { writePid } from '../../src/net/daemon/pid-file.js';
 import { AuroraCluster } from './aurora-cluster.js';
 import { BuildCluster, type BuildOptions } from './build-cluster.js';
-import { load, pgbench, type PgbenchTarget } from './pgbench.js';
+import type { PgbenchTarget } from '../workloads/pgbench.js';
+import { fillTables, runLoad } from '../workloads/workloads.js';
 import { PlainPostgres, type PlainOptions } from './plain-postgres.js';
 import { measurePolicy } from '../replay/measure-policy.js';
 import type { Policy } from '../replay/page-maker.js';
@@ -17,11 +17,12 @@ import type {
   Bench,
   ClusterOptions,
   Figures,
+  FillOptions,
   LoadOptions,
   LoadResult,
   Plan,
   Settings,
-} from '../../src/experiment.js';
+} from '../../src/experiment/index.js';
 
 /** Prefix of the benches' directories in the system's temporary directory; see leftovers.ts. */
 export const PREFIX = 'oa-lab-';
@@ -80,26 +81,12 @@ export class LabBench implements Bench {
     return this.keep(PlainPostgres.start(root, options, this.signal, this.say));
   }
 
-  async fill(server: PgbenchTarget, scale: number): Promise<void> {
-    await pgbench(server, ['-i', '-q', '-s', String(scale)], { signal: this.signal });
+  fill(server: PgbenchTarget, options: FillOptions): Promise<void> {
+    return fillTables(server, options, this);
   }
 
-  async load(server: PgbenchTarget, options: LoadOptions): Promise<LoadResult> {
-    const { clients, seconds = this.plan.seconds, kind, rate, script } = options;
-    const result = await load(server, {
-      clients,
-      seconds,
-      selectOnly: kind === 'read',
-      signal: this.signal,
-      ...(rate === undefined ? {} : { rate }),
-      ...(script === undefined ? {} : { script }),
-    });
-    if (result.failed > 0 || !(result.transactions > 0))
-      throw new DbError(
-        'LAB_LOAD',
-        `${result.failed} transactions of the load failed, and ${result.transactions} succeeded`,
-      );
-    return result;
+  load(server: PgbenchTarget, options: LoadOptions): Promise<LoadResult> {
+    return runLoad(server, options, this);
   }
 
   replay(policy: Policy): Promise<Figures> {

@@ -11,7 +11,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport, ComputeReport } from '../../src/cluster/status/status.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { DbError } from '../../src/engine/errors.js';
-import type { DaemonSettings, Settings } from '../../src/experiment.js';
+import type { DaemonSettings, Settings } from '../../src/experiment/index.js';
 import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
 import { processorMs, useOf } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';

@@ -17,7 +17,7 @@ import { postgresOf } from '../../src/compute/postgres/install.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 import { unlessAbsent } from '../../src/engine/absent-files.js';
 import { DbError, errorMessage } from '../../src/engine/errors.js';
-import type { Settings } from '../../src/experiment.js';
+import type { Settings } from '../../src/experiment/index.js';
 import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
 import { removePoolOf } from '../../src/storage/pool-files.js';
 import { Sessions } from './sessions.js';

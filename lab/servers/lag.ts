@@ -1,7 +1,7 @@
 /** The lag of a reader: the time from a commit's return on the primary until the reader shows its row. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../src/engine/errors.js';
-import type { Session } from '../../src/experiment.js';
+import type { Session } from '../../src/experiment/index.js';
 
 /** The resolution of the measurement. */
 const POLL_MS = 1;

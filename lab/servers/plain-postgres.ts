@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
-import type { Counters, PostgresOptions, Reader, Server, Settings } from '../../src/experiment.js';
+import type { Counters, PostgresOptions, Reader, Server, Settings } from '../../src/experiment/index.js';
 import type { Address } from './fault-net.js';
 import { diskBytes, newInstance, SHARED_SETTINGS, standbyOf, type Instance } from './postgres-instance.js';
 import { postgresMs } from './processor-time.js';

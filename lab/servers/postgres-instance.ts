@@ -8,7 +8,7 @@ import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { DbError } from '../../src/engine/errors.js';
 import { serverEnvironment } from '../../src/net/daemon/environment.js';
-import type { Settings } from '../../src/experiment.js';
+import type { Settings } from '../../src/experiment/index.js';
 
 const run = promisify(execFile);
 /** A standby may have a lot of WAL to replay before it answers. */

@@ -1,7 +1,7 @@
 /** Sessions with the laboratory's servers, which end with their server or after one statement. */
 import pg from 'pg';
-import type { Server } from '../../src/experiment.js';
-import type { PgbenchTarget } from './pgbench.js';
+import type { Server } from '../../src/experiment/index.js';
+import type { PgbenchTarget } from '../workloads/pgbench.js';
 
 export class Sessions {
   private readonly open = new Set<pg.Client>();

@@ -16,7 +16,7 @@ const FLOORS = [
   // psql is beside the daemons, so that none of them can import it.
   ['src/storage', 'src/compute', 'src/gateway', 'src/psql'],
   ['src/cluster'],
-  ['src/inspect', 'src/experiment.ts', 'src/api'],
+  ['src/inspect', 'src/experiment', 'src/api'],
   ['src/library', 'src/serve'],
   ['src/index.ts'],
   ['src/cli'],

@@ -8,7 +8,7 @@
 import { strict as assert } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
-import { load, pgbench, type PgbenchTarget } from '../../lab/servers/pgbench.js';
+import { load, pgbench, type PgbenchTarget } from '../../lab/workloads/pgbench.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { THOROUGH } from '../helpers/thorough.js';

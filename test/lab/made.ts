@@ -1,5 +1,5 @@
 /** Experiments that need no server, and results as a run would have them. */
-import type { Chart, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
+import type { Chart, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
 import type { Measured, Results } from '../../lab/results/results.js';
 
 export const PLAN: Plan = { quick: true, rounds: 3, seconds: 1 };

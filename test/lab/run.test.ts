@@ -4,7 +4,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { isDbError } from '../../src/engine/errors.js';
-import type { Bench, Experiment, Figures, Point } from '../../src/experiment.js';
+import type { Bench, Experiment, Figures, Point } from '../../src/experiment/index.js';
 import { runExperiment, type RunOptions } from '../../lab/run/run.js';
 import type { Measured } from '../../lab/results/results.js';
 import { CHART, experiment, PLAN } from './made.js';

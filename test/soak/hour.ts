@@ -12,7 +12,7 @@ import { restoreCluster } from '../../src/cluster/create/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
-import { pgbench, type PgbenchTarget } from '../../lab/servers/pgbench.js';
+import { pgbench, type PgbenchTarget } from '../../lab/workloads/pgbench.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';

@@ -6,11 +6,11 @@
  * part with kills), SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown.
  */
 import { numberSetting, onBench, print, say, table } from '../../lab/benchmarks/benchmark.js';
-import { load, pgbench } from '../../lab/servers/pgbench.js';
+import { load, pgbench } from '../../lab/workloads/pgbench.js';
 import { databaseBytes, sql } from '../../lab/servers/sessions.js';
 import { median } from '../../lab/statistics.js';
 import { inTurns } from '../../lab/turns.js';
-import type { Server } from '../../src/experiment.js';
+import type { Server } from '../../src/experiment/index.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 

@@ -1,14 +1,14 @@
 /** What the headline benchmark measures. docs/METHODS.md describes it. */
 import { freePort } from '../../../src/cluster/ports.js';
 import type { ClusterReport } from '../../../src/cluster/status/status.js';
-import type { Figures } from '../../../src/experiment.js';
+import type { Figures } from '../../../src/experiment/index.js';
 import type { LabBench } from '../../servers/bench.js';
 import { BuildCluster } from '../../servers/build-cluster.js';
-import type { PgbenchTarget } from '../../servers/pgbench.js';
+import type { PgbenchTarget } from '../../workloads/pgbench.js';
 import type { PlainPostgres } from '../../servers/plain-postgres.js';
 import { postgresMs, processorMs } from '../../servers/processor-time.js';
 import { Sessions, sql } from '../../servers/sessions.js';
-import { sysbench } from '../../servers/sysbench.js';
+import { sysbench } from '../../workloads/sysbench.js';
 import { timed } from '../benchmark.js';
 import { beginStep, IDLE_AFTER_WRITE_MS, pageSteps, type Contender, type PageStep } from '../page-steps.js';
 import type { Step, System } from '../runner.js';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { onPath } from '../../src/compute/postgres/machine.js';
 import { DbError } from '../../src/engine/errors.js';
-import type { LoadResult } from '../../src/experiment.js';
+import type { LoadResult } from '../../src/experiment/index.js';
 
 /** The server that gets the load. */
 export interface PgbenchTarget {

@@ -1,0 +1,89 @@
+/** The types of the servers that an experiment sets up. */
+import type { Session, Settings } from './basics.js';
+
+/** A server that answers clients on a unix socket. */
+export interface Server {
+  readonly host: string;
+  readonly port: number;
+  readonly user: string;
+  /** Opens a session, which is closed with the server at the latest. */
+  client(database?: string): Promise<Session>;
+  /** Runs a checkpoint, and waits until all background work has finished. */
+  settle(): Promise<void>;
+  counters(): Promise<Counters>;
+  /** Restarts the server with these PostgreSQL settings, in addition to those that it was created with. */
+  restart(settings: Settings): Promise<void>;
+  /** Adds a server that follows this one, and runs `query` on it as its first query. */
+  addReader(query: string): Promise<Reader>;
+  close(): Promise<void>;
+}
+
+/** An OpenAurora cluster. */
+export interface AuroraServer extends Server {
+  /** The cluster's directory, for commands and the functions of `src/cluster`. */
+  readonly root: string;
+  /** `compute`: the settings of its daemon, in place of the cluster's. */
+  addReader(query: string, options?: { readonly compute?: DaemonSettings }): Promise<Reader>;
+  /** Kills a storage node immediately, as a power cut would. */
+  killNode(id: string): Promise<void>;
+  startNode(id: string): Promise<void>;
+  /** Pauses one storage node after another briefly, while `work` runs. */
+  whileStalling<T>(stalls: Stalls, work: () => Promise<T>): Promise<T>;
+}
+
+/** How long a storage node is paused, and how often. */
+export interface Stalls {
+  readonly forMs: number;
+  readonly everyMs: number;
+}
+
+/** An OpenAurora replica, or a PostgreSQL standby. */
+export interface Reader {
+  client(database?: string): Promise<Session>;
+  /** Time from the call of `addReader` to the first answer. */
+  readonly createdMs: number;
+  /** Disk use of the reader by then. */
+  readonly createdBytes: number;
+  remove(): Promise<void>;
+}
+
+/** Counters that only grow; a measurement is the difference of two. */
+export interface Counters {
+  /** WAL that PostgreSQL wrote. */
+  readonly walBytes: number;
+  /** WAL that left the primary, summed over all receivers. */
+  readonly sentBytes: number;
+  /** CPU time of all processes of the server, its storage nodes and standbys included. */
+  readonly processorMs: number;
+}
+
+/** A part of a daemon's configuration: docs/REFERENCE.md lists the fields. */
+export type DaemonSettings = Readonly<Record<string, unknown>>;
+
+export interface ClusterOptions {
+  /** Default 3. */
+  readonly storageNodes?: number;
+  /** Spreads the pages, with this many copies of each. Default: every node holds every page. */
+  readonly copies?: number;
+  /** Default: a majority. */
+  readonly writeQuorum?: number;
+  /** Names of zones that the nodes are spread over, in turn. */
+  readonly zones?: readonly string[];
+  /** Settings of PostgreSQL. */
+  readonly settings?: Settings;
+  /** Settings of the storage nodes: the same for all, or by the node's id ("1", "2", ...). */
+  readonly storage?: DaemonSettings | ((nodeId: string) => DaemonSettings);
+  /** Settings of the computes' daemons. */
+  readonly compute?: DaemonSettings;
+}
+
+export interface PostgresOptions {
+  /** Streaming standbys; a commit waits for any one of them. Default: none. */
+  readonly standbys?: number;
+  readonly settings?: Settings;
+  /**
+   * Called before each start with the data directory. Returns environment variables for the server's
+   * processes.
+   */
+  readonly environment?: (dataDir: string) => Promise<Settings>;
+}
