@@ -8,13 +8,14 @@ import { init, use } from 'echarts/core';
 import { LabelLayout } from 'echarts/features';
 import { SVGRenderer } from 'echarts/renderers';
 import type { CustomSeriesOption, EChartsOption, LineSeriesOption } from 'echarts';
+import type { Chart } from '../../src/experiment/index.js';
 import { html } from './html.js';
 import { plainNumber, type Spread } from './spread.js';
 
 /** A chart with its data. */
 export interface Picture {
   readonly title: string;
-  readonly kind: 'lines' | 'bars';
+  readonly kind: Chart['kind'];
   /** Titles with their units. */
   readonly x: { readonly title: string; readonly isLog: boolean };
   readonly y: { readonly title: string; readonly isLog: boolean };

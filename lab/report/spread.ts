@@ -1,5 +1,5 @@
 /** Summaries of rounds: their median and their spread. */
-import type { Figures } from '../../src/experiment/index.js';
+import type { Round } from '../../src/experiment/index.js';
 import { median } from '../statistics.js';
 
 export interface Spread {
@@ -14,8 +14,8 @@ export function spreadOf(values: readonly number[]): Spread {
 }
 
 /** Null where the rounds do not have the figure. */
-export function spreadIn(rounds: readonly Figures[], figure: string): Spread | null {
-  const values = rounds.flatMap((round) => round[figure] ?? []);
+export function spreadIn(rounds: readonly Round[], figure: string): Spread | null {
+  const values = rounds.map((round) => round[figure]).filter((value) => typeof value === 'number');
   return values.length === 0 ? null : spreadOf(values);
 }
 

@@ -3,7 +3,7 @@ import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, errnoWords } from '../../src/engine/errors.js';
 import type { Setup } from '../servers/bench.js';
-import type { Axis, Chart, Experiment, Figures, Plan } from '../../src/experiment/index.js';
+import type { Axis, Chart, Experiment, Plan, Round } from '../../src/experiment/index.js';
 import type { Provenance } from './machine.js';
 
 /** A change that older releases would misread gets a new number. */
@@ -35,7 +35,7 @@ export interface MeasuredPoint {
   readonly x: number | string;
   /** The servers that were set up for it. Points that share them name them once, at the first. */
   readonly servers: readonly Setup[];
-  readonly rounds: readonly Figures[];
+  readonly rounds: readonly Round[];
 }
 
 /**

@@ -1,5 +1,5 @@
 /** The type of an experiment: a question, points that are measured in turn, and the charts that answer it. */
-import type { Figures, Plan } from './basics.js';
+import type { Distribution, Plan } from './basics.js';
 import type { Bench } from './bench.js';
 import type { Chart } from './chart.js';
 
@@ -41,5 +41,8 @@ export interface Trial {
   close?(): Promise<void>;
 }
 
-/** What one round of a point has measured. */
-export type Round = Figures;
+/** A value for each second of a measurement, from the first on. */
+export type Timeline = readonly number[];
+
+/** What one round of a point has measured, by name. Within an experiment, each name always has the same unit. */
+export type Round = Readonly<Record<string, number | Distribution | Timeline>>;

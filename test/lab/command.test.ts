@@ -82,7 +82,8 @@ describe('aurora lab', function () {
     const { experiments, machine } = JSON.parse(stdout) as Results;
     assert.equal(machine.folder, temporary);
     const [ours, plain] = experiments[0]!.points;
-    for (const { rounds } of [ours!, plain!]) assert.ok(rounds[0]!['tps']! > 1, JSON.stringify(rounds));
+    for (const { rounds } of [ours!, plain!])
+      assert.ok(Number(rounds[0]!['tps']) > 1, JSON.stringify(rounds));
     assert.deepEqual(ours!.servers, [
       { kind: 'cluster', storageNodes: 1, compute: { switches: { hedgedReads: false } } },
     ]);

@@ -118,7 +118,7 @@ describe('the package as a library', function () {
         Results,
         'experiments'
       >;
-      const figures = experiments[0]!.points.map(({ rounds }) => rounds[0]![figure]!);
+      const figures = experiments[0]!.points.map(({ rounds }) => Number(rounds[0]![figure]));
       assert.equal(figures.length, 2);
       assert.ok(figures.every((value) => value > 0));
       assert.notEqual(figures[0], figures[1]);
