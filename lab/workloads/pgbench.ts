@@ -11,9 +11,11 @@ export interface PgbenchTarget {
   readonly host: string;
   readonly port: number;
   readonly user: string;
+  /** Programs get it in their environment, since any user can read a command line. */
+  readonly password?: string;
 }
 
-export interface PgbenchResult extends LoadResult {
+export interface PgbenchResult extends Pick<LoadResult, 'tps' | 'latencyMs' | 'transactions'> {
   readonly failed: number;
 }
 
@@ -44,7 +46,11 @@ export async function pgbench(
       program,
       ['-h', target.host, '-p', String(target.port), '-U', target.user, ...args, 'postgres'],
       // A process group of its own: `signal` ends it, and not a ^C that the caller does not know of.
-      { stdio: ['pipe', 'pipe', 'pipe'], detached: true },
+      {
+        stdio: ['pipe', 'pipe', 'pipe'],
+        detached: true,
+        env: { ...process.env, ...(target.password !== undefined && { PGPASSWORD: target.password }) },
+      },
     );
     let out = '';
     let err = '';

@@ -1,22 +1,118 @@
-/** The types of the loads that an experiment runs. */
+/** The types of the loads that an experiment runs. docs/WORKLOADS.md is their manual. */
+import type { Distribution, Session } from './basics.js';
 
+/** One transaction of a user's own workload. The load fails if it throws. */
+export type TransactionFunction = (
+  session: Pick<Session, 'query'>,
+  context: {
+    /** The number of the client, from 0. */
+    readonly client: number;
+    /** Like `Math.random`, with a sequence for each client that the load's seed determines. */
+    readonly random: () => number;
+  },
+) => Promise<unknown>;
+
+export type Workload =
+  | `pgbench:${'tpcb-like' | 'simple-update' | 'select-only'}`
+  | `sysbench:oltp_${'read_write' | 'read_only' | 'write_only' | 'point_select'}`
+  | `sysbench:oltp_${'insert' | 'delete' | 'update_index' | 'update_non_index'}`
+  | `sysbench:select_random_${'points' | 'ranges'}`
+  | 'tpcc'
+  | TransactionFunction;
+
+/** Only one of `workload`, `kind` and `script` may be given. Without any, the load is `pgbench:tpcb-like`. */
 export interface LoadOptions {
   readonly clients: number;
   /** Default: the plan's. */
   readonly seconds?: number;
-  /** TPC-B (default), or its one query. */
+  readonly workload?: Workload;
+  /** Short for `pgbench:tpcb-like` and `pgbench:select-only`. */
   readonly kind?: 'write' | 'read';
-  /** Transactions per second. Default: as many as possible. */
-  readonly rate?: number;
-  /** The text of a pgbench script, instead of `kind`. */
+  /** The text of a pgbench script. */
   readonly script?: string;
+  /** Transactions per second; latency then counts from the scheduled start. Default: as many as possible. */
+  readonly rate?: number;
+  /** Default: a new one for each load. */
+  readonly seed?: number;
+  /** How long after its `seconds` an unfinished load fails. Default: 120. */
+  readonly graceSeconds?: number;
+  /** pgbench only: its threads. Default: 2. */
+  readonly threads?: number;
+  /** sysbench only: the distribution of the keys. Default: `uniform`. */
+  readonly keys?: 'uniform' | 'gaussian' | 'pareto' | 'special';
+  /** TPC-C only: clients wait for the keying and think times. Default: false. */
+  readonly thinkTimes?: boolean;
+  /** TPC-C only: checks the consistency conditions after the load. Default: true. */
+  readonly check?: boolean;
 }
 
-export interface LoadResult {
-  readonly tps: number;
-  readonly latencyMs: number;
+/** The latencies of some transactions. All are in milliseconds. */
+export interface Latencies {
   readonly transactions: number;
+  /** The mean. */
+  readonly latencyMs: number;
+  readonly p50: number;
+  readonly p95: number;
+  readonly p99: number;
+  /** Its values, and so the percentiles, are within 1 % or 1 µs of the measured ones. */
+  readonly histogram: Distribution;
 }
 
-/** The tables to create: pgbench's, with about 15 MB for each unit of this scale. */
-export type FillOptions = number;
+export interface LoadResult extends Latencies {
+  readonly tps: number;
+  /** The transactions that ended in each second since `startedAt`, zeros included. */
+  readonly perSecond: readonly number[];
+  /** When the clients began, as `Date.now()` on their machine. */
+  readonly startedAt: number;
+  /** The seed that was used. */
+  readonly seed: number;
+  /** Attempts that were repeated after a conflict with another transaction. */
+  readonly retries: number;
+  /** Present for the workload `tpcc`. */
+  readonly tpcc?: TpccResult;
+}
+
+export type TpccTransaction = 'newOrder' | 'payment' | 'orderStatus' | 'delivery' | 'stockLevel';
+
+/** Not audited, and not comparable with published TPC-C results. */
+export interface TpccResult {
+  readonly warehouses: number;
+  readonly reduced: boolean;
+  /** Includes the rollbacks, as the specification does. */
+  readonly newOrdersPerMinute: number;
+  /** New orders that were rolled back on purpose, for an unknown item. */
+  readonly rollbacks: number;
+  /** Districts in which a delivery found no order. */
+  readonly skippedDeliveries: number;
+  /** Has the types that ran at least once. */
+  readonly byType: Readonly<Partial<Record<TpccTransaction, Latencies>>>;
+}
+
+/** The tables to create, which replace any earlier ones of that workload. A number is pgbench's scale. */
+export type FillOptions =
+  | number
+  | {
+      readonly workload: 'pgbench';
+      /** About 15 MB for each unit. */
+      readonly scale: number;
+    }
+  | {
+      readonly workload: 'sysbench';
+      /** In each table; about 250 bytes each. */
+      readonly rows: number;
+      /** Default: 1. */
+      readonly tables?: number;
+      /** Default: 0. */
+      readonly seed?: number;
+    }
+  | {
+      readonly workload: 'tpcc';
+      /** About 100 MB each. */
+      readonly warehouses: number;
+      /** A tenth of the specification's items, customers and orders, for quick runs. Default: false. */
+      readonly reduced?: boolean;
+      /** Default: 0. */
+      readonly seed?: number;
+      /** Checks the consistency conditions after the fill. Default: true. */
+      readonly check?: boolean;
+    };
