@@ -5,12 +5,13 @@ import { labWatcher, measuredText } from '../../lab/run/text.js';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { DbError } from '../../src/engine/errors.js';
 import { removeLeftovers } from '../../lab/servers/leftovers.js';
+import { UserModules } from '../../lab/servers/user-modules.js';
 import { chosenExperiments } from '../../lab/experiments/all.js';
 import type { Plan } from '../../src/experiment/index.js';
 import { isInMemory } from '../../lab/results/machine.js';
 import type { Results } from '../../lab/results/results.js';
 import { REPORT } from '../../lab/report/report.js';
-import { runLab } from '../../lab/run/lab.js';
+import { runLab, THIS_MACHINE } from '../../lab/run/lab.js';
 
 const QUICK: Plan = { quick: true, rounds: 3, seconds: 2 };
 const LONG: Plan = { quick: false, rounds: 5, seconds: 10 };
@@ -58,6 +59,9 @@ The --out directory receives report.html with the charts, each chart as a file, 
     const usual = flags.quick ? QUICK : LONG;
     const plan = { ...usual, rounds: flags.rounds ?? usual.rounds, seconds: flags.seconds ?? usual.seconds };
     const experiments = chosenExperiments(args.name);
+    // A name that is neither that of an experiment nor stands for several is a file.
+    const isFile = experiments.length === 1 && experiments[0]!.name !== args.name;
+    const modules = new UserModules(isFile ? args.name : undefined);
     const out = path.resolve(flags.out ?? `lab-${new Date().toISOString().slice(0, 19).replaceAll(':', '')}`);
     const interrupt = new Interrupt();
     const watcher = labWatcher((line) => this.printNotice(line));
@@ -70,6 +74,8 @@ The --out directory receives report.html with the charts, each chart as a file, 
       const { signal } = interrupt;
       const results = await runLab({
         experiments,
+        modules,
+        site: THIS_MACHINE,
         plan,
         out,
         openaurora: this.config.version,

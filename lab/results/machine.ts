@@ -2,7 +2,10 @@
 import { closeSync, fsyncSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { findPostgres, type PgInstall } from '../../src/compute/postgres/install.js';
 import { readIfThere } from '../../src/engine/absent-files.js';
+import { isDbError } from '../../src/engine/errors.js';
+import { TMPFS } from '../servers/postgres-instance.js';
 import { median } from '../statistics.js';
 
 export interface Machine {
@@ -22,8 +25,6 @@ export interface Machine {
 
 const SYNCS = 21;
 const BLOCK = 8192;
-/** The type in statfs(2) of a file system in memory, whose syncs cost nothing. */
-const TMPFS = 0x01021994;
 
 export function machine(directory = os.tmpdir()): Machine {
   const processors = os.cpus();
@@ -75,7 +76,40 @@ function syncMs(directory: string): number {
   }
 }
 
+/** The PostgreSQL that servers would use here; null if there is none. Throws what else findPostgres throws. */
+export async function installedPostgres(): Promise<PgInstall | null> {
+  return findPostgres({ mayFetch: false }).catch((err: unknown) => {
+    if (isDbError(err, 'CLUSTER_NO_POSTGRES')) return null;
+    throw err;
+  });
+}
+
 /** Where the results of a run come from. */
 export interface Provenance {
+  /** With `hosts`, that of the primary. */
   readonly machine: Machine;
+  /** Only for a run on several hosts. */
+  readonly hosts?: readonly Host[];
+  /** The version of PostgreSQL, such as "18.4". Absent if none is installed, and from older releases. */
+  readonly postgres?: string;
+  /**
+   * The text of a user's experiment, of its policies, and of the modules that they import by a relative path. Each
+   * is named by its path from the experiment's directory.
+   */
+  readonly sources?: Readonly<Record<string, string>>;
+}
+
+export type HostRole = 'compute' | 'storage' | 'clients';
+
+/** One of the hosts of `aurora lab run --hosts`. */
+export interface Host {
+  readonly name: string;
+  readonly roles: readonly HostRole[];
+  /** Its address in the experiment's network. */
+  readonly address: string;
+  readonly machine: Machine;
+  /** The version of its PostgreSQL. A storage host need not have one. */
+  readonly postgres?: string;
+  /** Median time of a round trip over TCP to each other host, by that host's name. */
+  readonly roundTripMs: Readonly<Record<string, number>>;
 }

@@ -7,12 +7,29 @@ import { jsonText } from '../../src/engine/printable.js';
 import { replaceFile } from '../../src/engine/replace-file.js';
 import type { Experiment, Plan } from '../../src/experiment/index.js';
 import { chartFiles, runFiles } from '../report/report.js';
-import { machine } from '../results/machine.js';
+import { installedPostgres, machine, type Provenance } from '../results/machine.js';
 import { FORMAT, RESULTS, type Measured, type Results } from '../results/results.js';
-import { runExperiment, type Watcher } from './run.js';
+import type { UserModules } from '../servers/user-modules.js';
+import { runExperiment, type RunOptions, type Watcher } from './run.js';
+
+/** Where experiments run. */
+export interface Site {
+  describe(): Promise<Omit<Provenance, 'sources'>>;
+  run(experiment: Experiment, options: RunOptions): Promise<Measured>;
+}
+
+export const THIS_MACHINE: Site = {
+  async describe() {
+    const install = await installedPostgres();
+    return { machine: machine(), ...(install && { postgres: install.version }) };
+  },
+  run: runExperiment,
+};
 
 export interface LabOptions {
   readonly experiments: readonly Experiment[];
+  readonly modules: UserModules;
+  readonly site: Site;
   readonly plan: Plan;
   /** A directory that is empty or missing. */
   readonly out: string;
@@ -27,20 +44,21 @@ export interface LabOptions {
  * signal's reason.
  */
 export async function runLab(options: LabOptions): Promise<Results> {
-  const { experiments, plan, out, openaurora } = options;
+  const { experiments, modules, site, plan, out, openaurora } = options;
   const isNew = await makeEmpty(out);
-  let results: Results = {
-    format: FORMAT,
-    openaurora,
-    begunAt: new Date().toISOString(),
-    machine: machine(),
-    plan,
-    experiments: [],
-    failed: [],
-  };
   try {
+    let results: Results = {
+      format: FORMAT,
+      openaurora,
+      begunAt: new Date().toISOString(),
+      ...(await site.describe()),
+      plan,
+      experiments: [],
+      failed: [],
+    };
     for (const experiment of experiments) {
       results = await runOne(experiment, results, options);
+      if (Object.keys(modules.sources).length > 0) results = { ...results, sources: modules.sources };
       await replaceFile(path.join(out, RESULTS), `${jsonText(results, 2)}\n`);
       for (const [file, text] of runFiles(results)) await replaceFile(path.join(out, file), text);
     }
@@ -56,13 +74,14 @@ export async function runLab(options: LabOptions): Promise<Results> {
 async function runOne(
   experiment: Experiment,
   results: Results,
-  { experiments, plan, out, signal, watcher }: LabOptions,
+  { experiments, modules, site, plan, out, signal, watcher }: LabOptions,
 ): Promise<Results> {
   watcher.begins(experiment);
   const { name } = experiment;
   let measured: Measured;
   try {
-    measured = await runExperiment(experiment, {
+    measured = await site.run(experiment, {
+      modules,
       plan,
       signal,
       watcher,

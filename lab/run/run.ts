@@ -1,6 +1,7 @@
 /** Runs an experiment: sets its points up, measures them in turn, and leaves nothing behind. */
-import { DbError, errorMessage } from '../../src/engine/errors.js';
-import { LabBench, type Setup } from '../servers/bench.js';
+import { DbError, errorMessage, isDbError } from '../../src/engine/errors.js';
+import { LabBench, type BaseBench, type Setup } from '../servers/bench.js';
+import { UserModules } from '../servers/user-modules.js';
 import type { Experiment, Plan, Point, Round, Trial } from '../../src/experiment/index.js';
 import type { Measured, MeasuredPoint } from '../results/results.js';
 import { inTurns } from '../turns.js';
@@ -18,6 +19,9 @@ export interface RunOptions {
   readonly watcher: Watcher;
   /** Where the logs of its servers go when it fails. */
   readonly logsTo: string;
+  /** Makes the bench of a group of points. Default: one on this machine. */
+  readonly newBench?: () => BaseBench;
+  readonly modules?: UserModules;
 }
 
 interface Running {
@@ -67,10 +71,10 @@ export async function runExperiment(experiment: Experiment, options: RunOptions)
 async function runGroup(
   name: string,
   group: readonly Point[],
-  { plan, signal, watcher, logsTo }: RunOptions,
+  { plan, signal, watcher, logsTo, newBench, modules = new UserModules() }: RunOptions,
   step: (what: string, done: number) => void,
 ): Promise<Running[]> {
-  const bench = await LabBench.open(plan, signal, watcher.say);
+  const bench = newBench?.() ?? new LabBench(plan, signal, watcher.say, { findModule: modules.find });
   const running: Running[] = [];
   let at = '';
   let failure: { readonly cause: unknown } | null = null;
@@ -80,6 +84,7 @@ async function runGroup(
       step(`setting up ${at}`, 0);
       const trial = await point.prepare(bench);
       running.push({ point, trial, servers: bench.takeSetups(), rounds: [] });
+      await bench.inspect();
     }
     let done = 0;
     await inTurns(running, plan.rounds, async (one, round) => {
@@ -87,6 +92,7 @@ async function runGroup(
       at = pointName(one.point);
       step(`round ${round + 1}, ${at}`, done++);
       one.rounds.push(checkedRound(await one.trial.measure(round), one.rounds[0]));
+      await bench.inspect();
     });
   } catch (cause) {
     failure = { cause };
@@ -94,13 +100,23 @@ async function runGroup(
   const ends = await Promise.allSettled(running.map(async ({ trial }) => trial.close?.()));
   const end = ends.find((one) => one.status === 'rejected');
   failure ??= end ? { cause: end.reason } : null;
-  const logs = failure === null || signal.aborted ? 0 : await bench.saveLogs(logsTo);
+  let logs = 0;
+  if (failure !== null && !signal.aborted)
+    await bench.saveLogs(logsTo).then(
+      (count) => (logs = count),
+      (err: unknown) => watcher.say(`the logs could not be saved: ${errorMessage(err)}`),
+    );
   await bench.close().catch((cause: unknown) => (failure ??= { cause }));
   if (failure === null) return running;
   signal.throwIfAborted();
-  throw new DbError('LAB_FAILED', `experiment ${name} failed at "${at}": ${errorMessage(failure.cause)}`, {
+  const { cause } = failure;
+  const code = (['LAB_SETTINGS', 'LAB_HOST'] as const).find((one) => isDbError(cause, one)) ?? 'LAB_FAILED';
+  const hints = [isDbError(cause) && cause.hint, logs > 0 && `The logs of its servers are in ${logsTo}`];
+  const hint = hints.filter(Boolean).join('\n');
+  const message = `experiment ${name} failed at "${at}": ${errorMessage(cause)}`;
+  throw new DbError(code, message, {
     reaction: 'usage',
-    cause: failure.cause,
-    ...(logs > 0 && { hint: `The logs of its servers are in ${logsTo}` }),
+    cause,
+    ...(hint !== '' && { hint }),
   });
 }

@@ -1,62 +1,113 @@
 /** An OpenAurora cluster as a server of the laboratory. */
-import { existsSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { controlRequest } from '../../src/cluster/daemons/control-client.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
-import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { storagePid } from '../../src/cluster/directory/running.js';
+import { existsSync, realpathSync, rmSync } from 'node:fs';
+import type { CreateOptions } from '../../src/cluster/create/create.js';
+import { computeStatus } from '../../src/cluster/daemons/control-client.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { toolAccess } from '../../src/cluster/tls/access.js';
+import { controlSocketPath } from '../../src/compute/control/status.js';
+import { computeDirs } from '../../src/compute/dirs.js';
+import { keptFileOf } from '../../src/compute/warm/kept-cache.js';
+import { DbError } from '../../src/engine/errors.js';
 import type {
   AuroraServer,
-  ClusterOptions,
   Counters,
   DaemonSettings,
+  Metrics,
   Reader,
+  RestartOptions,
   Settings,
   Stalls,
 } from '../../src/experiment/index.js';
-import { signalTo } from '../../src/net/daemon/pid-file.js';
 import { ClusterDriver, PRIMARY } from './cluster-driver.js';
-import { diskBytes, SHARED_SETTINGS } from './postgres-instance.js';
-import { postgresMs, processorMs } from './processor-time.js';
-import { sql } from './sessions.js';
+import type { ClusterPlan } from './cluster-plan.js';
+import { withDaemonSettings } from './daemon-settings.js';
+import { HostComputes } from './host-computes.js';
+import {
+  Inspector,
+  postgresSettings,
+  type Applied,
+  type Inspected,
+  type ServerContext,
+} from './inspector.js';
+import { metricsPageOf, parseMetrics } from './metrics.js';
+import { DAEMON_MS, NodeProcess, stall, type Methods } from './node-process.js';
+import {
+  checkComputePostgres,
+  checkNames,
+  checkNode,
+  checkRestart,
+  checkStalls,
+  rethrowStart,
+} from './options.js';
+import { SHARED_SETTINGS } from './postgres-instance.js';
+import { sql, type AddedReader } from './sessions.js';
 import { untilIdle, until } from './waiting.js';
 
-const TIMEOUT_MS = 120_000;
 /** How long storage nodes may take to apply a bulk load. */
 const SETTLE_MS = 900_000;
 const STATUS_TIMEOUT_MS = 5000;
 
-export class AuroraCluster extends ClusterDriver implements AuroraServer {
+export interface ClusterContext extends ServerContext {
+  /** Checks and completes the settings that a reader has of its own. */
+  readerPlan(compute: DaemonSettings): Promise<DaemonSettings>;
+}
+
+export interface ReaderOptions {
+  /** The replica takes over when the primary fails. */
+  readonly failover?: boolean;
+  readonly compute?: DaemonSettings;
+}
+
+export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspected {
+  protected readonly processes = new Map<string, Methods<NodeProcess>>();
+  /** The first is this host, which has the primary. Readers go to the others in turn, if there are any. */
+  protected readonly hosts: Methods<HostComputes>[] = [new HostComputes(this)];
+  private readonly readers = new Map<string, { host: Methods<HostComputes>; compute: DaemonSettings }>();
+  private readonly killed = new Set<string>();
+  private readonly inspector: Inspector;
+  /** The settings of PostgreSQL that the primary was last started with. */
+  private asked: Settings = {};
   private made = 0;
 
-  private constructor(
+  constructor(
     readonly root: string,
-    private options: ClusterOptions,
-    private readonly signal: AbortSignal,
-    private readonly say: (text: string) => void,
+    protected plan: ClusterPlan,
+    private readonly context: ClusterContext,
   ) {
-    super(root, TIMEOUT_MS);
+    super(root, DAEMON_MS);
+    this.inspector = new Inspector(context, {
+      applied: () => this.applied(),
+      policyErrors: () => this.policyErrors(),
+    });
   }
 
-  /** Creates a cluster in the new directory `root`, and starts it. */
-  static async start(
-    root: string,
-    options: ClusterOptions,
-    signal: AbortSignal,
-    say: (text: string) => void,
-  ): Promise<AuroraCluster> {
-    const server = new AuroraCluster(root, options, signal, say);
+  /** Creates the cluster in the new directory `root`, and starts it. */
+  async start(): Promise<this> {
+    const { copies, writeQuorum, zones, nodes } = this.plan;
+    const { signal } = this.context;
     try {
-      await server.create();
-      await server.startNodes();
-      await server.compute(() =>
-        server.manager.start({ timeoutMs: TIMEOUT_MS, settings: server.settings({}), signal }),
-      );
-      return server;
+      await this.create({
+        port: await freePort(),
+        storageNodes: Object.keys(nodes).length,
+        copies,
+        writeQuorum,
+        zones,
+        computeName: PRIMARY,
+        laboratory: true,
+        authLocal: 'trust',
+        // Only through the socket, which is in a private directory.
+        authHost: 'reject',
+        password: null,
+        initdbArgs: ['-E', 'UTF8', '--locale', 'C'],
+        signal,
+      });
+      this.poll();
+      await this.startNodes();
+      await this.startWith({}, (settings) => this.manager.start({ timeoutMs: DAEMON_MS, settings, signal }));
+      return this;
     } catch (err) {
-      await server.close();
+      await this.close();
       throw err;
     }
   }
@@ -77,34 +128,56 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer {
   /** Waits for the background work, as `settle` does, but without a checkpoint. */
   async rest(): Promise<void> {
     await this.caughtUp();
-    await untilIdle(() => this.processorMs(), this.signal, this.say);
+    await untilIdle(() => this.processorMs(), this.context.signal, this.context.say);
   }
 
-  /** Waits until every storage node has applied all committed WAL. Returns the commit LSN. */
+  /** Waits until every storage node that was not killed has applied all committed WAL. Returns the commit LSN. */
   caughtUp(): Promise<string> {
     return until(
       async () => {
         const { storage, volume } = await this.status();
-        return storage.every((node) => node.applied === volume.commitLsn) && volume.commitLsn;
+        const isBehind = storage.some(
+          ({ id, applied }) => !this.killed.has(id) && applied !== volume.commitLsn,
+        );
+        return !isBehind && volume.commitLsn;
       },
-      { failure: 'storage nodes are behind', timeoutMs: SETTLE_MS, signal: this.signal },
+      { failure: 'storage nodes are behind', timeoutMs: SETTLE_MS, signal: this.context.signal },
     );
   }
 
   async counters(): Promise<Counters> {
-    const socket = controlSocketPath(this.host, PRIMARY);
-    const { walBytes, sentBytes } = await controlRequest<ComputeStatus>(
-      socket,
-      'GET',
-      '/status',
-      STATUS_TIMEOUT_MS,
-    );
-    return { walBytes, sentBytes, processorMs: this.processorMs() };
+    const { walBytes, sentBytes } = await computeStatus(this, PRIMARY, STATUS_TIMEOUT_MS);
+    return { walBytes, sentBytes, processorMs: await this.processorMs() };
   }
 
-  async restart(settings: Settings): Promise<void> {
+  async metrics(): Promise<Metrics> {
+    const { volumeId, tls } = this.withManifest(({ volume }) => toolAccess(this.layout, volume));
+    const nodes = this.storageNodes.filter(({ id }) => !this.killed.has(id));
+    const [compute, ...pages] = await Promise.all([
+      metricsPageOf('the compute', { socketPath: controlSocketPath(this.socketDir, PRIMARY) }),
+      ...nodes.map(({ id, host, port }) =>
+        metricsPageOf(`storage node ${id}`, { host, port, ...tls?.context }),
+      ),
+    ]);
+    return {
+      compute: parseMetrics(compute),
+      nodes: Object.fromEntries(
+        nodes.map(({ id }, i) => [id, parseMetrics(pages[i]!, { node: id, volume: volumeId })]),
+      ),
+    };
+  }
+
+  async restart(settings: Settings = {}, options: RestartOptions = {}): Promise<void> {
+    checkRestart(settings, options);
+    checkComputePostgres(settings);
     await this.stopPrimary();
-    await this.startPrimary(settings);
+    await this.startPrimary(settings, options);
+    if (options.cache !== 'warm') return;
+    const { cache } = await computeStatus(this, PRIMARY, STATUS_TIMEOUT_MS);
+    if (cache?.start !== 'warm')
+      throw new DbError('LAB_NOT_SETTLED', `a restart that should be warm was cold (${cache?.coldReason})`, {
+        hint: 'A warm restart needs the setting "keepCache", and room on the disk for the cache.',
+      });
   }
 
   /**
@@ -112,61 +185,77 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer {
    * `erase` it starts on an empty disk.
    */
   async reconfigure(compute: DaemonSettings, { erase = false } = {}): Promise<void> {
-    this.options = { ...this.options, compute };
     await this.stopPrimary();
+    this.plan = { ...this.plan, compute };
     if (erase) await this.eraseCompute();
     await this.startPrimary();
   }
 
-  override async startPrimary(settings: Settings = {}): Promise<void> {
-    this.signal.throwIfAborted();
-    await this.compute(() => super.startPrimary(this.settings(settings)));
+  override async stopPrimary(): Promise<void> {
+    await this.inspector.stopping();
+    await super.stopPrimary();
   }
 
-  /** With `failover` the replica takes over when the primary fails. */
-  async addReader(
-    query: string,
-    { failover = false, compute = this.options.compute } = {},
-  ): Promise<Reader & { name: string }> {
-    this.signal.throwIfAborted();
-    const { host, user } = this;
-    const name = `r${++this.made}`;
-    const begun = performance.now();
-    const { port } = await withDaemonSettings('compute', compute, () =>
-      this.manager.computes.addReplica(name, {
-        timeoutMs: TIMEOUT_MS,
-        failover,
-        settings: this.settings({}),
-      }),
-    );
-    const at = { host, port, user };
-    const first = await this.sessions.connect(at);
-    await first.query(query);
-    const createdMs = performance.now() - begun;
-    const { dir } = this.withManifest(({ computes }) => computes.find((one) => one.name === name)!);
-    await first.end();
+  override async startPrimary(settings: Settings = {}, options: RestartOptions = {}): Promise<void> {
+    this.context.signal.throwIfAborted();
+    const { cache = this.plan.compute['keepCache'] === true ? 'warm' : 'cold' } = options;
+    const { current } = computeDirs(this.computeDir, this.socketDir, PRIMARY);
+    // Without its description the cache is not adopted. Turning keepCache off would also spoil the next restart.
+    if (cache === 'cold' && existsSync(current)) rmSync(keptFileOf(realpathSync(current)), { force: true });
+    await this.startWith(settings, (all) => super.startPrimary(all));
+  }
+
+  async addReader(query: string, options: ReaderOptions = {}): Promise<Reader & { name: string }> {
+    const { name, host, port, createdMs, createdBytes } = await this.startReader(query, options);
     return {
       name,
       createdMs,
-      createdBytes: await diskBytes(dir),
-      client: (database) => this.sessions.connect(at, database),
-      remove: () => this.manager.computes.removeReplica(name, { mode: 'immediate', timeoutMs: TIMEOUT_MS }),
+      createdBytes,
+      client: (database) => this.sessions.connect({ host, port, user: this.user }, database),
+      remove: () => this.removeReader(name),
     };
   }
 
-  killNode(id: string): Promise<void> {
-    return this.killStorage(id);
+  async startReader(query: string, options: ReaderOptions): Promise<AddedReader> {
+    this.context.signal.throwIfAborted();
+    checkNames('addReader()', options, ['compute', 'failover']);
+    const { failover = false } = options;
+    const compute = options.compute ? await this.context.readerPlan(options.compute) : this.plan.compute;
+    const host = this.hosts[1 + (this.made % (this.hosts.length - 1))] ?? this.hosts[0]!;
+    const name = `r${++this.made}`;
+    const added = await host.addReplica(name, query, { failover, compute, settings: this.settings({}) });
+    this.readers.set(name, { host, compute });
+    if (options.compute) this.inspector.started();
+    return added;
+  }
+
+  async removeReader(name: string): Promise<void> {
+    await this.inspector.look();
+    const { host } = this.readers.get(name) ?? { host: this.hosts[0]! };
+    this.readers.delete(name);
+    await host.removeReplica(name);
+  }
+
+  async killNode(id: string): Promise<void> {
+    const node = this.node(id);
+    await this.inspector.look();
+    this.killed.add(id);
+    await node.kill();
   }
 
   async startNode(id: string): Promise<void> {
-    this.signal.throwIfAborted();
-    const { storage = {} } = this.options;
-    const settings: DaemonSettings = typeof storage === 'function' ? storage(id) : storage;
-    await withDaemonSettings('storage', settings, () => this.startStorage(id));
+    this.context.signal.throwIfAborted();
+    await this.node(id).start(this.plan.nodes[id]!);
+    this.killed.delete(id);
   }
 
-  whileStalling<T>(stalls: Stalls, work: () => Promise<T>): Promise<T> {
-    return whileStalling(this.root, stalls, work);
+  async whileStalling<T>(stalls: Stalls, work: () => Promise<T>): Promise<T> {
+    const end = this.beginStalls(stalls);
+    try {
+      return await work();
+    } finally {
+      await end();
+    }
   }
 
   /** The storage nodes, with a pid where they run. */
@@ -174,125 +263,94 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer {
     return this.storageNodes.map(({ id, host, port }) => ({ id, host, port, pid: this.storagePid(id) }));
   }
 
-  private async create(): Promise<void> {
-    const { storageNodes = 3, copies, writeQuorum, zones } = this.options;
-    await this.manager.create({
-      port: await freePort(),
-      storageNodes,
-      copies,
-      writeQuorum,
-      zones,
-      computeName: PRIMARY,
-      laboratory: true,
-      authLocal: 'trust',
-      // Only through the socket, which is in a private directory.
-      authHost: 'reject',
-      password: null,
-      initdbArgs: ['-E', 'UTF8', '--locale', 'C'],
-      signal: this.signal,
-    });
-    this.poll();
+  inspect(): Promise<readonly Applied[]> {
+    return this.inspector.inspect();
+  }
+
+  override async close(): Promise<void> {
+    await this.inspector.stopping();
+    await super.close();
+  }
+
+  /** Creates the cluster, and fills `processes`. */
+  protected async create(options: Omit<CreateOptions, 'root'>): Promise<void> {
+    await this.manager.create(options);
+    for (const { id } of this.storageNodes)
+      this.processes.set(id, new NodeProcess(this.layout.run, id, () => this.startStorage(id)));
   }
 
   /** Starts the nodes one by one if they have settings of their own; otherwise the cluster's start does. */
-  private async startNodes(): Promise<void> {
-    if (this.options.storage === undefined) return;
-    for (const { id } of this.nodes()) await this.startNode(id);
+  protected async startNodes(): Promise<void> {
+    if (Object.values(this.plan.nodes).every((settings) => Object.keys(settings).length === 0)) return;
+    for (const id of this.processes.keys()) await this.startNode(id);
   }
 
-  private compute<T>(start: () => Promise<T>): Promise<T> {
-    return withDaemonSettings('compute', this.options.compute, start);
+  protected beginStalls(stalls: Stalls): () => Promise<void> {
+    checkStalls(stalls);
+    const running = [...this.processes].flatMap(([id, node]) => (this.killed.has(id) ? [] : node));
+    return stall(running, stalls);
   }
 
-  private settings(more: Settings): Record<string, string> {
-    return { ...SHARED_SETTINGS, ...this.options.settings, ...more };
+  private node(id: string): Methods<NodeProcess> {
+    checkNode(id, [...this.processes.keys()]);
+    return this.processes.get(id)!;
   }
 
-  private processorMs(): number {
-    let sum = 0;
-    for (const { pid } of this.nodes()) sum += processorMs(pid);
-    for (const { name, dir } of this.withManifest(({ computes }) => computes)) {
-      const { senders, others } = postgresMs(this.postgresPid(dir));
-      sum += processorMs(this.computePid(name)) + senders + others;
-    }
-    return sum;
+  private async startWith(more: Settings, start: (settings: Settings) => Promise<unknown>): Promise<void> {
+    this.asked = this.settings(more);
+    // Any run of an experiment may be followed by a warm restart.
+    const compute = { ...(this.context.isInspected && { keepCache: true }), ...this.plan.compute };
+    await withDaemonSettings('compute', compute, () => start(this.asked)).catch(rethrowStart);
+    this.inspector.started();
   }
-}
 
-// Settings of daemons that the laboratory starts, beyond those that a cluster's commands can give.
+  private settings(more: Settings): Settings {
+    return { ...SHARED_SETTINGS, ...this.plan.settings, ...more };
+  }
 
-const VARIABLES = { storage: 'AURORA_STORAGE_SETTINGS', compute: 'AURORA_COMPUTE_SETTINGS' } as const;
+  private async processorMs(): Promise<number> {
+    const times = await Promise.all(
+      [...this.processes.values(), ...this.hosts].map((one) => one.processorMs()),
+    );
+    return times.reduce((sum, ms) => sum + ms, 0);
+  }
 
-/** The queue of starts: the process has one environment, so only one start at a time may change it. */
-let turn: Promise<unknown> = Promise.resolve();
-
-/** Runs `start` with these settings for daemons of the kind that it starts; one at a time. */
-function withDaemonSettings<T>(
-  kind: keyof typeof VARIABLES,
-  settings: DaemonSettings | undefined,
-  start: () => Promise<T>,
-): Promise<T> {
-  const mine = turn.then(async () => {
-    // A node that dies must fail the experiment, not come back and spoil its figures. And experiments
-    // restart a compute in order to empty its cache.
-    const wanted = {
-      ...(settings && { [VARIABLES[kind]]: JSON.stringify(settings) }),
-      AURORA_RESTART: 'off',
-      AURORA_WARM_START: 'off',
+  private async applied(): Promise<Applied> {
+    const nodes: Record<string, DaemonSettings> = {};
+    const readers: Record<string, DaemonSettings> = {};
+    const add = (to: typeof nodes, name: string, settings: DaemonSettings | null): void => {
+      if (settings) to[name] = settings;
     };
-    const before = { ...process.env };
-    Object.assign(process.env, wanted);
-    try {
-      return await start();
-    } finally {
-      for (const name of Object.keys(wanted))
-        if (name in before) process.env[name] = before[name];
-        else delete process.env[name];
-    }
-  });
-  turn = mine.catch(() => undefined); // the caller gets the error from `mine`
-  return mine;
-}
-
-// Stalls: storage nodes stop now and then, as if the system or a neighbour held them up.
-
-/** Stops one node after the other while `work` runs. All nodes continue when it has ended. */
-async function whileStalling<T>(root: string, stalls: Stalls, work: () => Promise<T>): Promise<T> {
-  const over = new AbortController();
-  const stalling = stall(storagePids(root), stalls, over.signal);
-  try {
-    return await work();
-  } finally {
-    over.abort();
-    await stalling;
+    for (const [id, node] of this.processes) add(nodes, id, await node.settings());
+    for (const [name, { host, compute }] of this.readers)
+      if (compute !== this.plan.compute) add(readers, name, await host.settings(name));
+    const postgres = await postgresSettings(this, this.asked);
+    const compute = await this.hosts[0]!.settings(PRIMARY);
+    return {
+      postgres,
+      ...(compute && { compute }),
+      nodes,
+      ...(Object.keys(readers).length > 0 && { readers }),
+    };
   }
-}
 
-/** Continues the nodes that a killed run left stopped: a stopped process handles no other signal. */
-export function continueNodes(root: string): void {
-  if (existsSync(clusterLayout(root).manifest)) for (const pid of storagePids(root)) signalTo(pid, 'SIGCONT');
-}
-
-async function stall(
-  pids: readonly number[],
-  { forMs, everyMs }: Stalls,
-  signal: AbortSignal,
-): Promise<void> {
-  const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => undefined);
-  for (let i = 0; !signal.aborted; i++) {
-    const pid = pids[i % pids.length]!;
-    signalTo(pid, 'SIGSTOP');
-    try {
-      await pause(forMs);
-    } finally {
-      signalTo(pid, 'SIGCONT');
-    }
-    await pause(everyMs - forMs);
+  /** Asks the daemons that have a policy of the user's. */
+  private async policyErrors(): Promise<string[]> {
+    const hasPolicy = ({ policies, switches }: DaemonSettings): boolean =>
+      Boolean(policies ?? (switches as DaemonSettings | undefined)?.['replayPolicy']);
+    const errors: string[] = [];
+    const primary = { host: this.hosts[0]!, compute: this.plan.compute };
+    for (const [name, { host, compute }] of [[PRIMARY, primary] as const, ...this.readers])
+      if (hasPolicy(compute)) errors.push(...(await host.policyErrors(name)));
+    const answers = await withNodes(this.root, 'lab', (nodes) =>
+      nodes.askAllSettled(
+        (client) => client.status(DAEMON_MS),
+        ({ id }) => !this.killed.has(id) && hasPolicy(this.plan.nodes[id]!),
+      ),
+    );
+    for (const { id, value, problem } of answers)
+      for (const text of value ? ((value as { policyErrors?: string[] }).policyErrors ?? []) : [problem])
+        errors.push(`storage node ${id}: ${text}`);
+    return errors;
   }
-}
-
-function storagePids(root: string): number[] {
-  return Cluster.use(root, ({ layout, manifest }) =>
-    manifest.storageNodes.flatMap(({ id }) => storagePid(layout, id) ?? []),
-  );
 }

@@ -2,18 +2,24 @@
  * The bench provides experiments and benchmarks with servers, loads and directories, and removes them when it
  * is closed.
  */
-import { promises as fs } from 'node:fs';
+import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { writePid } from '../../src/net/daemon/pid-file.js';
-import { AuroraCluster } from './aurora-cluster.js';
+import { AuroraCluster, type ClusterContext } from './aurora-cluster.js';
 import { BuildCluster, type BuildOptions } from './build-cluster.js';
+import { clusterPlan, daemonPlan, type ClusterPlan } from './cluster-plan.js';
+import type { Applied, Inspected } from './inspector.js';
+import { logsBelow } from './logs.js';
+import { checkPostgresOptions, nodeIds } from './options.js';
+import { UserModules, type ModuleFinder } from './user-modules.js';
 import type { PgbenchTarget } from '../workloads/pgbench.js';
 import { fillTables, runLoad } from '../workloads/workloads.js';
 import { PlainPostgres, type PlainOptions } from './plain-postgres.js';
 import { measurePolicy } from '../replay/measure-policy.js';
 import type { Policy } from '../replay/page-maker.js';
 import type {
+  AuroraServer,
   Bench,
   ClusterOptions,
   Figures,
@@ -21,6 +27,8 @@ import type {
   LoadOptions,
   LoadResult,
   Plan,
+  PostgresOptions,
+  Server,
   Settings,
 } from '../../src/experiment/index.js';
 
@@ -30,56 +38,48 @@ export const PREFIX = 'oa-lab-';
 export const OWNER = 'owner.pid';
 
 /** A server's options, as results.json records them. */
-export type Setup = Readonly<Record<string, unknown>> & { readonly kind: 'cluster' | 'postgres' };
+export type Setup = Readonly<Record<string, unknown>> & {
+  readonly kind: 'cluster' | 'postgres';
+  /** Each set of settings that it really ran with, in the order of first use. Absent from older releases. */
+  readonly applied?: readonly Applied[];
+};
 
 interface Closing {
   close(): Promise<void>;
 }
 
-export class LabBench implements Bench {
+/** What an experiment's bench has, unlike a benchmark's. */
+export interface ExperimentParts {
+  readonly findModule: ModuleFinder;
+}
+
+/** All of a bench but the making of servers, which depends on where they run. */
+export abstract class BaseBench implements Bench {
+  readonly root = fs.mkdtempSync(path.join(os.tmpdir(), PREFIX));
+  protected readonly findModule: ModuleFinder;
+  protected readonly isInspected: boolean;
   /** All servers, including the ones that are still starting. */
   private readonly servers: Promise<Closing>[] = [];
+  private readonly inspected = new Map<Inspected, { applied?: readonly Applied[] }>();
   private readonly made = new Map<string, Promise<unknown>>();
   private setups: Setup[] = [];
   private count = 0;
 
-  private constructor(
-    readonly root: string,
+  constructor(
     readonly plan: Plan,
     readonly signal: AbortSignal,
     readonly say: (text: string) => void,
-  ) {}
-
-  static async open(plan: Plan, signal: AbortSignal, say: (text: string) => void): Promise<LabBench> {
-    const root = await fs.mkdtemp(path.join(os.tmpdir(), PREFIX));
+    experiment?: ExperimentParts,
+  ) {
+    this.findModule = experiment?.findModule ?? new UserModules().find;
+    this.isInspected = experiment !== undefined;
     // PostgreSQL's account must be able to reach its directory in here.
-    await fs.chmod(root, 0o711);
-    writePid(path.join(root, OWNER), process.pid);
-    return new LabBench(root, plan, signal, say);
+    fs.chmodSync(this.root, 0o711);
+    writePid(path.join(this.root, OWNER), process.pid);
   }
 
-  async cluster(options: ClusterOptions = {}): Promise<AuroraCluster> {
-    this.signal.throwIfAborted();
-    const { storage } = options;
-    const ids = Array.from({ length: options.storageNodes ?? 3 }, (_, i) => String(i + 1));
-    const nodes =
-      typeof storage === 'function' ? Object.fromEntries(ids.map((id) => [id, storage(id)])) : storage;
-    this.setups.push({ kind: 'cluster', ...options, ...(nodes && { storage: nodes }) });
-    return this.keep(AuroraCluster.start(this.place('c'), options, this.signal, this.say));
-  }
-
-  /** Starts a cluster of the OpenAurora that is built in the directory `build`. */
-  async clusterOf(build: string, settings: Settings, options: BuildOptions = {}): Promise<BuildCluster> {
-    this.signal.throwIfAborted();
-    return this.keep(BuildCluster.start(build, this.place('c'), settings, options, this.signal, this.say));
-  }
-
-  async postgres(options: PlainOptions = {}): Promise<PlainPostgres> {
-    this.signal.throwIfAborted();
-    this.setups.push({ kind: 'postgres', ...options });
-    const root = await this.folder();
-    return this.keep(PlainPostgres.start(root, options, this.signal, this.say));
-  }
+  abstract cluster(options?: ClusterOptions): Promise<AuroraServer>;
+  abstract postgres(options?: PostgresOptions): Promise<Server>;
 
   fill(server: PgbenchTarget, options: FillOptions): Promise<void> {
     return fillTables(server, options, this);
@@ -95,7 +95,7 @@ export class LabBench implements Bench {
 
   async folder(): Promise<string> {
     const directory = this.place('f');
-    await fs.mkdir(directory, { mode: 0o700 });
+    await fs.promises.mkdir(directory, { mode: 0o700 });
     return directory;
   }
 
@@ -114,13 +114,19 @@ export class LabBench implements Bench {
     return taken;
   }
 
+  /**
+   * Records the settings that the servers run with. Throws if one of them has had no effect, or if a policy has
+   * misbehaved.
+   */
+  async inspect(): Promise<void> {
+    for (const [server, setup] of this.inspected) setup.applied = await server.inspect();
+  }
+
   /** Copies the logs of all servers to `dir`; returns how many there were. */
   async saveLogs(dir: string): Promise<number> {
-    const names = await fs.readdir(this.root, { recursive: true });
-    const logs = names.filter((name) => name.endsWith('.log'));
-    await fs.mkdir(dir, { recursive: true });
-    for (const name of logs)
-      await fs.copyFile(path.join(this.root, name), path.join(dir, name.replaceAll('/', '-')));
+    const logs = await logsBelow(this.root);
+    await fs.promises.mkdir(dir, { recursive: true });
+    for (const { name, file } of logs) await fs.promises.copyFile(file, path.join(dir, name));
     return logs.length;
   }
 
@@ -131,15 +137,68 @@ export class LabBench implements Bench {
       started.map((server) => (server.status === 'fulfilled' ? server.value.close() : undefined)),
     );
     for (const result of ended) if (result.status === 'rejected') throw result.reason;
-    await fs.rm(this.root, { recursive: true, force: true, maxRetries: 3 });
+    await fs.promises.rm(this.root, { recursive: true, force: true, maxRetries: 3 });
   }
 
-  private keep<T extends Closing>(server: Promise<T>): Promise<T> {
+  /** Checks the options of a cluster, and lets `start` make it. */
+  protected async newCluster<T extends Inspected>(
+    options: ClusterOptions,
+    start: (plan: ClusterPlan, context: ClusterContext) => Promise<T>,
+  ): Promise<T> {
+    const { signal, say, isInspected, findModule } = this;
+    const plan = await clusterPlan(options, findModule);
+    const readerPlan: ClusterContext['readerPlan'] = (own) => daemonPlan('compute', own, options, findModule);
+    const { storage } = options;
+    const nodes =
+      typeof storage === 'function'
+        ? Object.fromEntries(nodeIds(options).map((id) => [id, storage(id)]))
+        : storage;
+    return this.newServer({ kind: 'cluster', ...options, ...(nodes && { storage: nodes }) }, () =>
+      start(plan, { signal, say, isInspected, readerPlan }),
+    );
+  }
+
+  protected async newServer<T extends Inspected>(setup: Setup, start: () => Promise<T>): Promise<T> {
+    this.signal.throwIfAborted();
+    this.setups.push(setup);
+    const server = await this.keep(start());
+    this.inspected.set(server, Object.assign(setup, { applied: await server.inspect() }));
+    return server;
+  }
+
+  protected keep<T extends Closing>(server: Promise<T>): Promise<T> {
     this.servers.push(server);
     return server;
   }
 
-  private place(kind: string): string {
+  protected place(kind: string): string {
     return path.join(this.root, `${kind}${++this.count}`);
+  }
+}
+
+/** The bench whose servers run on this machine. */
+export class LabBench extends BaseBench {
+  static async open(plan: Plan, signal: AbortSignal, say: (text: string) => void): Promise<LabBench> {
+    return new LabBench(plan, signal, say);
+  }
+
+  cluster(options: ClusterOptions = {}): Promise<AuroraCluster> {
+    return this.newCluster(options, (plan, context) =>
+      new AuroraCluster(this.place('c'), plan, context).start(),
+    );
+  }
+
+  /** Starts a cluster of the OpenAurora that is built in the directory `build`. */
+  async clusterOf(build: string, settings: Settings, options: BuildOptions = {}): Promise<BuildCluster> {
+    this.signal.throwIfAborted();
+    return this.keep(BuildCluster.start(build, this.place('c'), settings, options, this.signal, this.say));
+  }
+
+  async postgres(options: PlainOptions = {}): Promise<PlainPostgres> {
+    checkPostgresOptions(options);
+    const { signal, say, isInspected } = this;
+    return this.newServer({ kind: 'postgres', ...options }, async () =>
+      PlainPostgres.start(await this.folder(), options, { signal, say, isInspected }),
+    );
   }
 }

@@ -1,14 +1,16 @@
 /** Clean-up after runs that were killed: ends their servers and removes their directories. */
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { storagePid } from '../../src/cluster/directory/running.js';
 import { postmasterOf } from '../../src/compute/postgres/former.js';
 import { readIfThere } from '../../src/engine/absent-files.js';
 import { errorMessage, isDbError } from '../../src/engine/errors.js';
-import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
+import { gone, isAlive, signalTo } from '../../src/net/daemon/pid-file.js';
 import { OWNER, PREFIX } from './bench.js';
-import { continueNodes } from './aurora-cluster.js';
 
 const TIMEOUT_MS = 30_000;
 
@@ -31,6 +33,15 @@ export async function removeLeftovers(say: (text: string) => void, within = os.t
       say(`an earlier run has left ${root}, which could not be removed: ${errorMessage(err)}`);
     }
   }
+}
+
+/** Continues the nodes that a killed run left stopped: a stopped process handles no other signal. */
+function continueNodes(root: string): void {
+  if (!existsSync(clusterLayout(root).manifest)) return;
+  const pids = Cluster.use(root, ({ layout, manifest }) =>
+    manifest.storageNodes.flatMap(({ id }) => storagePid(layout, id) ?? []),
+  );
+  for (const pid of pids) signalTo(pid, 'SIGCONT');
 }
 
 async function end(root: string): Promise<void> {

@@ -1,13 +1,36 @@
 /** Plain PostgreSQL as a server of the laboratory, with streaming standbys if wanted. */
-import { promises as fs } from 'node:fs';
+import { promises as fs, statfsSync } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
-import type { Counters, PostgresOptions, Reader, Server, Settings } from '../../src/experiment/index.js';
+import type {
+  Counters,
+  PostgresOptions,
+  Reader,
+  RestartOptions,
+  Server,
+  Settings,
+} from '../../src/experiment/index.js';
 import type { Address } from './fault-net.js';
-import { diskBytes, newInstance, SHARED_SETTINGS, standbyOf, type Instance } from './postgres-instance.js';
+import {
+  Inspector,
+  postgresSettings,
+  type Applied,
+  type Inspected,
+  type ServerContext,
+} from './inspector.js';
+import { badSetting, checkNames, checkRestart, rethrowStart } from './options.js';
+import {
+  diskBytes,
+  evictFiles,
+  newInstance,
+  SHARED_SETTINGS,
+  standbyOf,
+  TMPFS,
+  type Instance,
+} from './postgres-instance.js';
 import { postgresMs } from './processor-time.js';
-import { Sessions, sql } from './sessions.js';
+import { firstQuery, Sessions, sql, type AddedReader } from './sessions.js';
 import { until, untilIdle } from './waiting.js';
 
 const PORT = 5432;
@@ -25,40 +48,31 @@ export interface PlainOptions extends PostgresOptions {
   readonly route?: (standby: string, primary: Address) => Promise<Address>;
 }
 
-export class PlainPostgres implements Server {
+export class PlainPostgres implements Server, Inspected {
   readonly user = USER;
   private readonly sessions = new Sessions();
+  /** Those on this host. */
   readonly standbys = new Set<Instance>();
+  private readonly inspector: Inspector;
+  /** The settings that the primary was last started with. */
+  private asked: Settings = {};
   private made = 0;
 
-  private constructor(
+  protected constructor(
     readonly primary: Instance,
     private readonly options: PlainOptions,
-    private readonly signal: AbortSignal,
-    private readonly say: (text: string) => void,
-  ) {}
+    private readonly context: ServerContext,
+  ) {
+    this.inspector = new Inspector(context, {
+      applied: async () => ({ postgres: await postgresSettings(this, this.asked) }),
+    });
+  }
 
   /** Creates and starts a server in `root`, an empty directory that is closed to other users. */
-  static async start(
-    root: string,
-    options: PlainOptions,
-    signal: AbortSignal,
-    say: (text: string) => void,
-  ): Promise<PlainPostgres> {
+  static async start(root: string, options: PlainOptions, context: ServerContext): Promise<PlainPostgres> {
     const primary = await newInstance(root, 'primary', options.route ? await freePort() : PORT);
     if (options.route) await fs.writeFile(path.join(primary.dir, 'pg_hba.conf'), STANDBYS_OVER_TCP);
-    const server = new PlainPostgres(primary, options, signal, say);
-    try {
-      await server.startPrimary(options.settings ?? {});
-      for (let i = 0; i < (options.standbys ?? 0); i++) {
-        signal.throwIfAborted();
-        await server.addStandby();
-      }
-      return server;
-    } catch (err) {
-      await server.close();
-      throw err;
-    }
+    return new PlainPostgres(primary, options, context).startAll();
   }
 
   get host(): string {
@@ -80,7 +94,7 @@ export class PlainPostgres implements Server {
 
   /** Waits for the background work, as `settle` does, but without a checkpoint. */
   rest(): Promise<void> {
-    return untilIdle(() => this.processorMs(), this.signal, this.say);
+    return untilIdle(() => this.processorMs(), this.context.signal, this.context.say);
   }
 
   async counters(): Promise<Counters> {
@@ -90,13 +104,22 @@ export class PlainPostgres implements Server {
               (select coalesce(sum(pg_wal_lsn_diff(sent_lsn, '0/0')), 0)::text from pg_stat_replication) as sent`,
     );
     const { wal, sent } = rows[0]!;
-    return { walBytes: Number(wal), sentBytes: Number(sent), processorMs: this.processorMs() };
+    return { walBytes: Number(wal), sentBytes: Number(sent), processorMs: await this.processorMs() };
   }
 
   /** Restarts the primary, or starts one that was stopped. Standbys keep running with their settings. */
-  async restart(settings: Settings): Promise<void> {
+  async restart(settings: Settings = {}, options: RestartOptions = {}): Promise<void> {
+    checkRestart(settings, options);
+    const isCold = options.cache === 'cold';
+    if (isCold && statfsSync(this.primary.dir).type === TMPFS)
+      throw badSetting(
+        'a restart of PostgreSQL cannot be cold, because its files are in memory',
+        'Put the temporary directory on a disk.',
+      );
+    await this.inspector.stopping();
     await this.sessions.end();
     await this.primary.stop();
+    if (isCold) await evictFiles(this.primary.dir);
     await this.startPrimary({ ...this.options.settings, ...settings });
   }
 
@@ -106,68 +129,118 @@ export class PlainPostgres implements Server {
     await until(async () => (await sql(this, streaming)).length === this.standbys.size, {
       failure: 'a standby is not connected',
       timeoutMs: RECONNECT_MS,
-      signal: this.signal,
+      signal: this.context.signal,
     });
   }
 
-  async addReader(query: string): Promise<Reader> {
-    const begun = performance.now();
-    const standby = await this.addStandby();
-    const at = { host: standby.socketDir, port: standby.port, user: USER };
-    const first = await this.sessions.connect(at);
-    await first.query(query);
-    const createdMs = performance.now() - begun;
-    await first.end();
+  async addReader(query: string, options = {}): Promise<Reader> {
+    checkNames("plain PostgreSQL's addReader()", options, []);
+    const { name, host, port, createdMs, createdBytes } = await this.startReader(query);
     return {
       createdMs,
-      createdBytes: await diskBytes(standby.dir),
-      client: (database) => this.sessions.connect(at, database),
-      remove: async () => {
-        this.standbys.delete(standby);
-        await standby.stop('SIGQUIT');
-        await fs.rm(standby.dir, { recursive: true, force: true });
-      },
+      createdBytes,
+      client: (database) => this.sessions.connect({ host, port, user: USER }, database),
+      remove: () => this.removeReader(name),
     };
   }
 
+  startReader(query: string): Promise<AddedReader> {
+    const name = `s${++this.made}`;
+    return timedStandby(name, query, () => this.addStandby(name));
+  }
+
+  async removeReader(name: string): Promise<void> {
+    await removeStandby(this.standbys, name);
+  }
+
+  inspect(): Promise<readonly Applied[]> {
+    return this.inspector.inspect();
+  }
+
   async close(): Promise<void> {
+    await this.inspector.stopping();
     await this.sessions.end();
     for (const instance of [this.primary, ...this.standbys]) await instance.stop('SIGQUIT');
   }
 
+  protected async startAll(): Promise<this> {
+    try {
+      await this.startPrimary(this.options.settings ?? {});
+      for (let i = 0; i < (this.options.standbys ?? 0); i++) {
+        this.context.signal.throwIfAborted();
+        await this.addSynchronous(`s${++this.made}`);
+      }
+      return this;
+    } catch (err) {
+      await this.close();
+      throw err;
+    }
+  }
+
+  /** Adds one of the standbys that commits wait for, whose names are in synchronous_standby_names. */
+  protected async addSynchronous(name: string): Promise<void> {
+    await this.addStandby(name);
+  }
+
+  protected get listenAddresses(): string {
+    return this.options.route ? LOOPBACK : '';
+  }
+
+  protected standbySettings(name: string, { host, port }: Address): Settings {
+    const conninfo = `host=${host} port=${port} user=${USER} application_name=${name}`;
+    return { ...SHARED_SETTINGS, ...this.options.settings, hot_standby: 'on', primary_conninfo: conninfo };
+  }
+
+  protected async processorMs(): Promise<number> {
+    return instancesMs([this.primary, ...this.standbys]);
+  }
+
   private async startPrimary(settings: Settings): Promise<void> {
-    this.signal.throwIfAborted();
+    this.context.signal.throwIfAborted();
     const names = Array.from({ length: this.options.standbys ?? 0 }, (_, i) => `s${i + 1}`);
     const synchronous: Settings =
       names.length > 0 ? { synchronous_standby_names: `ANY 1 (${names.join(', ')})` } : {};
     const environment = await this.options.environment?.(this.primary.dir);
-    const listen: Settings = this.options.route ? { listen_addresses: LOOPBACK } : {};
-    await this.primary.start(
-      { ...SHARED_SETTINGS, wal_keep_size: '4GB', ...listen, ...synchronous, ...settings },
-      { environment },
-    );
+    this.asked = { ...SHARED_SETTINGS, wal_keep_size: '4GB', ...synchronous, ...settings };
+    await this.primary
+      .start({ listen_addresses: this.listenAddresses, ...this.asked }, { environment })
+      .catch(rethrowStart);
+    this.inspector.started();
   }
 
-  /** Adds a standby. Commits wait only for the first ones, whose names are in synchronous_standby_names. */
-  private async addStandby(): Promise<Instance> {
-    const name = `s${++this.made}`;
+  private async addStandby(name: string): Promise<Instance> {
     const standby = await standbyOf(this.primary, name, PORT + this.made);
     this.standbys.add(standby);
-    const { host, port } = (await this.options.route?.(name, { host: LOOPBACK, port: this.port })) ?? this;
-    const conninfo = `host=${host} port=${port} user=${USER} application_name=${name}`;
-    await standby.start({
-      ...SHARED_SETTINGS,
-      ...this.options.settings,
-      hot_standby: 'on',
-      primary_conninfo: conninfo,
-    });
+    const primary = (await this.options.route?.(name, { host: LOOPBACK, port: this.port })) ?? this;
+    await standby.start(this.standbySettings(name, primary));
     return standby;
   }
+}
 
-  private processorMs(): number {
-    return [this.primary, ...this.standbys].reduce((sum, { pid }) => {
-      const { senders, others } = postgresMs(pid);
-      return sum + senders + others;
-    }, 0);
+/** Starts a standby with `start`, and times it up to the answer to its first query. */
+export async function timedStandby(
+  name: string,
+  query: string,
+  start: () => Promise<Instance>,
+): Promise<AddedReader> {
+  const begun = performance.now();
+  const { socketDir: host, port, dir } = await start();
+  const answered = await firstQuery({ host, port, user: USER }, query);
+  return { name, host, port, createdMs: answered - begun, createdBytes: await diskBytes(dir) };
+}
+
+export async function removeStandby(standbys: Set<Instance>, name: string): Promise<void> {
+  for (const standby of standbys) {
+    if (path.basename(standby.dir) !== name) continue;
+    standbys.delete(standby);
+    await standby.stop('SIGQUIT');
+    await fs.rm(standby.dir, { recursive: true, force: true });
   }
+}
+
+export function instancesMs(instances: readonly Instance[]): number {
+  return instances.reduce((sum, { pid }) => {
+    const { senders, others } = postgresMs(pid);
+    return sum + senders + others;
+  }, 0);
 }

@@ -1,6 +1,6 @@
 /** One plain PostgreSQL 18: the same programs as a compute's, with a data directory of its own. */
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
-import { promises as fs } from 'node:fs';
+import { createWriteStream, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
@@ -13,6 +13,8 @@ import type { Settings } from '../../src/experiment/index.js';
 const run = promisify(execFile);
 /** A standby may have a lot of WAL to replay before it answers. */
 const START_MS = 300_000;
+/** The type in statfs(2) of a file system in memory, whose syncs cost nothing. */
+export const TMPFS = 0x01021994;
 const READY = /ready to accept (?:read-only )?connections/;
 
 /** Settings of all compared servers: the ones that a user would set first. */
@@ -70,6 +72,11 @@ export class Instance {
       detached: isDetached,
     });
     this.log = '';
+    // For an experiment that fails. Without the file, errors still quote the end of the log.
+    const file = createWriteStream(`${this.dir}.log`, { flags: 'a' }).on('error', () =>
+      child.stderr!.resume(),
+    );
+    child.stderr!.pipe(file);
     const failed = (why: string): DbError =>
       new DbError('LAB_POSTGRES', `postgres ${why}: ${this.log.trim()}`);
     let timer: NodeJS.Timeout | undefined;
@@ -80,7 +87,7 @@ export class Instance {
           if (ready.test(this.log)) resolve();
         });
         child.once('error', reject);
-        child.once('exit', (code) => reject(failed(`ended with ${code}`)));
+        child.once('close', (code) => reject(failed(`ended with ${code}`)));
         timer = setTimeout(() => reject(failed(`was not ready within ${START_MS / 1000} s`)), START_MS);
       });
       this.child = child;
@@ -144,6 +151,13 @@ export async function standbyOf(primary: Instance, name: string, port: number): 
   }
   if (install.runAs) await run('chown', ['-R', `${install.runAs.uid}:${install.runAs.gid}`, dir]);
   return new Instance(install, dir, host, port);
+}
+
+/** Drops the files of a stopped server from the operating system's cache. That needs no privileges. */
+export async function evictFiles(dir: string): Promise<void> {
+  // Only pages that have been written back can be dropped.
+  const script = 'sync -- "$@" && for file; do dd if="$file" iflag=nocache count=0 status=none || exit; done';
+  await run('find', [dir, '-type', 'f', '-size', '+0', '-exec', 'sh', '-c', script, 'sh', '{}', '+']);
 }
 
 /** Disk space of a directory. */

@@ -1,13 +1,13 @@
 /** Sessions with the laboratory's servers, which end with their server or after one statement. */
 import pg from 'pg';
-import type { Server } from '../../src/experiment/index.js';
+import type { Reader, Server } from '../../src/experiment/index.js';
 import type { PgbenchTarget } from '../workloads/pgbench.js';
 
 export class Sessions {
   private readonly open = new Set<pg.Client>();
 
-  async connect({ host, port, user }: PgbenchTarget, database = 'postgres'): Promise<pg.Client> {
-    const client = new pg.Client({ host, port, user, database });
+  async connect({ host, port, user, password }: PgbenchTarget, database = 'postgres'): Promise<pg.Client> {
+    const client = new pg.Client({ host, port, user, password, database });
     client.on('error', () => this.open.delete(client)); // a server that ends takes its sessions along; the next query says so
     client.once('end', () => this.open.delete(client));
     await client.connect();
@@ -33,6 +33,24 @@ export async function sql<Row extends object>(server: Pick<Server, 'client'>, te
   const client = await server.client();
   try {
     return (await client.query<Row>(text)).rows;
+  } finally {
+    await client.end();
+  }
+}
+
+/** A reader that has answered its first query, as plain data. */
+export interface AddedReader extends Pick<Reader, 'createdMs' | 'createdBytes'> {
+  readonly name: string;
+  readonly host: string;
+  readonly port: number;
+}
+
+/** Runs a new reader's first query, and returns the time of its answer. */
+export async function firstQuery(at: PgbenchTarget, query: string): Promise<number> {
+  const client = await new Sessions().connect(at);
+  try {
+    await client.query(query);
+    return performance.now();
   } finally {
     await client.end();
   }

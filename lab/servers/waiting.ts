@@ -34,17 +34,20 @@ export async function until<T>(
  * own processes are idle. A server that is still busy after a minute is reported to `say`, and measured as it is.
  */
 export async function untilIdle(
-  processorMs: () => number,
+  processorMs: () => number | Promise<number>,
   signal: AbortSignal,
   say: (text: string) => void,
   { share, forMs }: Idleness = { share: IDLE_SHARE, forMs: 0 },
 ): Promise<void> {
-  const sample = (): { usedMs: number; atMs: number } => ({ usedMs: processorMs(), atMs: performance.now() });
-  const samples = [sample()];
+  const sample = async (): Promise<{ usedMs: number; atMs: number }> => ({
+    usedMs: await processorMs(),
+    atMs: performance.now(),
+  });
+  const samples = [await sample()];
   const deadline = performance.now() + REST_TIMEOUT_MS;
   for (;;) {
     await sleep(REST_SAMPLE_MS, undefined, { signal });
-    const now = sample();
+    const now = await sample();
     const then = samples.findLast(({ atMs }) => now.atMs - atMs >= forMs);
     if (then && now.usedMs - then.usedMs <= share * (now.atMs - then.atMs)) return;
     if (now.atMs > deadline)

@@ -1,27 +1,50 @@
 /** The types of the servers that an experiment sets up. */
-import type { Session, Settings } from './basics.js';
+import type { Figures, Session, Settings } from './basics.js';
 
-/** A server that answers clients on a unix socket. */
+/** A server that answers clients: on a unix socket or, with `--hosts`, over TCP. */
 export interface Server {
   readonly host: string;
   readonly port: number;
   readonly user: string;
+  /** Only with `--hosts`. */
+  readonly password?: string;
   /** Opens a session, which is closed with the server at the latest. */
   client(database?: string): Promise<Session>;
   /** Runs a checkpoint, and waits until all background work has finished. */
   settle(): Promise<void>;
   counters(): Promise<Counters>;
   /** Restarts the server with these PostgreSQL settings, in addition to those that it was created with. */
-  restart(settings: Settings): Promise<void>;
+  restart(settings?: Settings, options?: RestartOptions): Promise<void>;
   /** Adds a server that follows this one, and runs `query` on it as its first query. */
   addReader(query: string): Promise<Reader>;
   close(): Promise<void>;
 }
 
+export interface RestartOptions {
+  /**
+   * What becomes of the cache below shared_buffers, which are empty after any restart. For a cluster that is the
+   * compute's disk, and the default is `cold`; storage nodes keep their caches. For plain PostgreSQL it is the
+   * operating system's cache of its files, and the default is `warm`.
+   */
+  readonly cache?: 'cold' | 'warm';
+}
+
+/**
+ * The daemons' Prometheus metrics, by their name with any labels: `aurora_compute_node_reads_total{node="1"}`. A
+ * daemon's counters begin at 0 when it is restarted.
+ */
+export interface Metrics {
+  /** Of the primary. */
+  readonly compute: Figures;
+  /** By the id of each storage node that was not killed, without its labels `node` and `volume`. */
+  readonly nodes: Readonly<Record<string, Figures>>;
+}
+
 /** An OpenAurora cluster. */
 export interface AuroraServer extends Server {
-  /** The cluster's directory, for commands and the functions of `src/cluster`. */
+  /** The cluster's directory, for commands and the functions of `src/cluster`. Not with `--hosts`. */
   readonly root: string;
+  metrics(): Promise<Metrics>;
   /** `compute`: the settings of its daemon, in place of the cluster's. */
   addReader(query: string, options?: { readonly compute?: DaemonSettings }): Promise<Reader>;
   /** Kills a storage node immediately, as a power cut would. */
@@ -75,6 +98,12 @@ export interface ClusterOptions {
   readonly storage?: DaemonSettings | ((nodeId: string) => DaemonSettings);
   /** Settings of the computes' daemons. */
   readonly compute?: DaemonSettings;
+  /** Policies of your own, for computes and storage nodes. The experiment fails if one misbehaves. */
+  readonly policies?: {
+    /** A relative path begins at the directory of the experiment's file. */
+    readonly module: string | URL;
+    readonly options?: Readonly<Record<string, unknown>>;
+  };
 }
 
 export interface PostgresOptions {
@@ -83,7 +112,7 @@ export interface PostgresOptions {
   readonly settings?: Settings;
   /**
    * Called before each start with the data directory. Returns environment variables for the server's
-   * processes.
+   * processes. Not with `--hosts`.
    */
   readonly environment?: (dataDir: string) => Promise<Settings>;
 }

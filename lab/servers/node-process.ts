@@ -1,0 +1,82 @@
+/** The process of a storage node, and stalls: nodes stop now and then, as if the system or a neighbour held them up. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
+import { storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
+import { DbError } from '../../src/engine/errors.js';
+import type { DaemonSettings, Stalls } from '../../src/experiment/index.js';
+import { signalTo } from '../../src/net/daemon/pid-file.js';
+import { runningSettings, withDaemonSettings } from './daemon-settings.js';
+import { processorMs } from './processor-time.js';
+
+/** How long a daemon may take to start or to end. */
+export const DAEMON_MS = 120_000;
+
+/** All methods are asynchronous, because the caller may be on another host. */
+export class NodeProcess {
+  private timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly run: string,
+    private readonly id: string,
+    private readonly launch: () => Promise<unknown>,
+  ) {}
+
+  async start(settings: DaemonSettings): Promise<void> {
+    await withDaemonSettings('storage', settings, this.launch);
+  }
+
+  async kill(): Promise<void> {
+    if (!(await endDaemon(this.run, storageDaemonName(this.id), 'SIGKILL', DAEMON_MS)))
+      throw new DbError('LAB_NODE', `storage node ${this.id} does not end`);
+  }
+
+  /** Stops the process. It continues after `ms`, or at `resume()`. */
+  async pause(ms: number): Promise<void> {
+    clearTimeout(this.timer);
+    this.signal('SIGSTOP');
+    this.timer = setTimeout(() => this.signal('SIGCONT'), ms);
+  }
+
+  async resume(): Promise<void> {
+    clearTimeout(this.timer);
+    this.signal('SIGCONT');
+  }
+
+  async processorMs(): Promise<number> {
+    return processorMs(storagePid({ run: this.run }, this.id));
+  }
+
+  async settings(): Promise<DaemonSettings | null> {
+    return runningSettings('storage', this.run, storageDaemonName(this.id));
+  }
+
+  private signal(name: NodeJS.Signals): void {
+    const pid = storagePid({ run: this.run }, this.id);
+    if (pid !== null) signalTo(pid, name);
+  }
+}
+
+/** The methods of a class, which an object on another host has too. */
+export type Methods<T> = Pick<T, keyof T>;
+
+/** Pauses one node after the other. Returns the function that ends that, and lets all nodes continue. */
+export function stall(
+  nodes: readonly Methods<NodeProcess>[],
+  { forMs, everyMs }: Stalls,
+): () => Promise<void> {
+  const over = new AbortController();
+  const failures: unknown[] = [];
+  const stalling = (async (): Promise<void> => {
+    for (let i = 0; !over.signal.aborted; i++) {
+      // The next stall is due at its time, however long this order travels.
+      nodes[i % nodes.length]!.pause(forMs).catch((err: unknown) => failures.push(err));
+      await sleep(everyMs, undefined, { signal: over.signal }).catch(() => undefined); // the loop sees the signal
+    }
+  })();
+  return async () => {
+    over.abort();
+    await stalling;
+    await Promise.all(nodes.map((node) => node.resume()));
+    if (failures.length > 0) throw failures[0];
+  };
+}

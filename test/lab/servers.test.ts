@@ -1,0 +1,126 @@
+/** An experiment's servers give metrics, restart cold or warm, record their settings and refuse unknown ones. */
+import assert from 'node:assert/strict';
+import { promises as fs } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { LabBench } from '../../lab/servers/bench.js';
+import { clusterPlan } from '../../lab/servers/cluster-plan.js';
+import { parseMetrics } from '../../lab/servers/metrics.js';
+import { sql } from '../../lab/servers/sessions.js';
+import { UserModules } from '../../lab/servers/user-modules.js';
+import type { ClusterOptions } from '../../src/experiment/index.js';
+import { PLAN } from './made.js';
+
+describe('the servers of an experiment', function () {
+  this.timeout(120_000);
+  let bench: LabBench;
+  let dir: string;
+
+  beforeEach(async () => {
+    const findModule = new UserModules().find;
+    bench = new LabBench(PLAN, new AbortController().signal, () => undefined, { findModule });
+    dir = await fs.realpath(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-test-servers-')));
+  });
+  afterEach(async () => {
+    await fs.rm(dir, { recursive: true });
+    await bench.close();
+  });
+
+  it('refuse options and settings that would have no effect, before anything starts', async () => {
+    const refused: [unknown, RegExp][] = [
+      [{ storagenodes: 1 }, /no option "storagenodes"/],
+      [{ storageNodes: 0 }, /"storageNodes" must be a whole number from 1 to 64/],
+      [{ compute: { cacheByte: 1 } }, /a compute has no setting "cacheByte"/],
+      [{ compute: { switches: { hedged: false } } }, /no setting "switches.hedged"/],
+      [{ compute: { switches: { roundTripUs: { 4: 10 } } } }, /no storage node "4"/],
+      [{ compute: { cacheBytes: Infinity } }, /"compute.cacheBytes" cannot be passed/],
+      [{ storage: (id: string) => (id === '3' ? { pages: { cache: 0 } } : {}) }, /no setting "pages.cache"/],
+      [{ storage: { pages: { replay: () => 'now' } } }, /"storage.pages.replay" cannot be passed/],
+      [{ settings: { fsync: 'on' } }, /fsync = 'on' has no effect/],
+      [{ policies: { module: './none.mjs' } }, /there is no module ".*none.mjs"/],
+      [{ policies: { module: './none.mjs', option: {} } }, /no option "option"/],
+    ];
+    for (const [options, message] of refused)
+      await assert.rejects(bench.cluster(options as ClusterOptions), { code: 'LAB_SETTINGS', message });
+    await assert.rejects(bench.postgres({ standby: 1 } as object), /no option "standby"/);
+    assert.deepEqual(bench.takeSetups(), []);
+  });
+
+  it('find modules beside the experiment, and keep the source of all that these import', async () => {
+    const files = {
+      'experiment.mjs': `import './lib/a.mjs'; const data = './data.csv';`,
+      'lib/a.mjs': `import '../experiment.mjs';`,
+      'policy.cjs': `require('./lib/b');`,
+      'lib/b.js': '',
+    };
+    await fs.mkdir(path.join(dir, 'lib'));
+    for (const [name, text] of Object.entries({ ...files, 'data.csv': '1', 'unused.mjs': '' }))
+      await fs.writeFile(path.join(dir, name), text);
+    const modules = new UserModules(path.join(dir, 'experiment.mjs'));
+    const policy = path.join(dir, 'policy.cjs');
+    const storage = { switches: { replayPolicy: pathToFileURL(policy) } };
+    const { nodes } = await clusterPlan({ storageNodes: 1, storage }, modules.find);
+    assert.deepEqual(nodes, { 1: { switches: { replayPolicy: policy } } });
+    assert.equal(await modules.find('./policy.cjs'), policy);
+    assert.deepEqual(modules.sources, files);
+  });
+
+  it('name metrics alike in every run', () => {
+    const page = '# HELP a b 1\na{node="1",volume="v"} 2\nb{node="2",why="x} \\"y"} 1e-3\nc NaN\nd 4\n';
+    assert.deepEqual(parseMetrics(page, { node: '1', volume: 'v' }), {
+      a: 2,
+      'b{node="2",why="x} \\"y"}': 0.001,
+      d: 4,
+    });
+  });
+
+  it('restart cold or warm, which the metrics show, and record what applied', async () => {
+    const server = await bench.cluster({ storageNodes: 1, storage: { pages: { pageCachePages: 77 } } });
+    await sql(server, 'create table t as select g, repeat(md5(g::text), 20) from generate_series(1, 6000) g');
+    const blocksOfScan = async (): Promise<number> => {
+      const served = async (): Promise<number> =>
+        (await server.metrics()).compute['aurora_compute_pages_served_total']!;
+      const before = await served();
+      await sql(server, 'select count(*) from t');
+      return (await served()) - before;
+    };
+    await server.restart({ work_mem: '5120kB' });
+    assert.ok((await blocksOfScan()) >= 500);
+    await server.restart({ work_mem: '5120kB' }, { cache: 'warm' });
+    assert.ok((await blocksOfScan()) < 50);
+    assert.ok((await server.metrics()).nodes['1']!['process_cpu_seconds_total']! > 0);
+    await assert.rejects(server.killNode('2'), /no storage node "2"/);
+    await assert.rejects(server.restart({}, { cache: 'hot' as 'warm' }), /"cold" or "warm"/);
+
+    await bench.inspect();
+    const applied = bench.takeSetups()[0]!.applied!;
+    assert.deepEqual(
+      applied.map(({ postgres }) => postgres['work_mem']),
+      [undefined, '5MB'],
+    );
+    assert.deepEqual(applied[0]!.nodes!['1']!['pages'], { pageCachePages: 77 });
+    assert.equal(applied[0]!.compute!['prewarmBytes'], 0);
+
+    await bench.saveLogs(dir);
+    assert.deepEqual((await fs.readdir(dir)).sort(), [
+      'c1-compute-primary-postgresql.log',
+      'c1-log-compute-primary.log',
+      'c1-log-storage-1.log',
+    ]);
+    await assert.rejects(server.restart({ work_men: '1MB' }), {
+      code: 'LAB_SETTINGS',
+      message: /"work_men"/,
+    });
+  });
+
+  it('refuse a setting of a library that PostgreSQL has not loaded', async () => {
+    const server = await bench.postgres({ settings: { 'plpgsql.check_asserts': 'off' } });
+    await server.restart({ 'auto_explain.log_analyze': 'on' });
+    await assert.rejects(bench.inspect(), /no setting "auto_explain.log_analyze"/);
+    await assert.rejects(server.restart({ work_men: '1MB' }), {
+      code: 'LAB_SETTINGS',
+      message: /"work_men"/,
+    });
+  });
+});
