@@ -1,39 +1,89 @@
 /** Fills a server's tables, and runs a workload on it. */
-import { DbError } from '../../src/engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../src/engine/errors.js';
 import type { FillOptions, LoadOptions, LoadResult, Plan } from '../../src/experiment/index.js';
-import { load, pgbench, type PgbenchTarget } from './pgbench.js';
+import { within } from '../../src/net/time/waiting.js';
+import { runClients } from './clients.js';
+import { checkedFill, checkedLoad, driverOf, type Load } from './options.js';
+import { functionClients } from './own-function.js';
+import { pgbench, runPgbench } from './pgbench.js';
+import { fillSysbench, runSysbench } from './sysbench.js';
+import type { Target } from './target.js';
+import { checkTpcc } from './tpcc/consistency.js';
+import { fillTpcc } from './tpcc/fill.js';
+import { runTpcc } from './tpcc/run.js';
 
 export interface LoadContext {
   readonly plan: Plan;
   readonly signal: AbortSignal;
 }
 
+/** Gives the errors of sessions a code, and says what they interrupted. */
+async function explained<T>(what: string, signal: AbortSignal, work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (cause) {
+    signal.throwIfAborted();
+    if (isDbError(cause)) throw cause;
+    throw new DbError('LAB_LOAD', `${what} failed: ${errorMessage(cause)}`, { cause });
+  }
+}
+
+function check(server: Target, signal: AbortSignal): Promise<void> {
+  return explained("the check of TPC-C's tables", signal, checkTpcc(server, signal));
+}
+
 export async function fillTables(
-  server: PgbenchTarget,
-  scale: FillOptions,
-  context: LoadContext,
+  server: Target,
+  options: FillOptions,
+  { signal }: LoadContext,
 ): Promise<void> {
-  await pgbench(server, ['-i', '-q', '-s', String(scale)], { signal: context.signal });
+  const fill = checkedFill(options);
+  if (fill.workload === 'pgbench') await pgbench(server, ['-i', '-q', '-s', String(fill.scale)], { signal });
+  else if (fill.workload === 'sysbench')
+    await explained('the fill', signal, fillSysbench(server, fill, signal));
+  else {
+    await explained('the fill', signal, fillTpcc(server, fill, signal));
+    if (fill.check ?? true) await check(server, signal);
+  }
+}
+
+function start(server: Target, load: Load, signal: AbortSignal): Promise<LoadResult> {
+  const { workload } = load;
+  if (typeof workload === 'function') return runClients(server, load, signal, functionClients(workload));
+  if (workload === 'tpcc') return runTpcc(server, load, signal);
+  return (driverOf(workload) === 'sysbench' ? runSysbench : runPgbench)(server, load, signal);
+}
+
+function overdue({ seconds, graceSeconds, workload }: Load): DbError {
+  const reason =
+    typeof workload === 'function'
+      ? "the workload's function has not returned"
+      : 'the server has not answered';
+  return new DbError(
+    'LAB_LOAD',
+    `the load of ${seconds} s had not ended ${graceSeconds} s later: ${reason}`,
+    {
+      hint: 'If a transaction or a stall is meant to take that long, raise the option "graceSeconds".',
+    },
+  );
 }
 
 export async function runLoad(
-  server: PgbenchTarget,
+  server: Target,
   options: LoadOptions,
-  context: LoadContext,
+  { plan, signal }: LoadContext,
 ): Promise<LoadResult> {
-  const { clients, seconds = context.plan.seconds, kind, rate, script } = options;
-  const result = await load(server, {
-    clients,
-    seconds,
-    selectOnly: kind === 'read',
-    signal: context.signal,
-    ...(rate === undefined ? {} : { rate }),
-    ...(script === undefined ? {} : { script }),
-  });
-  if (result.failed > 0 || !(result.transactions > 0))
-    throw new DbError(
-      'LAB_LOAD',
-      `${result.failed} transactions of the load failed, and ${result.transactions} succeeded`,
-    );
-  return result as unknown as LoadResult; // the next commit measures the other fields
+  const load = checkedLoad(options, plan);
+  const running = within((load.seconds + load.graceSeconds) * 1000, [signal], (limit) =>
+    start(server, load, limit).catch((err: unknown) => {
+      throw limit.aborted ? overdue(load) : err;
+    }),
+  );
+  const result = await explained('the load', signal, running);
+  if (!(result.transactions > 0))
+    throw new DbError('LAB_LOAD', `no transaction of the load ended in its ${load.seconds} s`, {
+      hint: 'Give it more seconds, or a higher rate.',
+    });
+  if (load.workload === 'tpcc' && (load.check ?? true)) await check(server, signal);
+  return result;
 }

@@ -54,7 +54,7 @@ export interface Latencies {
   readonly p50: number;
   readonly p95: number;
   readonly p99: number;
-  /** Its values, and so the percentiles, are within 1 % or 1 µs of the measured ones. */
+  /** Its values, and so the percentiles, are within 1 % plus 1 µs of the measured ones. */
   readonly histogram: Distribution;
 }
 

@@ -1,0 +1,174 @@
+/** Checks the options of fills and loads, which may come from a user's JavaScript, and adds their defaults. */
+import { randomInt } from 'node:crypto';
+import { inspect } from 'node:util';
+import { DbError } from '../../src/engine/errors.js';
+import type { FillOptions, LoadOptions, Plan, Workload } from '../../src/experiment/index.js';
+
+/** A checked load. With a `script`, its `workload` is not used. */
+export type Load = Omit<LoadOptions, 'kind'> &
+  Required<Pick<LoadOptions, 'workload' | 'seconds' | 'seed' | 'graceSeconds'>>;
+
+export type Fill = Exclude<FillOptions, number>;
+
+/** What runs a load. */
+export type Driver = 'pgbench' | 'sysbench' | 'tpcc' | 'function';
+
+const WORKLOADS = [
+  'pgbench:tpcb-like',
+  'pgbench:simple-update',
+  'pgbench:select-only',
+  'sysbench:oltp_read_write',
+  'sysbench:oltp_read_only',
+  'sysbench:oltp_write_only',
+  'sysbench:oltp_point_select',
+  'sysbench:oltp_insert',
+  'sysbench:oltp_delete',
+  'sysbench:oltp_update_index',
+  'sysbench:oltp_update_non_index',
+  'sysbench:select_random_points',
+  'sysbench:select_random_ranges',
+  'tpcc',
+] satisfies Workload[];
+
+/** sysbench gets the seed plus one, as a signed 32-bit number. */
+const SEED_MAX = 2 ** 31 - 2;
+const DAY_SECONDS = 86_400;
+const GRACE_SECONDS = 120;
+
+interface Rule {
+  readonly wanted: string;
+  accepts(value: unknown): boolean;
+  readonly isRequired?: boolean;
+}
+type Rules = Readonly<Record<string, Rule>>;
+
+const whole = (least: number, most: number): Rule => ({
+  wanted: `a whole number from ${least} to ${most}`,
+  accepts: (value) => Number.isInteger(value) && Number(value) >= least && Number(value) <= most,
+});
+const oneOf = (...values: unknown[]): Rule => ({
+  wanted: `one of ${values.join(', ')}`,
+  accepts: (value) => values.includes(value),
+});
+const required = (rule: Rule): Rule => ({ ...rule, isRequired: true });
+const BOOLEAN = oneOf(true, false);
+const SEED = whole(0, SEED_MAX);
+const RATE_MAX = 10_000_000;
+
+const WORKLOAD: Rule = {
+  wanted: `a function, or ${oneOf(...WORKLOADS).wanted}`,
+  accepts: (value) => typeof value === 'function' || oneOf(...WORKLOADS).accepts(value),
+};
+
+const ANY_LOAD: Rules = {
+  workload: WORKLOAD,
+  clients: required(whole(1, 10_000)),
+  seconds: whole(1, DAY_SECONDS),
+  rate: {
+    wanted: `a number above 0 and up to ${RATE_MAX}`,
+    accepts: (value) => typeof value === 'number' && value > 0 && value <= RATE_MAX,
+  },
+  seed: SEED,
+  graceSeconds: whole(1, DAY_SECONDS),
+};
+
+const LOADS: Readonly<Record<Driver, Rules>> = {
+  pgbench: {
+    ...ANY_LOAD,
+    kind: oneOf('write', 'read'),
+    script: {
+      wanted: 'the text of a pgbench script',
+      accepts: (value) => typeof value === 'string' && value.trim() !== '',
+    },
+    threads: whole(1, 256),
+  },
+  sysbench: {
+    ...ANY_LOAD,
+    rate: whole(1, RATE_MAX),
+    keys: oneOf('uniform', 'gaussian', 'pareto', 'special'),
+  },
+  tpcc: { ...ANY_LOAD, thinkTimes: BOOLEAN, check: BOOLEAN },
+  function: ANY_LOAD,
+};
+
+const TABLES = required(oneOf('pgbench', 'sysbench', 'tpcc'));
+
+const FILLS: Readonly<Record<Fill['workload'], Rules>> = {
+  pgbench: { workload: TABLES, scale: required(whole(1, 1_000_000)) },
+  sysbench: { workload: TABLES, rows: required(whole(1, 2 ** 31 - 1)), tables: whole(1, 1000), seed: SEED },
+  tpcc: {
+    workload: TABLES,
+    warehouses: required(whole(1, 100_000)),
+    reduced: BOOLEAN,
+    seed: SEED,
+    check: BOOLEAN,
+  },
+};
+
+export function workloadError(message: string, hint = 'docs/WORKLOADS.md lists the options.'): DbError {
+  return new DbError('LAB_WORKLOAD', message, { reaction: 'usage', hint });
+}
+
+const shown = (value: unknown): string => inspect(value, { depth: 0, maxStringLength: 60 });
+
+function checkOption(call: string, name: string, value: unknown, rule: Rule): void {
+  if (value === undefined ? rule.isRequired : !rule.accepts(value))
+    throw workloadError(`${call}: "${name}" must be ${rule.wanted}, not ${shown(value)}`);
+}
+
+function checkOptions(call: string, options: object, rules: Rules): void {
+  const given = new Map<string, unknown>(Object.entries(options));
+  for (const [name, value] of given)
+    if (value !== undefined && !Object.hasOwn(rules, name))
+      throw workloadError(
+        `${call}: there is no option "${name}"`,
+        `The options are ${Object.keys(rules).join(', ')}.`,
+      );
+  for (const [name, rule] of Object.entries(rules)) checkOption(call, name, given.get(name), rule);
+}
+
+function checkObject(call: string, options: unknown): void {
+  if (typeof options !== 'object' || options === null)
+    throw workloadError(`${call}: the options must be an object, not ${shown(options)}`);
+}
+
+export function driverOf(workload: Workload): Driver {
+  return typeof workload === 'function' ? 'function' : (workload.split(':')[0] as Driver);
+}
+
+/** Throws LAB_WORKLOAD, with the name of the option that is wrong. */
+export function checkedLoad(options: LoadOptions, plan: Plan): Load {
+  checkObject('load', options);
+  checkOption('load', 'workload', options.workload, WORKLOAD);
+  const refuseBoth = (first: string, second: string): never => {
+    throw workloadError(`load: "${first}" and "${second}" contradict each other`, 'Give only one of them.');
+  };
+  const [first, second] = (['workload', 'kind', 'script'] as const).filter(
+    (name) => options[name] !== undefined,
+  );
+  if (first && second) refuseBoth(first, second);
+  const { kind, ...rest } = options;
+  const workload = options.workload ?? (kind === 'read' ? 'pgbench:select-only' : 'pgbench:tpcb-like');
+  const driver = driverOf(workload);
+  const call = `load with ${driver === 'function' ? 'a function' : driver}`;
+  checkOptions(call, options, LOADS[driver]);
+  if (options.thinkTimes && options.rate !== undefined) refuseBoth('thinkTimes', 'rate');
+  if ((options.threads ?? 1) > options.clients)
+    throw workloadError(`${call}: "threads" must not be more than "clients"`);
+  return {
+    ...rest,
+    workload,
+    seconds: options.seconds ?? plan.seconds,
+    seed: options.seed ?? randomInt(SEED_MAX + 1),
+    graceSeconds: options.graceSeconds ?? GRACE_SECONDS,
+  };
+}
+
+/** Throws LAB_WORKLOAD, with the name of the option that is wrong. */
+export function checkedFill(options: FillOptions): Fill {
+  const fill: Fill = typeof options === 'number' ? { workload: 'pgbench', scale: options } : options;
+  checkObject('fill', fill);
+  checkOption('fill', 'workload', fill.workload, TABLES);
+  checkOptions(`fill for ${fill.workload}`, fill, FILLS[fill.workload]);
+  return fill;
+}

@@ -1,0 +1,110 @@
+/** Connects to the server that gets a load: with sessions of this process, or with a program such as pgbench. */
+import { spawn } from 'node:child_process';
+import { promises as fs } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import pg from 'pg';
+import { signalTo } from '../../src/net/daemon/pid-file.js';
+import { orAfter, unlessAborted } from '../../src/net/time/waiting.js';
+
+export interface Target {
+  readonly host: string;
+  readonly port: number;
+  readonly user: string;
+  /** Programs get it in their environment, since any user can read a command line. */
+  readonly password?: string;
+}
+
+export const DATABASE = 'postgres';
+/** How long a server may take to answer the end of a session. */
+const GOODBYE_MS = 1000;
+
+/** Runs `work` with `count` new sessions, and closes them. `signal` ends it at once, even if `work` never returns. */
+export async function withSessions<T>(
+  { host, port, user, password }: Target,
+  count: number,
+  signal: AbortSignal,
+  work: (...sessions: pg.Client[]) => Promise<T>,
+): Promise<T> {
+  signal.throwIfAborted();
+  const sessions: pg.Client[] = [];
+  const connectAndWork = async (): Promise<T> => {
+    // One after another, since many connections at once overflow the server's queue.
+    while (sessions.length < count) {
+      signal.throwIfAborted();
+      const session = new pg.Client({ host, port, user, password, database: DATABASE });
+      session.on('error', () => undefined); // the current or next query fails too, and says so
+      sessions.push(session);
+      await session.connect();
+    }
+    return work(...sessions);
+  };
+  try {
+    return await unlessAborted(connectAndWork(), signal);
+  } finally {
+    await orAfter(Promise.allSettled(sessions.map((session) => session.end())), GOODBYE_MS, null);
+    for (const session of sessions) session.connection.stream.destroy();
+  }
+}
+
+export interface ProgramRun {
+  /** The standard input, or a function that prepares it once the process exists. */
+  readonly input?: string | ((pid: number) => Promise<string>);
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ProgramEnd {
+  /** The exit status, or the name of the signal that ended the program. */
+  readonly status: number | string;
+  readonly out: string;
+  /** The end of the standard error. */
+  readonly err: string;
+}
+
+/** Returns or throws only when the process has ended. */
+export async function runProgram(
+  { password }: Target,
+  file: string,
+  args: readonly string[],
+  { input = '', signal }: ProgramRun,
+): Promise<ProgramEnd> {
+  signal?.throwIfAborted();
+  const env = password === undefined ? process.env : { ...process.env, PGPASSWORD: password };
+  // A process group of its own: `signal` ends it, and not a ^C that the caller does not know of.
+  const child = spawn(file, args, { detached: true, env });
+  // The whole group, since a script of pgbench's can start programs.
+  const kill = (): void => {
+    if (child.exitCode === null && child.signalCode === null) signalTo(-child.pid!, 'SIGKILL');
+  };
+  const ended = new Promise<number | string>((resolve, reject) => {
+    child.once('error', reject);
+    child.once('close', (code, name) => resolve(code ?? name!));
+  });
+  if (child.pid === undefined) await ended; // throws the reason
+  let out = '';
+  let err = '';
+  child.stdout.on('data', (chunk: Buffer) => (out += chunk.toString()));
+  child.stderr.on('data', (chunk: Buffer) => (err = (err + chunk.toString()).slice(-4000)));
+  child.stdin.on('error', () => undefined); // it ended without reading all: its status says why
+  signal?.addEventListener('abort', kill, { once: true });
+  try {
+    child.stdin.end(typeof input === 'string' ? input : await input(child.pid!));
+    const status = await ended;
+    signal?.throwIfAborted();
+    return { status, out, err: err.trim() };
+  } finally {
+    signal?.removeEventListener('abort', kill);
+    kill();
+    await ended;
+  }
+}
+
+/** Runs `work` with an empty directory for a program's files, and removes it. */
+export async function withDirectory<T>(work: (directory: string) => Promise<T>): Promise<T> {
+  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-load-'));
+  try {
+    return await work(directory);
+  } finally {
+    await fs.rm(directory, { recursive: true, force: true });
+  }
+}
