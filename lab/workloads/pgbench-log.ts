@@ -10,12 +10,27 @@ import { Worker } from 'node:worker_threads';
 import type { Latencies, LoadResult } from '../../src/experiment/index.js';
 import { Histogram, Timeline } from './latencies.js';
 
-/** A thread empties the pipes: pgbench would wait at a full one whenever the experiment keeps the main thread busy. */
+/**
+ * A thread empties the pipes: pgbench would wait at a full one whenever the experiment keeps the main thread busy. It
+ * passes the bytes on in large pieces, since a message costs far more than parsing the 4 KiB that pgbench writes at once.
+ */
 const READER = `
   Promise.all([import('node:net'), import('node:worker_threads')]).then(([net, { parentPort, workerData }]) => {
-    for (const [thread, fd] of workerData.entries())
-      new net.Socket({ fd, writable: false }).on('data', (bytes) => parentPort.postMessage({ thread, bytes }));
-    parentPort.postMessage({ thread: 0, bytes: new Uint8Array() });
+    for (const [thread, fd] of workerData.entries()) {
+      const piece = Buffer.alloc(256 * 1024);
+      let length = 0;
+      const send = () => {
+        parentPort.postMessage({ thread, bytes: piece.subarray(0, length) });
+        length = 0;
+      };
+      const callback = (count) => {
+        length += count;
+        if (length === piece.length) send();
+      };
+      const onread = { buffer: () => piece.subarray(length), callback };
+      new net.Socket({ fd, writable: false, onread }).on('end', send).resume();
+    }
+    parentPort.postMessage({ thread: 0, bytes: new Uint8Array() }); // says that the pipes are being read
   });`;
 
 const [NEWLINE, SPACE, ZERO] = [0x0a, 0x20, 0x30];
