@@ -45,7 +45,6 @@ export { PageStore } from './engine/pages/store.js';
 export { Ingester, type IngesterOptions } from './engine/pages/ingest.js';
 export type {
   BaseImport,
-  CoalescePolicy,
   DataDirManifest,
   PageKey,
   PageStoreOptions,
@@ -61,6 +60,20 @@ export {
   type ImportTarget,
   type SourceCluster,
 } from './storage/import/import.js';
+
+/** Policies of the read path, and their defaults. They are also in 'openaurora/policies', which loads faster. */
+export * from './engine/policies/index.js';
+
+/** Traces of page reads and commits. */
+export { readTrace } from './engine/trace/file.js';
+export { Trace } from './engine/trace/trace.js';
+export type {
+  TraceData,
+  TraceEvent,
+  TracedCommit,
+  TracedPrefetch,
+  TracedRead,
+} from './engine/trace/types.js';
 
 /** The gateway's choice of a replica for a client. */
 export { fewestSessions, type BalancingPolicy, type ReaderLoad } from './gateway/routing.js';

@@ -5,6 +5,7 @@ import { computeSwitches, COMPUTE_SWITCHES, type ComputeSwitches } from '../engi
 import { COMPUTE_ROLES, type ComputeRole } from '../engine/computes/types.js';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { majorOf, UNRECORDED_MAJOR } from '../engine/majors.js';
+import { POLICY_SETTINGS, policySettings, type PolicySettings } from '../engine/policies/settings.js';
 import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
 import { isRoutes, routed, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
@@ -170,6 +171,8 @@ export interface ComputeConfig {
   backPressure: BackPressureOptions;
   /** Principles of the design that experiments turn off; see docs/LAB.md. */
   switches: ComputeSwitches;
+  /** A user's policies for read-ahead, the cache and the choice of a node. */
+  policies: PolicySettings;
 }
 
 const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'];
@@ -209,6 +212,7 @@ const DEFAULTS = {
   // crash.
   backPressure: { lagBytes: 64 * 1024 * 1024, bytesPerSecondMin: 256 * 1024 },
   switches: COMPUTE_SWITCHES,
+  policies: POLICY_SETTINGS,
 };
 
 const GROUPS = ['failover', 'backPressure', 'quorum'];
@@ -258,6 +262,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
   config.backPressure = { ...DEFAULTS.backPressure, ...config.backPressure };
   config.failover = { ...DEFAULT_FAILOVER, ...config.failover };
   config.switches = computeSwitches(config.switches, config.volumeId);
+  config.policies = policySettings(config.policies);
   if (config.configuration !== null) Object.assign(config, heldBy(parseConfiguration(config.configuration)));
   for (const field of [
     'volumeId',

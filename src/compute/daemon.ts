@@ -159,6 +159,7 @@ export class ComputeDaemon {
           checkMain: () => daemon.checkMain(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
           unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
+          traces: async () => new (await import('./trace/trace-service.js')).TraceService(context),
           logSequences: async (ms) => daemon.primary?.logSequences(ms),
           inventory: async (major, icuLocales) => {
             const { postgresMajor } = requestedMajor(major);

@@ -59,6 +59,7 @@ export class PointInTimeDaemon {
         status: () => daemon.status(),
         stop: (mode) => daemon.stop(mode),
         reload: () => daemon.reload(),
+        traces: async () => new (await import('./trace/trace-service.js')).TraceService(context),
         promote: never,
         handOver: never,
         checkMain: never,

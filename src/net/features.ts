@@ -74,6 +74,9 @@ export const FOLLOWING_FEATURE = 'following';
 /** CheckBackupStore: a node tries out a destination for backups. */
 export const BACKUP_CHECK_FEATURE = 'backup-check';
 
+/** GetTimedPages, GetTimedSlruPages and GetSyncTimes: the node reports its part of a traced request. */
+export const TIMES_FEATURE = 'times';
+
 /** A name is never changed, and not removed while a release that asks for it may still be in use. */
 export const FEATURES: readonly Feature[] = [
   BLOCKS_FEATURE,
@@ -97,6 +100,7 @@ export const FEATURES: readonly Feature[] = [
   FOLLOWING_FEATURE,
   BACKUP_CHECK_FEATURE,
   POOL_FEATURE,
+  TIMES_FEATURE,
 ];
 
 /** Any string, because a peer's feature may be newer than this file. */

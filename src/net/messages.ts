@@ -233,6 +233,33 @@ export const LogTail = message(51, 'LogTail', { recordStart: lsn, recordEnd: lsn
 export const GetPages = message(64, 'GetPages', { ...relFields, blkno: u32, count: u32, lsn });
 export const Pages = message(65, 'Pages', { bytes: rest });
 export const GetSlruPages = message(66, 'GetSlruPages', { slru: str, pageno: u32, count: u32, lsn });
+// For traces. Only for nodes that have TIMES_FEATURE.
+export const GetTimedPages = message(90, 'GetTimedPages', { ...relFields, blkno: u32, count: u32, lsn });
+export const GetTimedSlruPages = message(91, 'GetTimedSlruPages', {
+  slru: str,
+  pageno: u32,
+  count: u32,
+  lsn,
+});
+/** Microseconds spent waiting for the WAL to be applied, waiting behind other runs, and building. */
+export const TimedPages = message(92, 'TimedPages', {
+  walUs: u32,
+  queueUs: u32,
+  buildUs: u32,
+  deltas: u32,
+  bytes: rest,
+});
+export const SYNC_TIMES_MAX = 1024;
+/** Asks how long the syncs took after which the WAL ended at these LSNs; see engine/log/sync-times.ts. */
+export const GetSyncTimes = message(
+  93,
+  'GetSyncTimes',
+  { syncs: list(struct('SyncEnd', { end: lsn })) },
+  HEADER_BYTES + 16 + 8 * SYNC_TIMES_MAX,
+);
+export const SyncTimesOf = message(94, 'SyncTimes', {
+  syncs: list(struct('SyncTime', { isKnown: bool, us: u32 })),
+});
 export const GetRelationSize = message(67, 'GetRelationSize', { ...relFields, lsn });
 export const RelationSize = message(68, 'RelationSize', { exists: bool, nblocks: u32 });
 /** The names of the pages around a block, in the pool of the node's host. Only for nodes that have POOL_FEATURE. */

@@ -21,6 +21,7 @@ export const PROBLEM_KINDS = [
   'open-files',
   'certificate',
   'slow-disk',
+  'policy',
 ] as const;
 export type ProblemKind = (typeof PROBLEM_KINDS)[number];
 
@@ -37,7 +38,7 @@ export type NodeHealth = 'ok' | 'degraded' | 'unavailable';
 
 const UNAVAILABLE: ReadonlySet<ProblemKind> = new Set(['log-unwritable', 'disk-full', 'stopping']);
 /** Problems that are reported although the node does all its work. */
-const WARNINGS: ReadonlySet<ProblemKind> = new Set(['open-files', 'certificate', 'slow-disk']);
+const WARNINGS: ReadonlySet<ProblemKind> = new Set(['open-files', 'certificate', 'slow-disk', 'policy']);
 /** Share of the limit of open files from which the node warns. */
 const FILES_NEAR = 0.6;
 /** A healthy disk takes one to ten milliseconds, a busy one a few dozen. */
@@ -55,6 +56,7 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
     disk.problem === null && state !== 'disk-full'
       ? null
       : `disk full: ${disk.problem ?? 'free space is below the reserve'}; accepts no WAL, still serves reads`,
+  policy: ({ policyErrors = [] }) => policyErrors.join('; ') || null,
   stopping: ({ state }) => (state === 'draining' ? 'stopping' : null),
   'ingest-stopped': ({ ingestError: error }) =>
     error && `ingest stopped at ${formatLsn(error.lsn)}: ${error.message} (${error.code})`,

@@ -53,6 +53,8 @@ export interface NodeStatus {
   writeError: string | null;
   /** The reason why the page store cannot use its files. Absent from older releases. */
   storeError?: string | null;
+  /** Says why a user's policy was replaced by the default. Absent from older releases. */
+  policyErrors?: readonly string[];
   /** Days until the node's certificate expires; null without TLS. Absent from older releases. */
   certificateDays?: number | null;
   catchUp: CatchUpStatus;

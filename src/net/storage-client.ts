@@ -198,6 +198,26 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetSlruPages, run, m.Pages, timeoutMs)).bytes;
   }
 
+  /** Like getPages, with the node's own times. This and the next two need TIMES_FEATURE. */
+  getTimedPages(run: PageRun): Promise<NodeTimes & { bytes: Buffer }> {
+    return this.request(m.GetTimedPages, run, m.TimedPages);
+  }
+
+  getTimedSlruPages(run: m.BodyOf<typeof m.GetTimedSlruPages>): Promise<NodeTimes & { bytes: Buffer }> {
+    return this.request(m.GetTimedSlruPages, run, m.TimedPages);
+  }
+
+  /** The milliseconds of the syncs after which the node's WAL ended at these LSNs; null for one that it has forgotten. */
+  async syncTimes(ends: readonly Lsn[], timeoutMs?: number): Promise<(number | null)[]> {
+    const { syncs } = await this.request(
+      m.GetSyncTimes,
+      { syncs: ends.map((end) => ({ end })) },
+      m.SyncTimesOf,
+      timeoutMs,
+    );
+    return syncs.map(({ isKnown, us }) => (isKnown ? us / 1000 : null));
+  }
+
   /** Null if the node has no pool. Throws PAGE_NOT_APPLIED without waiting. */
   async namePages(page: Omit<PageRun, 'count'>, timeoutMs?: number): Promise<NamedRegion | null> {
     const reply = await this.request(m.NamePages, page, m.PageNames, timeoutMs);
@@ -585,3 +605,6 @@ export function encodeAppend(request: Omit<AppendRequest, 'bytes'>, pieces: read
 }
 
 export type NamedRegion = m.BodyOf<typeof m.PageNames>;
+
+/** A node's part in a traced read. */
+export type NodeTimes = Omit<m.BodyOf<typeof m.TimedPages>, 'bytes'>;

@@ -5,6 +5,7 @@ import { DbError, errorMessage } from '../engine/errors.js';
 import { formatLsn, parseLsn } from '../engine/lsn.js';
 import { storageSwitches, STORAGE_SWITCHES, type StorageSwitches } from '../engine/lab/switches.js';
 import type { PageStoreOptions } from '../engine/pages/types.js';
+import { POLICY_SETTINGS, policySettings, type PolicySettings } from '../engine/policies/settings.js';
 import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
 import { PAGES_MAX } from '../net/messages.js';
 import { isRoutes, type Routes } from '../net/routes.js';
@@ -208,6 +209,8 @@ export interface StorageConfig {
   };
   /** Switches with which experiments turn off parts of the design; see docs/LAB.md. */
   switches: StorageSwitches;
+  /** A user's policy for page images. */
+  policies: PolicySettings;
   /** The lowest severity that is logged. */
   logLevel: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'silent';
   /** The node's log file; '-' = standard output. */
@@ -265,6 +268,7 @@ export const STORAGE_DEFAULTS = {
   },
   branches: { idleMs: 300_000 },
   switches: STORAGE_SWITCHES,
+  policies: POLICY_SETTINGS,
   logLevel: 'info',
   logFile: '-',
   readyFile: '',
@@ -284,6 +288,7 @@ export type StorageConfigInput = Pick<StorageConfig, 'volumeId' | 'nodeId' | 'di
     | 'disk'
     | 'branches'
     | 'switches'
+    | 'policies'
     ? Partial<StorageConfig[K]>
     : StorageConfig[K];
 };
@@ -308,6 +313,7 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
     scrub: { ...STORAGE_DEFAULTS.scrub, ...input.scrub },
     branches: { ...STORAGE_DEFAULTS.branches, ...input.branches },
     switches: storageSwitches(input.switches, input.volumeId),
+    policies: policySettings(input.policies),
     redoVerify: redoVerifySetting(input.redoVerify),
     leaveOut: (input.leaveOut ?? []).map((text) => formatLsn(parseLsn(text))),
   };
@@ -543,7 +549,7 @@ const GROUPS = [
 
 /** Lists the names that are no settings of a node. They are not refused, because another release may have written them. */
 export function unknownStorageSettings(given: object): string[] {
-  const pages: Record<keyof PageStoreOptions, null> = {
+  const pages: Record<Exclude<keyof PageStoreOptions, 'images' | 'onPolicyError' | 'guard'>, null> = {
     coalesce: null,
     replay: null,
     blockCacheBytes: null,

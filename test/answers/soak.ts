@@ -5,7 +5,9 @@
  * processor), EVENTS (all; a list with commas), TURNS (100; statements after each event). Exits with 1 at the
  * first difference, and prints its seed. SIGTERM ends it after the current round.
  * SPREAD=1 spreads the pages over six nodes, and adds the events of node-events.ts. SEEDS limits the number of seeds.
+ * POLICIES=1 gives the daemons random-policies.mjs with each seed.
  */
+import { fileURLToPath } from 'node:url';
 import { namesSetting, numberSetting } from '../../lab/benchmarks/benchmark.js';
 import { hash, Random } from '../chaos/random.js';
 import { assertSamePages } from '../helpers/same-pages.js';
@@ -28,9 +30,8 @@ const events = namesSetting<Event | NodeEvent>('EVENTS', isSpread ? [...EVENTS, 
 const isOfNodes = (event: string | null): event is NodeEvent => NODE_EVENTS.some((one) => one === event);
 /** Switchovers come in a row: what a primary has changed without WAL can mislead it only when it is the primary again. */
 const repeated = <T>(event: T): T[] => Array<T>(event === 'switchover' ? 4 : 1).fill(event);
-// Moves are slowed down so that they last for many statements.
-if (isSpread)
-  process.env['AURORA_STORAGE_SETTINGS'] = JSON.stringify({ rebuild: { bytesPerSecond: 2 ** 21 } });
+const hasPolicies = numberSetting('POLICIES', 0) !== 0;
+const RANDOM_POLICIES = fileURLToPath(new URL('random-policies.mjs', import.meta.url));
 const turns = numberSetting('TURNS', 100);
 const begun = Date.now();
 let until = begun + numberSetting('MINUTES', 60) * 60_000;
@@ -42,6 +43,15 @@ const counts = new Map<string, { all: number; warm: number }>();
 function count(name: string, isWarm: boolean): void {
   const { all, warm } = counts.get(name) ?? { all: 0, warm: 0 };
   counts.set(name, { all: all + 1, warm: warm + Number(isWarm) });
+}
+
+/** For the daemons that start from now on. */
+function useSettings(seed: number): void {
+  const policies = hasPolicies ? { policies: { module: RANDOM_POLICIES, options: { seed } } } : {};
+  // Moves are slowed down so that they last for many statements.
+  const moves = isSpread ? { rebuild: { bytesPerSecond: 2 ** 21 } } : {};
+  process.env['AURORA_STORAGE_SETTINGS'] = JSON.stringify({ ...policies, ...moves });
+  process.env['AURORA_COMPUTE_SETTINGS'] = JSON.stringify(policies);
 }
 
 async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Promise<void> {
@@ -56,6 +66,7 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
     const used = `${(elapsedMs / 60_000).toFixed(1)} min, ${(pacer.usedMs / elapsedMs).toFixed(2)} cores`;
     console.log(`[${used}] seed ${seed}, ${cache} cache, ${shape.rows} rows: ${what}`);
   };
+  useSettings(seed);
   await pair.useCache(cache);
   await Trial.run(twins, { seed, ...shape }, async (trial) => {
     const play = async (): Promise<void> => {
@@ -99,11 +110,12 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
   );
 }
 
+const first = numberSetting('SEED', 1);
+useSettings(first);
 const twins = await Twins.start({ isSpread });
 try {
   const [pair, pacer] = [new Pair(twins), new Pacer(twins, numberSetting('CORES', Infinity))];
   await pair.addReplica();
-  const first = numberSetting('SEED', 1);
   const end = first + numberSetting('SEEDS', Infinity);
   for (let seed = first; seed < end && Date.now() < until; seed++) await runSeed(twins, pair, pacer, seed);
 } catch (err) {

@@ -32,7 +32,12 @@ export type Cache = 'tiny' | 'large';
 
 /** Starts computes with this cache. None takes over by itself, however slow the primary is. */
 export function withCache<T>(cache: Cache, start: () => Promise<T>): Promise<T> {
-  const settings = { cacheBytes: cache === 'tiny' ? CACHE_BYTES : null, failover: { enabled: false } };
+  const given = JSON.parse(process.env['AURORA_COMPUTE_SETTINGS'] ?? '{}') as object;
+  const settings = {
+    ...given,
+    cacheBytes: cache === 'tiny' ? CACHE_BYTES : null,
+    failover: { enabled: false },
+  };
   // The computes of other tests start cold.
   const variables = { AURORA_COMPUTE_SETTINGS: JSON.stringify(settings), AURORA_WARM_START: 'on' };
   return withEnvironment(variables, start);

@@ -7,6 +7,7 @@ import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, promises as fs, readdirSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { defaultReadAhead } from '../../src/engine/policies/read-ahead.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { LateFiles, MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
@@ -102,7 +103,7 @@ describe('files that are created on first use', function () {
       socketPath: path.join(root, 'agent'),
       directories,
       maps: new MapFiles(path.join(root, 'maps')),
-      readAhead: { windowMax: 0 },
+      readAhead: { policy: defaultReadAhead({ windowBlocks: 0 }) },
     });
     await agent.start();
   });

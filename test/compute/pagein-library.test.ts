@@ -17,6 +17,7 @@ import {
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { defaultReadAhead } from '../../src/engine/policies/read-ahead.js';
 import { DbError } from '../../src/engine/errors.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
@@ -74,7 +75,7 @@ describe('the page-in library', function () {
     const started = new PageAgent(source, {
       socketPath: path.join(root, 'agent'),
       maps: new MapFiles(path.join(root, 'maps')),
-      readAhead: { windowMax: 0 },
+      readAhead: { policy: defaultReadAhead({ windowBlocks: 0 }) },
     });
     await started.start();
     return started;

@@ -9,6 +9,7 @@ import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
+import { defaultReadAhead } from '../../src/engine/policies/read-ahead.js';
 import { credentials, giveTo } from '../../src/compute/postgres/install.js';
 import { probePagein } from '../../src/compute/pagein/build.js';
 import { DbError } from '../../src/engine/errors.js';
@@ -176,7 +177,7 @@ describe('PostgreSQL on demand-paged files', function () {
   });
 
   it('fetches only the path to its row for an index lookup', async () => {
-    const server = await coldStart({ readAhead: { windowMax: 0 } });
+    const server = await coldStart({ readAhead: { policy: defaultReadAhead({ windowBlocks: 0 }) } });
     const [{ heap, index }] = (await server.sql(
       `select pg_relation_filepath('accounts') heap, pg_relation_filepath('accounts_pkey') index`,
     )) as [{ heap: string; index: string }];
@@ -188,7 +189,10 @@ describe('PostgreSQL on demand-paged files', function () {
   });
 
   it('lets many sessions read and write the same cold pages', async () => {
-    const server = await coldStart({ readAhead: { windowMax: 0 }, settings: { shared_buffers: '2MB' } });
+    const server = await coldStart({
+      readAhead: { policy: defaultReadAhead({ windowBlocks: 0 }) },
+      settings: { shared_buffers: '2MB' },
+    });
     server.source.delayMs = 1;
     const sessions = await Promise.all(Array.from({ length: 10 }, () => server.client()));
     await Promise.all(

@@ -121,6 +121,12 @@ const CASES: Record<ProblemKind, Expected> = {
     health: 'ok',
     condition: 'ok',
   },
+  policy: {
+    status: { policyErrors: ['policy images of /p.mjs was replaced by the default'] },
+    says: 'policy images of /p.mjs was replaced by the default',
+    health: 'ok',
+    condition: 'ok',
+  },
   'slow-disk': {
     status: { metrics: { logSyncSeconds: 0.2 } },
     says: 'slow disk: it takes 200 ms to sync WAL',

@@ -46,7 +46,7 @@ export class ExportSource {
   /** Set in a spread cluster, whose pages may move to new members during the export. */
   private members: ConfigurationWatch | null = null;
   private lease: LeaseKeeper | null = null;
-  private readonly leaseName = `export ${os.hostname()} ${process.pid}`;
+  private readonly leaseName: string;
   private answeredMs = performance.now();
 
   private constructor(
@@ -56,22 +56,36 @@ export class ExportSource {
     private readonly links: StorageLinks,
     private readonly stop: AbortSignal,
     private readonly warn: (line: string) => void,
+    clientId: string,
   ) {
+    this.leaseName = `${clientId} ${os.hostname()} ${process.pid}`;
     setMaxListeners(0, stop); // each pending read adds a listener
     this.router = linkedRouter(links);
     links.holders.once('spread', () => (this.members = new ConfigurationWatch(links, SILENT)));
   }
 
   /** Connects to all storage nodes that can be reached. Throws CLUSTER_MISSING, INSPECT_NO_NODE, NET_AUTH. */
-  static async open(root: string, stop: AbortSignal, warn: (line: string) => void): Promise<ExportSource> {
-    const clients = new NodeClients(root, { clientId: CLIENT });
+  static async open(
+    root: string,
+    stop: AbortSignal,
+    warn: (line: string) => void,
+    clientId = CLIENT,
+  ): Promise<ExportSource> {
+    const clients = new NodeClients(root, { clientId });
     try {
       const answers = await clients.ask((client) => client.status(ASK_TIMEOUT_MS));
       await Cluster.use(root, (cluster) => syncMembers(cluster, clients));
       const { volume, nodes } = clients.members();
       const access = toolAccess(clients.layout, volume);
-      const links = new StorageLinks(nodes, { ...access, clientId: CLIENT, log: SILENT });
-      const source = new ExportSource(volume, loadFileSecret(clients.layout.secret), links, stop, warn);
+      const links = new StorageLinks(nodes, { ...access, clientId, log: SILENT });
+      const source = new ExportSource(
+        volume,
+        loadFileSecret(clients.layout.secret),
+        links,
+        stop,
+        warn,
+        clientId,
+      );
       try {
         await source.connect(nodes.length);
         if (answers.some(({ value }) => value?.placementVersion !== undefined)) await source.findHolders();

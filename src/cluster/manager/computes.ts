@@ -3,6 +3,7 @@
  * that name an existing compute can throw CLUSTER_NO_COMPUTE.
  */
 import type { StopMode } from '../../compute/postgres/process.js';
+import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
 import type { ComputeInfo, ComputeOptions } from '../directory/manifest.js';
 import type { StartedPointInTime } from '../point-in-time/start.js';
 import type { AnyCompute } from '../status/all-computes.js';
@@ -176,6 +177,15 @@ export class Computes {
     const { root, warn } = begin(this.scope, options);
     await (await import('../computes/reload.js')).reloadComputes(root, warn);
     await (await import('../computes/start-warning.js')).warnOfStart(root, warn);
+  }
+
+  /** Records a trace on a running compute while `work` runs. Throws as traceCompute(). */
+  async trace(
+    name: string,
+    options: TraceOptions,
+    work: (ended: AbortSignal) => Promise<unknown>,
+  ): Promise<TraceData> {
+    return (await import('../trace/compute.js')).traceCompute(this.scope.root, name, options, work);
   }
 
   private async report(choose: (cluster: ClusterReport) => ComputeReport[]): Promise<ComputeReport[]> {

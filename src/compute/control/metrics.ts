@@ -5,12 +5,13 @@ import { readIfThere } from '../../engine/absent-files.js';
 import { notAfterOf } from '../../net/tls.js';
 import type { ComputeConfig } from '../config.js';
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';
-import type { PageAgentCounters } from '../pagein/page-agent.js';
+import type { LatencyHistogram } from '../nodes/latency-histogram.js';
+import { READ_BUCKETS_SECONDS, type PageAgentCounters } from '../pagein/page-agent.js';
 import { backPressureOf } from './report.js';
 import type { CacheStatus, SlotStatus } from './status.js';
 import type { ReadShare } from '../nodes/read-router.js';
 import type { ReplicaRun } from '../replica/run.js';
-import { COMMIT_BUCKETS_SECONDS, type CommitLatency } from '../shipping/commit-latency.js';
+import { COMMIT_BUCKETS_SECONDS } from '../shipping/commit-latency.js';
 import type { RunContext } from '../run/context.js';
 import type { FollowingRun } from '../follow/run.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
@@ -166,6 +167,10 @@ const COUNTERS: Metrics = {
     help: 'Blocks given to PostgreSQL that had been read ahead',
     value: (now) => pages(now).prefetchHits ?? 0,
   },
+  pages_prefetch_dropped_total: {
+    help: 'Blocks that had been read ahead, and were discarded unused',
+    value: (now) => pages(now).prefetchDropped ?? 0,
+  },
   pool_hits_total: {
     help: 'Blocks that PostgreSQL read from the page pool',
     value: (now) => pages(now).poolHits ?? 0,
@@ -186,6 +191,14 @@ const COUNTERS: Metrics = {
   pages_given_up_total: {
     help: 'Blocks whose space was returned to the file system',
     value: (now) => cache(now).blocksGivenUp ?? 0,
+  },
+  pages_given_up_by_default_total: {
+    help: "Those of them that the default policy chose, because a user's policy named too few",
+    value: (now) => cache(now).blocksByDefault ?? 0,
+  },
+  page_events_lost_total: {
+    help: 'Reads and commits that a trace or a cache policy was not told of, because they came too fast',
+    value: (now) => pages(now).eventsLost ?? 0,
   },
   page_errors_total: {
     help: 'Page requests that failed or were refused',
@@ -252,7 +265,22 @@ export function computeMetrics(
       if (coldReason) this.set({ reason: coldReason }, 1);
     },
   });
-  registry.registerMetric(commitHistogram(() => current().primary?.parts.writer.latency));
+  registry.registerMetric(
+    histogram(
+      'aurora_compute_commit_duration_seconds',
+      "From a commit in PostgreSQL until a write quorum holds it: the client's wait, unless the commit is asynchronous",
+      COMMIT_BUCKETS_SECONDS,
+      () => current().primary?.parts.writer.latency,
+    ),
+  );
+  registry.registerMetric(
+    histogram(
+      'aurora_compute_page_read_duration_seconds',
+      "From PostgreSQL's request for blocks that neither the disk nor the pool has, until they are sent to it",
+      READ_BUCKETS_SECONDS,
+      () => either(current())?.parts.agent.latency,
+    ),
+  );
   const perNode = (name: string, help: string, value: (share: ReadShare) => number): void => {
     new Counter({
       name,
@@ -276,14 +304,16 @@ export function computeMetrics(
 }
 
 /** The Histogram of prom-client cannot take counts that are kept elsewhere; a registry needs only a name and get(). */
-function commitHistogram(current: () => CommitLatency | undefined): Metric {
-  const name = 'aurora_compute_commit_duration_seconds';
-  const help =
-    "From a commit in PostgreSQL until a write quorum holds it: the client's wait, unless the commit is asynchronous";
+function histogram(
+  name: string,
+  help: string,
+  bounds: readonly number[],
+  current: () => LatencyHistogram | undefined,
+): Metric {
   const get = (): object => {
     const latency = current();
     let count = 0;
-    const buckets = COMMIT_BUCKETS_SECONDS.map((bound, i) => ({
+    const buckets = bounds.map((bound, i) => ({
       metricName: `${name}_bucket`,
       labels: { le: bound === Infinity ? '+Inf' : bound },
       value: (count += latency?.counts[i] ?? 0),

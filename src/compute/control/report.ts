@@ -56,6 +56,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
   const { lagBytes: lag = 0, bytesPerSecond: rate = Infinity } = pressure ?? {};
   const throttled = present.state === 'running' && (pressure?.isActive ?? false);
   const { agent, postgres, point } = parts ?? replica?.parts ?? past?.parts ?? {};
+  const policyErrors = context.policies?.errors ?? [];
   return {
     name: config.name,
     role: present.role,
@@ -103,12 +104,15 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,
+    policyErrors,
     problem: stalled
       ? `${up} of ${voters.length} storage nodes are connected, ${writeQuorum} ${tooFew ? 'are needed' : 'must hold the WAL, and fewer do'}: commits wait`
       : throttled
         ? `the storage nodes are ${mib(lag)} behind with their pages: the WAL grows by ${mib(rate)} a second at most`
         : (present.problem ??
-          ([agent?.unreadable, parts?.slotWatch.problem, context.warnings.text].filter(Boolean).join('; ') ||
+          ([agent?.unreadable, parts?.slotWatch.problem, context.warnings.text, ...policyErrors]
+            .filter(Boolean)
+            .join('; ') ||
             null)),
   };
 }

@@ -14,6 +14,7 @@ import type { StopMode } from '../postgres/process.js';
 import { isIdleTime } from '../config.js';
 import type { PromotionTerms } from '../follow/mode-change.js';
 import type { Inventory } from '../postgres/inventory.js';
+import type { TraceService } from '../trace/trace-service.js';
 import type { Activity, ComputeStatus, UnloggedReport } from './status.js';
 
 export interface Controlled {
@@ -41,6 +42,8 @@ export interface Controlled {
   logSequences?(ms: number): Promise<void>;
   /** Describes this host's programs of a major version. Absent from point-in-time computes. */
   inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
+  /** Loads the code of traces, and is called once. */
+  traces?(): Promise<Pick<TraceService, 'answer'>>;
   /** Orders about the server that the volume follows. Absent from point-in-time computes. */
   readonly source?: {
     /** Whether this host has a source, without which its compute could not continue as the follower. */
@@ -78,11 +81,12 @@ const CONNECTIONS_MAX = 64;
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /source, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /forget?name=, /source/restart, /source/forget,
- * /source/promote?force&after=LSN&slot, /source/check, /source/demote. Both the socket and an optional TCP port serve GET /metrics
+ * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
 export class ControlServer {
   private readonly servers: http.Server[] = [];
+  private traces: Promise<Pick<TraceService, 'answer'>> | undefined;
   private registry: Promise<Registry> | null = null;
 
   constructor(
@@ -224,6 +228,10 @@ export class ControlServer {
       const asked = new URLSearchParams(query);
       return json(200, await this.daemon.inventory(asked.get('major') ?? '', asked.getAll('locale')));
     }
+    if (control && route.startsWith('POST /trace/') && this.daemon.traces) {
+      const traces = await (this.traces ??= this.daemon.traces());
+      return json(200, await traces.answer(pathname.slice('/trace/'.length), new URLSearchParams(query)));
+    }
     const source = control ? this.daemon.source : undefined;
     if (source && route === 'GET /source') return json(200, { isKnown: await source.isKnown() });
     if (source && route === 'POST /source/promote') {
@@ -273,8 +281,8 @@ export function answerQuestions(
     method: string,
     path: string,
   ): Promise<void> => {
-    // An idle primary asks for the activity again and again.
-    const level = path === '/activity' ? 'debug' : 'info';
+    // An idle primary asks for the activity again and again, and a trace for its events.
+    const level = path === '/activity' || path.startsWith('/trace/take') ? 'debug' : 'info';
     log[level]({ node: client.nodeId, method, path }, 'asked by a command through a storage node');
     const { status, body } = await control.respond(method, path, true);
     await client.answerQuestion({ number, status, body });

@@ -75,6 +75,8 @@ export interface ComputeStatus {
   asleepSince?: string | null;
   /** A read that storage cannot serve, however long one waits. Absent from older releases. */
   unreadable?: string | null;
+  /** Says why a user's policy was replaced by the default. Absent from older releases. */
+  policyErrors?: readonly string[];
   problem: string | null;
 }
 

@@ -2,11 +2,15 @@
 import { isDbError } from '../../engine/errors.js';
 import { LOAD_MAX, type GossipView } from '../../engine/gossip/types.js';
 import { isStriped, stripesOf, type Striping } from '../../engine/placement/striping.js';
+import { RELSEG_SIZE } from '../../engine/page/constants.js';
+import { affinity, defaultRouting } from '../../engine/policies/routing.js';
+import type { RoutingPolicy } from '../../engine/policies/types.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
 import { Deadline } from '../../net/time/deadline.js';
 import { Hedging, type ReadSize } from './hedging.js';
 import { Holders } from './holders.js';
-import { Candidate, preferredHolder, quickerOfTwo } from './node-choice.js';
+import { Candidate } from './candidate.js';
+import type { ReadTiming } from './read-timing.js';
 import { groupUnreadable, noneReadable, type Failure } from './read-errors.js';
 
 /** A read of more pages than this is a long one. */
@@ -39,6 +43,8 @@ interface Read<T> {
   readonly size: ReadSize | null;
   /** Null: every node with pages can answer. */
   readonly stripe: Stripe | null;
+  /** Null unless it reads pages of a relation. `what` then names their file. */
+  readonly pages: PageRun | null;
   readonly begunMs: number;
   /** At most one for each node. */
   readonly attempts: Attempt[];
@@ -67,6 +73,8 @@ export interface ReadRouterOptions {
   holders?: Holders;
   /** Whether each group is read from one of its holders if possible. Default true. */
   prefersHolders?: boolean;
+  /** Replaces the default policy, which `random` and `prefersHolders` belong to. */
+  policy?: (fallback: RoutingPolicy) => RoutingPolicy;
 }
 
 export interface ReadShare {
@@ -80,7 +88,7 @@ export interface ReadShare {
 
 /**
  * A read specifies its LSN, so every node that has the page and has applied the WAL that far returns the same bytes.
- * The router finds the nodes that can serve a read and are in the least trouble; node-choice.ts picks one of them.
+ * The router finds the nodes that can serve a read and are in the least trouble; its RoutingPolicy picks one of them.
  * A slow page read is hedged: it is also sent to a second node, and the first answer wins. So a stalled node costs
  * its readers no more than that wait.
  */
@@ -90,20 +98,20 @@ export class ReadRouter {
   private readonly nodes = new Map<string, Candidate>();
   private readonly holders: Holders;
   private readonly hedging: Hedging | null;
-  private readonly random: () => number;
+  private readonly policy: RoutingPolicy;
   private readonly now: () => number;
   private readonly copies: () => number;
-  private readonly prefersHolders: boolean;
   private gossipDueMs: number;
   private gossipTurn = 0;
 
   constructor(options: ReadRouterOptions = {}) {
-    this.random = options.random ?? Math.random;
+    const { random = Math.random, prefersHolders = true } = options;
+    const fallback = defaultRouting({ random, prefersHolders });
+    this.policy = options.policy?.(fallback) ?? fallback;
     this.now = options.now ?? ((): number => performance.now());
     this.holders = options.holders ?? new Holders(this.now);
     this.hedging = (options.hedges ?? true) ? new Hedging() : null;
     this.copies = options.copies ?? ((): number => this.nodes.size);
-    this.prefersHolders = options.prefersHolders ?? true;
     this.gossipDueMs = options.gossip ? -Infinity : Infinity;
   }
 
@@ -123,7 +131,7 @@ export class ReadRouter {
 
   /** Among the holders of a group, that with the highest number is preferred. */
   affinity(nodeId: string, group: number): number {
-    return this.nodes.get(nodeId)?.affinity(group) ?? 0;
+    return this.nodes.has(nodeId) ? affinity(nodeId, group) : 0;
   }
 
   /** Reads per node, for metrics. */
@@ -154,25 +162,33 @@ export class ReadRouter {
   }
 
   /** Like readPages(), for pages of a relation: each stripe is read from a node that holds it. */
-  getPages(what: string, run: PageRun): Promise<Buffer> {
+  getPages(what: string, run: PageRun, timing?: ReadTiming): Promise<Buffer> {
     const { holders } = this;
-    if (holders.striping && isStriped(run.fork)) return this.getStripes(what, run, holders.striping);
-    return this.readPages(what, (node) => node.getPages(run), run.count).catch(async (err: unknown) => {
+    if (holders.striping && isStriped(run.fork)) return this.getStripes(what, run, holders.striping, timing);
+    return this.getRun(what, run, null, timing).catch(async (err: unknown) => {
       if (!isDbError(err, 'PAGE_NOT_HERE')) throw err;
       // The cluster is spread, perhaps only since a moment ago.
       if (!holders.striping) await holders.refresh(() => holders.striping !== null);
-      if (holders.striping) return this.getStripes(what, run, holders.striping);
+      if (holders.striping) return this.getStripes(what, run, holders.striping, timing);
       throw noneReadable(what, [{ nodeId: '', error: err }], this.copies());
     });
   }
 
-  private getStripes(what: string, run: PageRun, striping: Striping): Promise<Buffer> {
+  private getStripes(what: string, run: PageRun, striping: Striping, timing?: ReadTiming): Promise<Buffer> {
     const parts: Promise<Buffer>[] = [];
     for (const { first, count, group } of stripesOf(striping, run.relNumber, run.blkno, run.count)) {
       const part = count === run.count ? run : { ...run, blkno: first, count };
-      parts.push(this.run(what, (node) => node.getPages(part), sizeOf(count), { group, lsn: run.lsn }));
+      parts.push(this.getRun(what, part, { group, lsn: run.lsn }, timing));
     }
     return parts.length === 1 ? parts[0]! : Promise.all(parts).then((pages) => Buffer.concat(pages));
+  }
+
+  private getRun(what: string, run: PageRun, stripe: Stripe | null, timing?: ReadTiming): Promise<Buffer> {
+    const plain = (node: StorageClient): Promise<Buffer> => node.getPages(run);
+    const ask = timing?.asking({ ...run, first: run.blkno % RELSEG_SIZE }, plain, (node) =>
+      node.getTimedPages(run),
+    );
+    return this.run(what, ask ?? plain, sizeOf(run.count), stripe, run);
   }
 
   private run<T>(
@@ -180,6 +196,7 @@ export class ReadRouter {
     ask: Read<T>['ask'],
     size: ReadSize | null,
     stripe: Stripe | null,
+    pages: PageRun | null = null,
   ): Promise<T> {
     return new Promise((resolve, reject) => {
       const begunMs = this.now();
@@ -189,6 +206,7 @@ export class ReadRouter {
         ask,
         size,
         stripe,
+        pages,
         begunMs,
         attempts: [],
         failures: [],
@@ -259,6 +277,7 @@ export class ReadRouter {
     if (stripe && !this.holders.hasApplied(nodeId, stripe.lsn)) this.holders.emit('wanted', stripe.lsn);
     try {
       const value = await read.ask(client);
+      this.policy.onAnswer?.({ node: nodeId, ms: this.now() - attempt.begunMs, hasFailed: false });
       if (stripe) this.holders.reached(nodeId, stripe.lsn);
       if (read.isOver) return;
       if (size) this.hedging?.answered(size, this.now() - attempt.begunMs);
@@ -266,6 +285,7 @@ export class ReadRouter {
       read.resolve(value);
     } catch (error) {
       attempt.isRunning = false;
+      this.policy.onAnswer?.({ node: nodeId, ms: this.now() - attempt.begunMs, hasFailed: true });
       this.failed(read, node, error);
     } finally {
       if (node.client === client) node.inFlight--;
@@ -325,9 +345,17 @@ export class ReadRouter {
   private pick<T>(read: Read<T>): Candidate | null {
     const nodes = this.candidates(read);
     if (nodes.length <= 1) return nodes[0] ?? null;
-    return (read.stripe || this.prefersOneNode) && this.prefersHolders
-      ? preferredHolder(nodes, read.stripe?.group ?? 0, read.size === 'short', this.now(), this.random)
-      : quickerOfTwo(nodes, this.now(), this.random);
+    const { what: file, pages, stripe, size } = read;
+    const nowMs = this.now();
+    const id = this.policy.choose(
+      nodes.map((node) => node.view(nowMs)),
+      {
+        blocks: pages && { file, first: pages.blkno % RELSEG_SIZE, count: pages.count },
+        group: stripe?.group ?? (this.prefersOneNode ? 0 : null),
+        isShort: size === 'short',
+      },
+    );
+    return this.nodes.get(id)!;
   }
 
   /** The nodes of the lowest rank among those that can serve a read and have not been asked. */

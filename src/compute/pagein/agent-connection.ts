@@ -27,6 +27,9 @@ const REQUEST_MAGIC = 0x4950414f;
 const REPLY_MAGIC = 0x5250414f;
 const VERSION = 1;
 const HEADER_BYTES = 16;
+/** Added to the op of a request for a traced read, whose id follows the name. */
+const TRACED = 0x80;
+const ID_BYTES = 4;
 const NAME_BYTES_MAX = 255;
 const CONTENT_BYTES_MAX = 16 * 1024 * 1024;
 /** Requests of one connection that wait for their turn; the library has one at a time, and hints. */
@@ -43,6 +46,8 @@ export interface Request {
   readonly first: number;
   readonly count: number;
   readonly content: Buffer;
+  /** The id of the traced read that it belongs to; 0: none. */
+  readonly traceId: number;
 }
 
 export interface AgentHandlers {
@@ -140,7 +145,8 @@ export class AgentConnection {
     const end = carried.length + length;
     let at = 0;
     while (end - at >= HEADER_BYTES) {
-      const op = bytes[at + 5]!;
+      const op = bytes[at + 5]! & ~TRACED;
+      const idBytes = bytes[at + 5] === op ? 0 : ID_BYTES;
       const nameBytes = bytes.readUInt16LE(at + 6);
       const count = bytes.readUInt32LE(at + 12);
       const contentBytes = op === OP.putFile || op === OP.slot || op === OP.check ? count : 0;
@@ -156,15 +162,17 @@ export class AgentConnection {
         return this.destroy();
       }
       const nameEnd = at + HEADER_BYTES + nameBytes;
-      if (end < nameEnd + contentBytes) break;
+      const contentAt = nameEnd + idBytes;
+      if (end < contentAt + contentBytes) break;
       const request: Request = {
         op,
         name: bytes.toString('latin1', at + HEADER_BYTES, nameEnd),
         first: bytes.readUInt32LE(at + 8),
         count,
-        content: kept(bytes, nameEnd, nameEnd + contentBytes),
+        content: kept(bytes, contentAt, contentAt + contentBytes),
+        traceId: idBytes === 0 ? 0 : bytes.readUInt32LE(nameEnd),
       };
-      at = nameEnd + contentBytes;
+      at = contentAt + contentBytes;
       if (op === OP.hint) handlers.onHint(request);
       else if (pending.push(request) === 1) handlers.onRequest(request, this);
     }

@@ -13,10 +13,12 @@ import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { Cancel } from '../../net/time/clock.js';
 import type { Pace } from '../../net/time/pace.js';
 import { orAfter } from '../../net/time/waiting.js';
+import type { ReadTiming } from '../nodes/read-timing.js';
 import type { PgInstall } from '../postgres/install.js';
 import type { PageinEnvironment } from './build.js';
 import type { PageSource } from './page-agent.js';
-import { LatelyAsked, Sweeper, type Progress } from './sweeper.js';
+import { Eviction } from './eviction.js';
+import { Sweeper, type Progress } from './sweeper.js';
 import { parseDataPath } from './page-path.js';
 
 /**
@@ -44,7 +46,7 @@ const BYTES_PER_PAUSE = 1024 ** 2;
 /** Changed blocks that had to stay are checked again after a pause that doubles up to this. */
 const STAYING_MS_MAX = 30_000;
 /**
- * After a shortage, only blocks that are read twice are kept, until this many sweeps' worth of space is free.
+ * After a shortage, the cache counts as full until this many sweeps' worth of space is free.
  */
 const PLENTY = 2;
 /**
@@ -96,6 +98,10 @@ export interface DiskCacheOptions {
    * a good part of the limit.
    */
   idleMs: number;
+  /** Default: with the default policy. */
+  eviction?: Eviction;
+  /** Called before blocks are evicted, to bring the policy up to date. */
+  beforeEviction?: () => Promise<void>;
   pace: Pace;
   log: Logger;
 }
@@ -106,6 +112,8 @@ export interface DiskCacheCounters {
   limitBytes: number;
   /** Only grows. */
   blocksGivenUp: number;
+  /** Those of them that the default policy chose, because a user's named too few. */
+  blocksByDefault: number;
 }
 
 /** Wraps the page agent's source, and decides which blocks stay on the disk. */
@@ -126,7 +134,7 @@ export class DiskCache implements PageSource {
   private allowance = BYTES_PER_PAUSE;
   /** Changed blocks that the last catch-up left: not logged, or not yet. */
   private staying = { bytes: 0, pauseMs: CHECK_MS, untilMs: 0 };
-  private readonly lately: LatelyAsked;
+  readonly eviction: Eviction;
   private givenUp = 0;
   private cancelCheck: Cancel | undefined;
   /** The file system's free space at the last measurement. */
@@ -148,7 +156,7 @@ export class DiskCache implements PageSource {
   private constructor(private readonly options: DiskCacheOptions) {
     this.sweeps = createSweepCounter(options.pagein.mapsDir, options.install);
     this.limit = this.wantedLimit = options.limitBytes;
-    this.lately = new LatelyAsked(options.limitBytes / BLCKSZ / 2);
+    this.eviction = options.eviction ?? new Eviction();
   }
 
   /** To be called before PostgreSQL starts. */
@@ -161,6 +169,7 @@ export class DiskCache implements PageSource {
       usedBytes: this.used + this.fetched,
       limitBytes: this.limit,
       blocksGivenUp: this.givenUp,
+      blocksByDefault: this.eviction.blocksByDefault,
     };
   }
 
@@ -220,11 +229,11 @@ export class DiskCache implements PageSource {
     await Promise.all([this.work, this.catchingUp]);
   }
 
-  fetch(file: string, firstBlock: number, count: number): Promise<Buffer> {
+  fetch(file: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     const { source } = this.options;
     if (this.volume && !this.closed && !this.unable && this.used > this.limit && !isCatalog(file))
-      return this.writersFirst(count * BLCKSZ).then(() => source.fetch(file, firstBlock, count));
-    return source.fetch(file, firstBlock, count);
+      return this.writersFirst(count * BLCKSZ).then(() => source.fetch(file, firstBlock, count, timing));
+    return source.fetch(file, firstBlock, count, timing);
   }
 
   /**
@@ -238,10 +247,7 @@ export class DiskCache implements PageSource {
     this.allowance = BYTES_PER_PAUSE - bytes;
   }
 
-  /**
-   * Keeps every block while there is free space. After that, keeps only blocks that are read again, and not
-   * by a scan.
-   */
+  /** Keeps the catalogs, and the blocks that the policy wants and that fit. */
   keeps(file: string, firstBlock: number, count: number, isScan: boolean): boolean {
     const bytes = count * BLCKSZ;
     if (!this.volume || this.unable || isCatalog(file) || this.isWorthIt(file, firstBlock, count, isScan)) {
@@ -260,7 +266,9 @@ export class DiskCache implements PageSource {
   }
 
   private isWorthIt(file: string, firstBlock: number, count: number, isScan: boolean): boolean {
-    if (this.scarce && (isScan || !this.lately.observe(file, firstBlock, count))) return false;
+    const limitBlocks = Math.floor(this.wantedLimit / BLCKSZ);
+    const blocks = { file, first: firstBlock, count, isScan, isFull: this.scarce, limitBlocks };
+    if (!this.eviction.policy.keeps(blocks)) return false;
     return this.used + this.fetched + count * BLCKSZ <= this.limit;
   }
 
@@ -336,7 +344,8 @@ export class DiskCache implements PageSource {
   /** Evicts blocks that storage has, and starts a catch-up so that changed ones can follow. */
   private async freeSpace(sweeper: Sweeper, sweepBytes: number): Promise<void> {
     const wanted = Math.ceil((this.used - (this.limit - sweepBytes)) / BLCKSZ);
-    const given = await sweeper.free(wanted).catch((err: unknown) => {
+    await this.options.beforeEviction?.();
+    const given = await this.eviction.free(sweeper, wanted).catch((err: unknown) => {
       // The file system is at fault, not the process, so retrying is pointless.
       this.unable = sweeper.running;
       throw err;

@@ -19,6 +19,8 @@ import net from 'node:net';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { LatencyHistogram } from '../nodes/latency-histogram.js';
+import type { ReadTiming, ReadTracer } from '../nodes/read-timing.js';
 import { isLasting } from '../nodes/read-errors.js';
 import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from './agent-connection.js';
 import type { DatabaseDirectories } from './database-directories.js';
@@ -35,9 +37,9 @@ export interface PageSource {
    * `count` pages (count * 8192 bytes) of a file of the data directory, from its block `firstBlock` on.
    * `path` is relative, with the segment suffix, and blocks are counted within that file. A DbError with the
    * reaction `retry` makes the reader try again until its timeout, unless it isLasting(); any other error
-   * fails the read.
+   * fails the read. `timing`: the read is traced.
    */
-  fetch(path: string, firstBlock: number, count: number): Promise<Buffer>;
+  fetch(path: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer>;
   /** The LSN at which fetch() reads this file of a main fork now; null if it cannot. Without it, no pool is read. */
   lsnOfFile?(path: string): Lsn | null;
   /** Makes a settings file's content durable in the volume; resolves when it is. */
@@ -88,6 +90,10 @@ export interface PageAgentOptions {
   pool?: PoolNames | null;
   /** The agent closes these too. */
   remote?: RemotePools;
+  /** The trace that is being recorded, if any. */
+  tracing?: { readonly recorder: ReadTracer | null };
+  /** The reports of the library. The agent closes them. */
+  events?: { readonly lost: number; close(): void };
   /** A request that PostgreSQL waits for failed; it may be tried again. */
   onError?: (err: unknown) => void;
   /** A request that no page-in library makes. */
@@ -105,10 +111,30 @@ export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePool
   /** Blocks that PostgreSQL has read from the pool, and those that it has looked for there in vain. */
   poolHits: number;
   poolMisses: number;
+  /** Reports of the library that came faster than they were read. */
+  eventsLost: number;
   /** Time from a request's last byte to its reply, summed over requests, and the longest. */
   serveMicros: number;
   serveMicrosMax: number;
 }
+
+/** Upper bounds of the buckets of PageAgent.latency. */
+export const READ_BUCKETS_SECONDS = [
+  0.000_05,
+  0.0001,
+  0.000_25,
+  0.0005,
+  0.001,
+  0.002,
+  0.005,
+  0.01,
+  0.025,
+  0.1,
+  0.5,
+  2.5,
+  10,
+  Infinity,
+];
 
 const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
 /** A reply flag: the pages are only for the reader, and must not be cached. */
@@ -123,6 +149,8 @@ const SETTINGS_FILE = 'postgresql.auto.conf';
 
 /** Serves absent blocks to the page-in library inside PostgreSQL's processes (pagein/PROTOCOL.md). */
 export class PageAgent {
+  /** The time from a request for blocks to its reply. */
+  readonly latency = new LatencyHistogram(READ_BUCKETS_SECONDS);
   private readonly server: net.Server;
   private readonly connections = new Set<AgentConnection>();
   private readonly readAhead: ReadAhead;
@@ -143,9 +171,9 @@ export class PageAgent {
     private readonly options: PageAgentOptions,
   ) {
     this.readAhead = new ReadAhead(
-      (path, first, count) => this.fetchChecked(path, first, count),
+      (path, first, count, timing) => this.fetchChecked(path, first, count, timing),
       options.maps ?? null,
-      options.readAhead,
+      { ...options.readAhead, tracing: options.tracing },
     );
     const handlers: AgentHandlers = {
       onRequest: (request, connection) =>
@@ -170,6 +198,7 @@ export class PageAgent {
       connections: this.connections.size,
       poolHits: pool?.names.hits ?? 0,
       poolMisses: pool?.misses ?? 0,
+      eventsLost: this.options.events?.lost ?? 0,
       ...this.options.remote?.counters,
       ...this.own,
       ...this.readAhead.counters,
@@ -218,6 +247,7 @@ export class PageAgent {
   async close(): Promise<void> {
     for (const connection of this.connections) connection.destroy();
     this.options.pool?.names.close();
+    this.options.events?.close();
     this.forget();
     if (this.server.listening) await new Promise<void>((resolve) => this.server.close(() => resolve()));
     await this.options.remote?.close();
@@ -229,6 +259,7 @@ export class PageAgent {
     let parts: Buffer[];
     let flags = 0;
     const { name, first } = request;
+    const timing = this.timingOf(request);
     try {
       const naming = request.op === OP.missed ? this.missed(request) : null;
       if (naming && (await naming)) {
@@ -237,7 +268,8 @@ export class PageAgent {
       } else if (request.op === OP.fetch || request.op === OP.missed) {
         flags = this.keeps(request) ? 0 : PASS;
         this.own.requests++;
-        parts = await this.readAhead.read(name, first, request.count);
+        parts = await this.readAhead.read(name, first, request.count, timing);
+        this.latency.observe((performance.now() - begin) / 1000);
         this.own.blocksServed += request.count;
         this.options.pool?.served(name, request.count);
       } else if (request.op === OP.check) parts = await this.check(request);
@@ -255,6 +287,7 @@ export class PageAgent {
       status = statusOf(err);
       parts = [Buffer.from(errorMessage(err)).subarray(0, MESSAGE_BYTES_MAX)];
     }
+    if (timing) timing.endMs = performance.now();
     connection.reply(status, flags, parts);
     this.countTime(begin);
   }
@@ -267,11 +300,12 @@ export class PageAgent {
     const begin = performance.now();
     const { name, first, count } = request;
     let parts: Buffer[] | null = null;
+    const timing = this.timingOf(request);
     try {
       checkRange(request);
       // Like the blocks of a scan, they are not worth evicting others.
-      if (this.readAhead.isOn && (this.source.keeps?.(name, first, count, true) ?? true))
-        parts = await this.readAhead.readGroup(name, first, count);
+      if (this.source.keeps?.(name, first, count, true) ?? true)
+        parts = await this.readAhead.readGroup(name, first, count, timing);
     } catch {
       this.readAhead.counters.prefetchErrors++;
     }
@@ -279,9 +313,15 @@ export class PageAgent {
       this.own.requests++;
       this.own.blocksServed += count;
       this.options.pool?.served(name, 1);
+      this.latency.observe((performance.now() - begin) / 1000);
     }
+    if (timing) timing.endMs = performance.now();
     connection.reply(parts ? STATUS.ok : STATUS.failed, 0, parts ?? []);
     this.countTime(begin);
+  }
+
+  private timingOf({ traceId }: Request): ReadTiming | undefined {
+    return traceId === 0 ? undefined : this.options.tracing?.recorder?.request(traceId);
   }
 
   private countTime(beginMs: number): void {
@@ -368,8 +408,13 @@ export class PageAgent {
     }
   }
 
-  private async fetchChecked(path: string, first: number, count: number): Promise<Buffer> {
-    const pages = await this.source.fetch(path, first, count);
+  private async fetchChecked(
+    path: string,
+    first: number,
+    count: number,
+    timing?: ReadTiming,
+  ): Promise<Buffer> {
+    const pages = await this.source.fetch(path, first, count, timing);
     if (pages.length === count * BLCKSZ) return pages;
     throw new DbError(
       'COMPUTE_AGENT_SHORT',

@@ -20,7 +20,7 @@ import type { FileOwner } from './files.js';
 import { NameFile, RECORDS } from './name-file.js';
 import { parseDataPath } from './page-path.js';
 import type { RemotePools } from './remote-pools.js';
-import { LatelyAsked } from './sweeper.js';
+import { LatelyAsked } from '../../engine/policies/lately-asked.js';
 
 /** A reader waits this long for names. They are still used if they come later. */
 const WAIT_MS = 500;

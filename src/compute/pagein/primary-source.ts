@@ -6,6 +6,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { ReadRouter } from '../nodes/read-router.js';
+import type { ReadTiming } from '../nodes/read-timing.js';
 import type { Position } from '../nodes/unchanged.js';
 import { isCatalog } from './disk-cache.js';
 import { FirstReads } from './first-reads.js';
@@ -56,11 +57,14 @@ export class PrimarySource extends VolumeSource {
     return this.first.files;
   }
 
-  override fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
+  override fetch(path: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     const ahead = this.first.take(path, firstBlock, count);
-    const blocks = ahead
-      ? ahead.then((held) => held ?? super.fetch(path, firstBlock, count))
-      : super.fetch(path, firstBlock, count);
+    const fetch = (): Promise<Buffer> => super.fetch(path, firstBlock, count, timing);
+    const blocks =
+      ahead?.then((held) => {
+        if (held) timing?.tookAhead(firstBlock, count, timing.beginMs);
+        return held ?? fetch();
+      }) ?? fetch();
     // By its first request PostgreSQL is running, and needs little else from us until it accepts sessions.
     this.begun ??= this.first.begin();
     return blocks;

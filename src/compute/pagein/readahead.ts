@@ -1,18 +1,22 @@
-/** The page agent's read-ahead: blocks are fetched from storage before a sequential scan asks for them. */
-import { BLCKSZ } from '../../engine/page/constants.js';
+/** The page agent's read-ahead: blocks are fetched from storage before PostgreSQL asks for them. */
+import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { AHEAD_BLOCKS, defaultReadAhead, WINDOW_BLOCKS } from '../../engine/policies/read-ahead.js';
+import { Scans, type BlockRange } from '../../engine/policies/scans.js';
+import type { BlockRequest, Prefetch, ReadAheadPolicy } from '../../engine/policies/types.js';
+import type { ReadTiming, ReadTracer } from '../nodes/read-timing.js';
 import type { RemoteMaps } from './files.js';
 import { ScanFetches, type ScanFetch } from './scan-fetches.js';
-import { Scans, type BlockRange } from './scans.js';
 
 export interface ReadAheadOptions {
-  /** Largest distance, in blocks, that a scan is read ahead of; 0 turns reading ahead off. Default 1024. */
-  windowMax?: number;
+  /** Default: defaultReadAhead(). */
+  policy?: ReadAheadPolicy;
   /** Blocks kept for requests that have not come yet. Default 4096 (32 MiB). */
   cacheBlocks?: number;
   /** No fetch ahead crosses a multiple of this many blocks, where it would have to be split. Default Infinity. */
   stripeBlocks?: () => number;
   /** Milliseconds that only grow. Default performance.now. */
   now?: () => number;
+  tracing?: { readonly recorder: ReadTracer | null } | undefined;
 }
 
 export interface ReadAheadCounters {
@@ -28,7 +32,7 @@ export interface ReadAheadCounters {
   prefetchErrors: number;
 }
 
-type FetchBlocks = (path: string, first: number, count: number) => Promise<Buffer>;
+type FetchBlocks = (path: string, first: number, count: number, timing?: ReadTiming) => Promise<Buffer>;
 
 /** One fetch ahead of time: consecutive blocks of a file, each served at most once. */
 interface Chunk extends ScanFetch {
@@ -44,12 +48,14 @@ interface Piece extends BlockRange {
   readonly chunk: Chunk;
 }
 
-/** Blocks per fetch for a hint: few enough that the first page arrives soon. */
-const HINT_BLOCKS = 32;
+/** The longest fetch for a hint. */
+const HINT_BLOCKS_MAX = 128;
+const ANSWERED_PER_FILE = 128;
+const ANSWERED_FILES = 1024;
 const NO_PIECES: readonly Piece[] = [];
 
 /**
- * Reads ahead of sequential scans. A backend asks for short runs of up to 16 blocks, one at a time, and each
+ * Fetches the blocks that its policy names, and holds them. A backend asks for short runs of up to 16 blocks, one at a time, and each
  * would wait for a round trip; here the next runs are already in flight. A page is served once, since the
  * data directory has it afterwards, so the cache holds only blocks that are ahead of a scan. The maps show
  * which blocks are worth fetching. The pages of REMOTE blocks do not change, and a changed block becomes
@@ -66,9 +72,17 @@ export class ReadAhead {
   private readonly cacheBlocks: number;
   private readonly stripeBlocks: () => number;
   private readonly now: () => number;
+  private readonly tracing: ReadAheadOptions['tracing'];
   /** Null: nothing is read ahead. */
   private readonly maps: RemoteMaps | null;
+  private readonly policy: ReadAheadPolicy;
+  /** For isScan() alone, which the cache and the pool need whatever the policy is. */
   private readonly scans: Scans;
+  /**
+   * The ranges of each file that were served last, as a ring. They are being written to the data directory, and the map
+   * does not show them yet.
+   */
+  private readonly answered = new Map<string, { readonly ranges: BlockRange[]; requests: number }>();
   private readonly fetches: ScanFetches;
   /** By file. They are sorted, and do not overlap. */
   private readonly pieces = new Map<string, Piece[]>();
@@ -80,40 +94,52 @@ export class ReadAhead {
     private readonly fetch: FetchBlocks,
     maps: RemoteMaps | null,
     {
-      windowMax = 1024,
-      cacheBlocks = 4096,
+      cacheBlocks = AHEAD_BLOCKS,
+      policy = defaultReadAhead({ sharedBlocks: cacheBlocks >> 1 }),
       stripeBlocks = (): number => Infinity,
       now = (): number => performance.now(),
+      tracing,
     }: ReadAheadOptions = {},
   ) {
     this.cacheBlocks = cacheBlocks;
     this.stripeBlocks = stripeBlocks;
     this.now = now;
-    this.maps = windowMax === 0 ? null : maps;
-    this.scans = new Scans({ windowMax, windowsMax: cacheBlocks / 2 });
+    this.tracing = tracing;
+    this.maps = maps;
+    this.policy = policy;
+    this.scans = new Scans({ windowMax: WINDOW_BLOCKS, windowsMax: cacheBlocks / 2 });
     this.fetches = new ScanFetches(now);
   }
 
   /**
    * The pages of blocks [first, first + count), in order, in one or more buffers. Rejects as the source does.
    */
-  async read(path: string, first: number, count: number): Promise<Buffer[]> {
-    const parts = this.collect(path, first, first + count);
-    const advance =
-      this.maps && this.scans.recordRead(path, first, count, this.now(), this.fetches.blocksMax);
-    if (advance) this.fetchRemote(path, advance, advance.fetchBlocks, true);
+  async read(path: string, first: number, count: number, timing?: ReadTiming): Promise<Buffer[]> {
+    const parts = this.collect(path, first, first + count, timing);
+    if (this.maps) {
+      const request = this.request(path, first, count);
+      this.record(request);
+      this.fetchAhead(path, this.policy.onRead(request), true);
+    }
     return parts.length === 1 ? [await parts[0]!] : await Promise.all(parts);
   }
 
-  /** Like read(), for a random read with its neighbours. Two such groups that happen to adjoin are no scan. */
-  readGroup(path: string, first: number, count: number): Promise<Buffer[]> {
-    if (this.scans.covers(path, first, this.now())) return this.read(path, first, count);
-    return Promise.all(this.collect(path, first, first + count));
+  /** Like read(), for a random read with its neighbours. Returns null if the policy does not want them. */
+  readGroup(path: string, first: number, count: number, timing?: ReadTiming): Promise<Buffer[]> | null {
+    const request = this.request(path, first, count);
+    const ahead = this.maps && this.policy.onNeighbours?.(request);
+    if (!ahead) return null;
+    const parts = this.collect(path, first, first + count, timing);
+    // Two such groups that happen to adjoin are no scan.
+    if (ahead.length > 0 || this.scans.covers(path, first, request.timeMs)) this.record(request);
+    this.fetchAhead(path, ahead, true);
+    return Promise.all(parts);
   }
 
-  /** Fetches the REMOTE blocks of a range that will be wanted soon. */
+  /** Tells the policy of a range that will be wanted soon. */
   prefetch(path: string, first: number, count: number): void {
-    this.fetchRemote(path, { first, end: first + count }, HINT_BLOCKS, false);
+    const ahead = this.maps && this.policy.onHint?.(this.request(path, first, count));
+    if (ahead) this.fetchAhead(path, ahead, false);
   }
 
   /** Whether a read of these blocks would continue where an earlier one ended. */
@@ -131,11 +157,7 @@ export class ReadAhead {
   forget(): void {
     for (const chunk of this.chunks) this.discard(chunk);
     this.scans.restart();
-  }
-
-  /** False: only requested blocks are fetched. */
-  get isOn(): boolean {
-    return this.maps !== null;
+    this.policy.onReset?.();
   }
 
   /** Blocks held or under way. */
@@ -143,7 +165,28 @@ export class ReadAhead {
     return this.held;
   }
 
-  private collect(path: string, first: number, end: number): Promise<Buffer>[] {
+  private request(file: string, first: number, count: number): BlockRequest {
+    return { file, first, count, timeMs: this.now(), fetchBlocks: this.fetches.blocksMax };
+  }
+
+  private record({ file, first, count, timeMs, fetchBlocks }: BlockRequest): void {
+    this.scans.recordRead(file, first, count, timeMs, fetchBlocks);
+    let answered = this.answered.get(file);
+    if (!answered) {
+      if (this.answered.size === ANSWERED_FILES) this.answered.delete(this.answered.keys().next().value!);
+      this.answered.set(file, (answered = { ranges: [], requests: 0 }));
+    }
+    answered.ranges[answered.requests++ % ANSWERED_PER_FILE] = { first, end: first + count };
+  }
+
+  private fetchAhead(path: string, ranges: Prefetch, isScan: boolean): void {
+    for (const { file = path, first, count } of ranges) {
+      const range = { first: Math.max(0, first), end: Math.min(first + count, RELSEG_SIZE) };
+      this.fetchRemote(file, range, isScan ? this.fetches.blocksMax : HINT_BLOCKS_MAX, isScan);
+    }
+  }
+
+  private collect(path: string, first: number, end: number, timing?: ReadTiming): Promise<Buffer>[] {
     const parts: Promise<Buffer>[] = [];
     for (let at = first; at < end;) {
       const pieces = this.pieces.get(path) ?? NO_PIECES;
@@ -152,32 +195,35 @@ export class ReadAhead {
       const isHeld = piece !== undefined && piece.first <= at;
       const next = Math.min(end, isHeld ? piece.end : (piece?.first ?? end));
       if (isHeld) this.cut(piece, index, at, next);
-      parts.push(isHeld ? this.take(piece.chunk, at, next - at) : this.demand(path, at, next - at));
+      parts.push(
+        isHeld ? this.take(piece.chunk, at, next - at, timing) : this.demand(path, at, next - at, timing),
+      );
       at = next;
     }
     return parts;
   }
 
-  private demand(path: string, first: number, count: number): Promise<Buffer> {
+  private demand(path: string, first: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     this.counters.blocksFetched += count;
-    return this.fetch(path, first, count);
+    return this.fetch(path, first, count, timing);
   }
 
-  private async take(chunk: Chunk, first: number, count: number): Promise<Buffer> {
+  private async take(chunk: Chunk, first: number, count: number, timing?: ReadTiming): Promise<Buffer> {
+    const beginMs = timing ? performance.now() : 0;
     this.fetches.hurry(chunk);
     const pages = await chunk.pages;
     // The error of a fetch ahead is not this reader's answer.
-    if (!pages) return this.demand(chunk.path, first, count);
+    if (!pages) return this.demand(chunk.path, first, count, timing);
+    timing?.tookAhead(first, count, beginMs);
     this.counters.prefetchHits += count;
     return pages.subarray((first - chunk.first) * BLCKSZ, (first - chunk.first + count) * BLCKSZ);
   }
 
   private fetchRemote(path: string, range: BlockRange, fetchBlocks: number, isScan: boolean): void {
-    if (!this.maps) return;
     const stripe = this.stripeBlocks();
     try {
       for (let at = range.first; at < range.end;) {
-        const run = this.maps.remoteRun(path, at, range.end - at);
+        const run = this.maps!.remoteRun(path, at, range.end - at);
         if (!run) return;
         at = run.first + run.count;
         for (const { first, end } of this.unasked(path, run.first, at))
@@ -194,7 +240,9 @@ export class ReadAhead {
 
   /** The parts of a range that are neither held nor were just served. */
   private unasked(path: string, first: number, end: number): BlockRange[] {
-    const asked = this.scans.answered(path).filter((range) => range.first < end && range.end > first);
+    const asked = (this.answered.get(path)?.ranges ?? []).filter(
+      (range) => range.first < end && range.end > first,
+    );
     const pieces = this.pieces.get(path) ?? NO_PIECES;
     for (let i = indexAfter(pieces, first); i < pieces.length && pieces[i]!.first < end; i++)
       asked.push(pieces[i]!);
@@ -214,7 +262,8 @@ export class ReadAhead {
     const begin = async (): Promise<boolean> => {
       this.counters.blocksPrefetched += count;
       try {
-        settle(await this.fetch(path, first, count));
+        const fetch = (timing?: ReadTiming): Promise<Buffer> => this.fetch(path, first, count, timing);
+        settle(await (this.tracing?.recorder?.prefetch(path, first, count, fetch) ?? fetch()));
         return true;
       } catch {
         this.counters.prefetchErrors++;

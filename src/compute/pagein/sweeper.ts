@@ -1,17 +1,19 @@
 /**
  * The process that evicts blocks and returns their space to the file system (pagein/library/cache/sweep.c),
- * its commands, and the filter that detects blocks that are read twice.
+ * and its commands.
  */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { DbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
+import { RELSEG_SIZE } from '../../engine/page/constants.js';
+import type { Blocks, Victim } from '../../engine/policies/types.js';
 import { credentials, type PgInstall } from '../postgres/install.js';
 import { pageinEnvironment, type PageinEnvironment } from './build.js';
 
 /** Words that an answer's last line begins with. */
-const LAST = new Set(['used', 'freed', 'settled', 'present', 'error']);
+const LAST = new Set(['used', 'listed', 'freed', 'settled', 'present', 'error']);
 
 /** PostgreSQL's progress at one moment. */
 export interface Progress {
@@ -20,6 +22,9 @@ export interface Progress {
   /** No older transaction is running; 0 if no writing transaction is. */
   oldestXid: number;
 }
+
+/** A range that eviction went through, and the number of its blocks that are still on the disk. */
+export type Evicted = Blocks & { readonly stayed: number };
 
 interface Waiting {
   readonly command: string;
@@ -78,9 +83,31 @@ export class Sweeper {
     return numberIn(await this.ask('measure'));
   }
 
-  /** Evicts blocks that storage has until `blocks` are freed, and returns how many were. */
-  async free(blocks: number): Promise<number> {
-    return numberIn(await this.ask(`free ${blocks}`));
+  /** Lists the files that may have blocks to evict, as of the last measure(). */
+  async files(): Promise<Blocks[]> {
+    return (await this.ask('files')).slice(0, -1).map((line) => {
+      const [, file, count] = line.split(' ');
+      return { file: file!, first: 0, count: Number(count) };
+    });
+  }
+
+  /**
+   * Evicts the blocks that storage has from one range after the other, until `blocks` are freed. Returns how many
+   * were, and the ranges that it went through.
+   */
+  async evict(victims: readonly Victim[], blocks: number): Promise<{ freed: number; done: Evicted[] }> {
+    const within = (block: number): number => Math.min(block, RELSEG_SIZE);
+    const ranges = victims.map(
+      ({ file, first, count, onlyCold }) =>
+        `\n${within(first)} ${within(first + count)} ${onlyCold ? 1 : 0} ${file}`,
+    );
+    const lines = await this.ask(`evict ${blocks} ${victims.length}${ranges.join('')}`);
+    const done = lines.slice(0, -1).map((line, i) => {
+      const [, end, stayed] = line.split(' ');
+      const { file, first } = victims[i]!;
+      return { file, first, count: Math.max(0, Number(end) - first), stayed: Number(stayed) };
+    });
+    return { freed: numberIn(lines), done };
   }
 
   /**
@@ -147,42 +174,4 @@ function failure(why: string): DbError {
 
 function numberIn(lines: readonly string[]): number {
   return Number(lines.at(-1)!.split(' ')[1]);
-}
-
-const SIZE_MIN = 2 ** 10;
-const SIZE_MAX = 2 ** 20;
-
-/**
- * Remembers recently requested blocks, to tell those that are read again from those that are read once. It
- * holds about as many as it is made for, four bytes each, and forgets older ones.
- */
-export class LatelyAsked {
-  private readonly marks: Uint32Array;
-
-  constructor(blocks: number) {
-    const size = 2 ** Math.ceil(Math.log2(Math.max(1, blocks)));
-    this.marks = new Uint32Array(Math.min(Math.max(size, SIZE_MIN), SIZE_MAX));
-  }
-
-  /** Records a request for blocks of a file. Returns whether any of them was requested recently. */
-  observe(path: string, first: number, count: number): boolean {
-    let file = 0;
-    for (let i = 0; i < path.length; i++) file = Math.imul(file ^ path.charCodeAt(i), 0x01000193);
-    let known = false;
-    for (let block = first; block < first + count; block++) {
-      const mark = mix(file ^ Math.imul(block, 0x9e3779b1));
-      const at = mark & (this.marks.length - 1);
-      known ||= this.marks[at] === mark;
-      this.marks[at] = mark;
-    }
-    return known;
-  }
-}
-
-/** Spreads neighbours over the whole table. */
-function mix(value: number): number {
-  let x = value;
-  x = Math.imul(x ^ (x >>> 16), 0x85ebca6b);
-  x = Math.imul(x ^ (x >>> 13), 0xc2b2ae35);
-  return (x ^ (x >>> 16)) >>> 0;
 }

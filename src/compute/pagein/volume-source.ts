@@ -5,6 +5,8 @@ import { ForkNumber } from '../../engine/wal/types.js';
 import type { PageSource } from './page-agent.js';
 import { parseDataPath, type FileContents } from './page-path.js';
 import type { ReadRouter } from '../nodes/read-router.js';
+import type { ReadTiming } from '../nodes/read-timing.js';
+import type { StorageClient } from '../../net/storage-client.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 
 /**
@@ -40,12 +42,14 @@ export class VolumeSource implements PageSource {
     return file.kind === 'relation' ? this.lsnOf(file.rel.dbOid) : null;
   }
 
-  async fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
+  async fetch(path: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     const file = parseDataPath(path);
     const at = file.firstBlock + firstBlock;
     const since =
       file.kind === 'relation' && file.fork === ForkNumber.main ? this.lsnOf(file.rel.dbOid) : this.lsn;
-    const pages = await readUnchanged(since, this.position, (lsn) => this.read(path, file, at, count, lsn));
+    const pages = await readUnchanged(since, this.position, (lsn) =>
+      this.read(path, file, at, count, lsn, timing),
+    );
     return file.kind === 'relation' ? unmarkDeadEntries(pages) : pages;
   }
 
@@ -53,22 +57,29 @@ export class VolumeSource implements PageSource {
     return this.storeFile(name, content);
   }
 
-  private read(path: string, file: FileContents, first: number, count: number, lsn: Lsn): Promise<Buffer> {
-    if (file.kind === 'slru')
+  private read(
+    path: string,
+    file: FileContents,
+    first: number,
+    count: number,
+    lsn: Lsn,
+    timing?: ReadTiming,
+  ): Promise<Buffer> {
+    if (file.kind === 'slru') {
+      const run = { slru: file.slru, pageno: first, count, lsn };
+      const plain = (node: StorageClient): Promise<Buffer> => node.getSlruPages(run);
+      const blocks = { first: first - file.firstBlock, count, lsn };
       return this.reader.readPages(
         path,
-        (node) => node.getSlruPages({ slru: file.slru, pageno: first, count, lsn }),
+        timing?.asking(blocks, plain, (node) => node.getTimedSlruPages(run)) ?? plain,
         count,
       );
+    }
     const { spcOid, dbOid, relNumber } = file.rel;
-    return this.reader.getPages(path, {
-      spcOid,
-      dbOid,
-      relNumber,
-      fork: file.fork,
-      blkno: first,
-      count,
-      lsn,
-    });
+    return this.reader.getPages(
+      path,
+      { spcOid, dbOid, relNumber, fork: file.fork, blkno: first, count, lsn },
+      timing,
+    );
   }
 }

@@ -9,6 +9,7 @@ import { makeStartPoint, type StartPoint } from './start-point.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { VolumeWriter } from '../shipping/volume-writer.js';
 import { knownQuorum } from '../run/context.js';
+import type { Tracing } from '../trace/tracing.js';
 import type { ComputeConfig } from '../config.js';
 import type { StorageLinks } from '../nodes/links.js';
 
@@ -28,6 +29,7 @@ export interface EpochContext {
   readonly config: Pick<ComputeConfig, 'name' | 'storage' | 'quorum' | 'electTimeoutMs'>;
   readonly links: StorageLinks;
   readonly log: Logger;
+  readonly tracing?: Tracing;
 }
 
 type OnFailure = (step: () => void) => void;
@@ -101,7 +103,7 @@ async function begin<First extends { point: StartPoint | null }>(
     await untilStopped(lease.take(), stop);
     const first = await prepare(election);
     const { point } = first;
-    const writer = new VolumeWriter(core, links, log, state.segmentSize);
+    const writer = new VolumeWriter(core, links, log, state.segmentSize, context.tracing);
     onFailure(() => writer.close());
     if (point) writer.sendLog(recoveryLsn, point.checkpoint.bytes);
     try {

@@ -9,6 +9,8 @@ import type { ReadRouter } from '../nodes/read-router.js';
 import type { StandbyLimits } from '../postgres/standby-limits.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
 import type { SettingsWarnings } from '../settings/trial.js';
+import type { Tracing } from '../trace/tracing.js';
+import type { PolicyGuard } from '../../engine/policies/guard.js';
 import { QuorumConfig } from '../../engine/quorum/config.js';
 import { quorumOf } from '../../engine/quorum/membership.js';
 export interface RunContext {
@@ -21,6 +23,9 @@ export interface RunContext {
   links: StorageLinks;
   distances: Distances;
   reader: ReadRouter;
+  /** Null unless the user has given policies. */
+  policies: PolicyGuard | null;
+  tracing: Tracing;
   log: Logger;
   standbyLimits: StandbyLimits;
   /** The features of the storage nodes, which decide the requests and WAL formats that may be used. */

@@ -14,6 +14,7 @@ import { MemberFeatures } from '../nodes/member-features.js';
 import { evictFormerPostgres } from '../postgres/former.js';
 import { StandbyLimits } from '../postgres/standby-limits.js';
 import { SettingsWarnings } from '../settings/trial.js';
+import { Tracing } from '../trace/tracing.js';
 import { knownQuorum, type RunContext } from './context.js';
 import { triedPostgres } from './tried-postgres.js';
 
@@ -38,7 +39,9 @@ export async function makeContext(
     configuration,
   );
   const copies = (): number => knownQuorum({ config, links }).voters.length;
+  const policies = await ownPolicies(config, log);
   const reader = linkedRouter(links, {
+    policy: (fallback) => policies?.policy('routing', fallback) ?? fallback,
     hedges: switches.hedgedReads,
     prefersHolders: switches.preferredHolders,
     gossip: true,
@@ -60,6 +63,8 @@ export async function makeContext(
     links,
     distances,
     reader,
+    policies,
+    tracing: new Tracing(),
     log,
     standbyLimits: new StandbyLimits(),
     features: new MemberFeatures(links, log),
@@ -67,4 +72,13 @@ export async function makeContext(
     hasActivator,
   };
   return { context, tls };
+}
+
+async function ownPolicies({ policies }: ComputeConfig, log: Logger): Promise<RunContext['policies']> {
+  const { module } = policies;
+  if (module === null) return null;
+  const { loadPolicies } = await import('../../engine/policies/load.js');
+  return loadPolicies({ ...policies, module }, ['readAhead', 'cache', 'routing'], (err) =>
+    log.error(err.message),
+  );
 }

@@ -1,5 +1,7 @@
 /** The steps of a start that supply PostgreSQL with pages: the page agent and the disk cache. */
 import path from 'node:path';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { defaultReadAhead } from '../../engine/policies/read-ahead.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { groupOf } from '../../engine/placement/striping.js';
@@ -13,6 +15,8 @@ import type { PageinEnvironment } from '../pagein/build.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { defaultLimit, DiskCache } from '../pagein/disk-cache.js';
 import { PageAgent, type PageSource, type SlotSource } from '../pagein/page-agent.js';
+import { Eviction } from '../pagein/eviction.js';
+import { LibraryEvents } from '../trace/library-events.js';
 import { MapFiles } from '../pagein/files.js';
 import { PoolNames, type Namer, type PoolNamesOptions } from '../pagein/pool-names.js';
 import { RemotePools } from '../pagein/remote-pools.js';
@@ -52,6 +56,11 @@ export async function makeDiskCache(
 ): Promise<DiskCache | null> {
   const { config, install, log } = context;
   const limitBytes = config.cacheBytes ?? (await defaultLimit(dirs.root));
+  const eviction = new Eviction((fallback) => context.policies?.policy('cache', fallback) ?? fallback);
+  if (limitBytes === 0 && eviction.isOwn)
+    throw new DbError('USAGE_POLICY', 'a cache policy has no effect with cacheBytes = 0', {
+      hint: 'Give the cache a size, or leave the policy out.',
+    });
   if (limitBytes === 0) return null;
   const idleMs = config.cacheBytes === null ? CACHE_IDLE_MS : 0;
   const options = {
@@ -61,6 +70,8 @@ export async function makeDiskCache(
     limitBytes,
     isDefaultLimit: config.cacheBytes === null,
     idleMs,
+    eviction,
+    beforeEviction: async (): Promise<void> => context.tracing.library?.drain(),
     pace: context.links.pace,
     log,
   };
@@ -103,6 +114,9 @@ export async function startAgent(
   };
   const pool = config.switches.pagePool ? await onDisk(context, () => new PoolNames(poolOptions)) : null;
   onFailure(() => pool?.names.close());
+  const events = await onDisk(context, () => listenToLibrary(context, dirs, source));
+  onFailure(() => events.close());
+  const readAhead = defaultReadAhead();
   const refusals = new RefusalLog(log, 'page request');
   const agent = new PageAgent(source, {
     socketPath: dirs.agentSocket,
@@ -112,13 +126,34 @@ export async function startAgent(
     pool,
     remote,
     maps: new MapFiles(dirs.maps, dirs.data),
-    readAhead: { stripeBlocks: () => links.holders.striping?.stripeBlocks ?? Infinity },
+    tracing: context.tracing,
+    events,
+    readAhead: {
+      policy: context.policies?.policy('readAhead', readAhead) ?? readAhead,
+      stripeBlocks: () => links.holders.striping?.stripeBlocks ?? Infinity,
+    },
     onRefused: (err) => refusals.refused(dirs.agentSocket, err),
     ...(onError && { onError }),
   });
   await agent.start();
   onFailure(() => agent.close());
   return agent;
+}
+
+function listenToLibrary(
+  { install, tracing, log }: RunContext,
+  dirs: RunDirs,
+  source: PageSource,
+): LibraryEvents {
+  const policy = source instanceof DiskCache ? source.eviction.policy : null;
+  const events = new LibraryEvents({
+    mapsDir: dirs.maps,
+    owner: install.runAs,
+    onRead: policy?.onRead?.bind(policy),
+    onError: (err) => log.warn({ err: errorMessage(err) }, "could not read the page-in library's reports"),
+  });
+  tracing.attach(events);
+  return events;
 }
 
 /** Holders of the block come first: they know which pages a branch has changed, and can build the others. */

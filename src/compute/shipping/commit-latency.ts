@@ -4,6 +4,7 @@
  * pauses the stream.
  */
 import type { Lsn } from '../../engine/lsn.js';
+import { LatencyHistogram } from '../nodes/latency-histogram.js';
 
 /** Upper bounds of the buckets. */
 export const COMMIT_BUCKETS_SECONDS = [
@@ -25,15 +26,14 @@ export const COMMIT_BUCKETS_SECONDS = [
   Infinity,
 ] as const;
 
-export class CommitLatency {
-  /** Commits in each bucket, without those of the buckets before it. */
-  readonly counts: number[] = COMMIT_BUCKETS_SECONDS.map(() => 0);
-  sumSeconds = 0;
+export class CommitLatency extends LatencyHistogram {
   /** Commit records that wait for the quorum, from `first` on. */
   private waiting: { end: Lsn; atMs: number }[] = [];
   private first = 0;
 
-  constructor(private readonly clockMs: () => number = fineClock()) {}
+  constructor(private readonly clockMs: () => number = fineClock()) {
+    super(COMMIT_BUCKETS_SECONDS);
+  }
 
   /** Records a commit record that ends at `end` and has the timestamp `atMs` (Unix time). */
   received(end: Lsn, atMs: number): void {
@@ -49,9 +49,7 @@ export class CommitLatency {
       next = this.waiting[++this.first]
     ) {
       nowMs ??= this.clockMs();
-      const seconds = Math.max(0, nowMs - next.atMs) / 1000;
-      this.counts[COMMIT_BUCKETS_SECONDS.findIndex((bound) => seconds <= bound)]!++;
-      this.sumSeconds += seconds;
+      this.observe(Math.max(0, nowMs - next.atMs) / 1000);
     }
     // Compact only when half is consumed, so that a long queue is not copied in every round.
     if (this.first * 2 <= this.waiting.length) return;

@@ -15,6 +15,7 @@ import { AppendChannels, NodeLink } from './append-channels.js';
 import { HistoryReader, LogBuffer } from './log-source.js';
 import { PageNodeBatches } from './page-node-batches.js';
 import { PageProgress } from './page-progress.js';
+import type { WalTimes } from '../trace/wal-times.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 /** Bytes sent in one append when a node is behind. */
@@ -85,6 +86,8 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     private readonly links: StorageLinks,
     private readonly log: Logger,
     segmentSize: number,
+    /** The trace that is being recorded, if any. */
+    private readonly tracing: { readonly recorder: { readonly wal: WalTimes } | null } = { recorder: null },
   ) {
     super();
     this.generation = core.quorum.generation;
@@ -225,6 +228,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     }
     if (this.backlogBytes === 0) this.waitingSinceMs = performance.now();
     this.buffer.push(bytes);
+    this.tracing.recorder?.wal.received(this.buffer.end);
     this.scanner.push(begin, bytes);
     this.core.appended(this.buffer.end, this.scanner.recordEnd);
   }
@@ -288,6 +292,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   private sendFrame(link: NodeLink, { end }: Append, frame: Buffer, nowMs: number): void {
+    this.tracing.recorder?.wal.sent(link.client.nodeId, end);
     if (link.channel) link.channel.send(frame);
     else link.client.sendEncodedLog(frame);
     link.sent(end, nowMs);
@@ -478,6 +483,8 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     if (this.core.settled > this.settled) this.announceSettled();
     if (this.core.commitLsn > before) {
       this.waitingSinceMs = performance.now();
+      const { nodeId } = client;
+      this.tracing.recorder?.wal.committed(this.core.commitLsn, nodeId, this.core.progress(nodeId).scl);
       this.emit('commit', this.core.commitLsn);
       if (this.core.commitLsn - this.trimmedAt >= TRIM_BYTES) this.trim();
       this.latency.durable(this.core.commitLsn);

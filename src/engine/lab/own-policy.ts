@@ -12,7 +12,8 @@ export function loadModule(file: string, bad: (why: string, cause: unknown) => D
   try {
     return createRequire(import.meta.url)(path.resolve(file));
   } catch (cause) {
-    if (/^Cannot find (package|module) 'openaurora'/.test(errorMessage(cause))) throw noLibrary(file, cause);
+    if (/^Cannot find (package|module) 'openaurora(\/policies)?'/.test(errorMessage(cause)))
+      throw noLibrary(file, cause);
     throw bad(errorMessage(cause).split('\n')[0]!, cause);
   }
 }
@@ -35,7 +36,7 @@ function noLibrary(file: string, cause: unknown): DbError {
 export function loadPolicy(file: string): (...given: never[]) => unknown {
   const bad = (why: string, cause?: unknown): DbError =>
     new DbError('USAGE_POLICY', `cannot use the policy ${file}: ${why}`, {
-      hint: 'A policy is a JavaScript module with "export function policy". docs/LAB.md has examples.',
+      hint: 'A policy is a JavaScript module with "export function policy". docs/LIBRARY.md has examples.',
       cause,
     });
   const loaded = loadModule(file, bad);

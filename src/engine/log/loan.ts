@@ -11,6 +11,7 @@
  */
 import { lsn, maxAlign, type Lsn } from '../lsn.js';
 import { encodeLogFrame, FRAME_OVERHEAD, FrameType, MAX_PAYLOAD } from './format.js';
+import { SyncTimes } from './sync-times.js';
 
 /** The position at which the next frame is written. */
 export interface OpenEnd {
@@ -27,6 +28,8 @@ export interface LoanState extends OpenEnd {
   readonly control: SharedArrayBuffer;
   /** Created by newRing(). Successive loans to the same borrower may reuse it. */
   readonly ring: SharedArrayBuffer;
+  /** The memory of the owner's SyncTimes. */
+  readonly syncTimes: SharedArrayBuffer;
 }
 
 /** WAL that a borrower has made durable. */
@@ -92,9 +95,9 @@ export class Loan {
   private taken = 0;
   private syncs = 0;
 
-  constructor(end: OpenEnd, ring: SharedArrayBuffer) {
+  constructor(end: OpenEnd, ring: SharedArrayBuffer, syncTimes = new SyncTimes()) {
     const control = new SharedArrayBuffer(CONTROL_BYTES);
-    this.terms = { ...end, control, ring };
+    this.terms = { ...end, control, ring, syncTimes: syncTimes.memory };
     this.words = new Int32Array(control);
     this.lsns = new BigInt64Array(control, 0, 2);
     this.ring = Buffer.from(ring);
@@ -159,6 +162,7 @@ export class BorrowedEnd {
   end: Lsn;
   private offset: number;
   private published = 0;
+  private readonly syncTimes: SyncTimes;
   private readonly words: Int32Array;
   private readonly lsns: BigInt64Array;
   private readonly ring: Buffer;
@@ -168,6 +172,7 @@ export class BorrowedEnd {
     private readonly disk: LoanDisk,
   ) {
     this.end = terms.end;
+    this.syncTimes = new SyncTimes(terms.syncTimes);
     this.offset = terms.offset;
     this.words = new Int32Array(terms.control);
     this.lsns = new BigInt64Array(terms.control, 0, 2);
@@ -197,17 +202,20 @@ export class BorrowedEnd {
       position = positionAfter(position, payload.length);
       fileBytes += payload.length + FRAME_OVERHEAD;
     }
+    const writeFromMs = performance.now();
     // After a failure the state stays WRITING, so the owner does not trust the file.
     if (this.disk.writev(buffers, offset) < fileBytes) return false;
     const syncFromMs = performance.now();
     this.disk.datasync();
-    Atomics.store(words, SYNC_US, Math.min(2 ** 31 - 1, (performance.now() - syncFromMs) * 1000));
+    const syncedMs = performance.now();
+    Atomics.store(words, SYNC_US, Math.min(2 ** 31 - 1, (syncedMs - syncFromMs) * 1000));
     Atomics.add(words, SYNCS, 1);
     Atomics.store(this.lsns, COMMIT, BigInt(commitLsn));
     Atomics.store(words, PUBLISHED, position);
     this.published = position;
     this.offset += fileBytes;
     this.end = lsn(begin + bytes.length);
+    this.syncTimes.record(this.end, syncedMs - writeFromMs);
     return Atomics.compareExchange(words, STATE, WRITING, IDLE) === WRITING;
   }
 

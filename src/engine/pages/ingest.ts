@@ -124,14 +124,15 @@ export class Ingester {
     this.check = options.check ?? null;
     this.batch = store.parts.db.batch();
     this.images = store.parts.db.batch();
-    this.queue = new CoalesceQueue(store.policy, store.parts.redo);
+    this.queue = new CoalesceQueue(store.imageRules, store.parts.redo);
     this.pages = new PageWriter(store.parts, this.batch, this.queue, this.bytes);
     this.effects = new EffectWriter(store.parts, this.batch, this.pages);
     this.lastRecordLsn = store.lastRecordLsn;
     this.endLsn = store.appliedLsn;
     store.onBuilt = (key, deltas) => {
-      if (!this.queue.isWanted(deltas)) return;
-      this.queue.want(store.parts.forks.current(key, key.fork), key.blkno);
+      const when = this.queue.afterRead(key, deltas);
+      if (when === 'later') return;
+      this.queue.want(store.parts.forks.current(key, key.fork), key.blkno, when);
       store.parts.counters.coalesceBacklog = this.queue.length;
       this.onImageWanted?.();
     };

@@ -18,7 +18,8 @@ import { PageCache } from './versions/cache.js';
 import type { ChainReader } from './versions/chain-reader.js';
 import { Origin, type SharedPoint } from './versions/origin.js';
 import { RelationList } from './versions/relation-list.js';
-import { DEFAULT_POLICY } from './writing/image-queue.js';
+import { DEFAULT_COALESCE } from '../policies/images.js';
+import { imageRules, type ImageRules } from './writing/image-policy.js';
 import { EMPTY_ID, FactClass, Facts, nameId, rangesHave } from './rows/facts.js';
 import { ForkRows } from './versions/fork-rows.js';
 import { Fork, ForkTable, oldestVisible, type ForkVersion } from './versions/forks.js';
@@ -120,6 +121,8 @@ export class PageStore implements PageReader {
     /** For the other files of this directory only. @internal */
     readonly parts: StoreParts,
     readonly policy: CoalescePolicy | ReplayPolicy,
+    /** @internal */
+    readonly imageRules: ImageRules,
   ) {
     this.flushed = this.marker = readMarker(parts.db);
     this.kept = this.storedHorizon();
@@ -175,7 +178,11 @@ export class PageStore implements PageReader {
         counters,
         redo,
       };
-      const store = new PageStore(parts, options.replay ?? options.coalesce ?? DEFAULT_POLICY);
+      const store = new PageStore(
+        parts,
+        options.replay ?? options.coalesce ?? DEFAULT_COALESCE,
+        imageRules(options, options.guard),
+      );
       return store;
     } catch (err) {
       await db.close();

@@ -4,6 +4,9 @@
  * Everything is versioned by the end LSN of the record that made it (`endLsn`, as PostgreSQL stamps it on
  * pages): a read at LSN x sees the effect of all records that end at or before x.
  */
+/** @internal */
+import type { PolicyGuard } from '../policies/guard.js';
+import type { CoalescePolicy, ImagesPolicy } from '../policies/types.js';
 import type { ControlState } from '../control/state.js';
 import type { ForeignLsn, Lsn } from '../lsn.js';
 import type { RedoContext } from '../redo/types.js';
@@ -41,22 +44,7 @@ export interface VersionInfo {
   readonly record?: string;
 }
 
-/** When pages are rebuilt. Any policy produces the same pages; they trade write work for read work. */
-export type CoalescePolicy =
-  /** An image of every page that a batch changed, as part of ingesting it. */
-  | { readonly kind: 'eager' }
-  /**
-   * An image for a page with `pageDeltas` deltas (an SLRU page `slruDeltas`) since its last one, when ingest
-   * is idle; at 8 times as many, at once.
-   */
-  | { readonly kind: 'background'; readonly pageDeltas: number; readonly slruDeltas: number }
-  /**
-   * An image for a page that a read had to build from `pageDeltas` deltas or more, when ingest is idle; for
-   * any page at 32 times as many, at once. SLRU pages get one without a read.
-   */
-  | { readonly kind: 'demand'; readonly pageDeltas: number; readonly slruDeltas: number }
-  /** Never: only reads rebuild pages. */
-  | { readonly kind: 'lazy' };
+export type { CoalescePolicy };
 
 /** A page that a record has just changed, as passed to a custom policy. */
 export interface PageChain extends PageKey {
@@ -81,8 +69,17 @@ export type OnStoreFault = (fault: StoreFault, err: DbError) => void;
 export interface PageStoreOptions {
   /** Default: demand, 32 page deltas, 128 SLRU deltas. */
   readonly coalesce?: CoalescePolicy;
-  /** A custom policy that replaces `coalesce`. SLRU pages keep the default policy. */
+  /** A policy for the pages of relations, in place of `coalesce`. SLRU pages still follow that. */
+  readonly images?: ImagesPolicy;
+  /** An earlier form of `images`, with only its onChange(). Pages then get no image because they are read. */
   readonly replay?: ReplayPolicy;
+  /**
+   * Called if `images` or `replay` throws or gives an invalid answer. `coalesce` then takes its place. Default: a
+   * warning of the process.
+   */
+  readonly onPolicyError?: (err: DbError) => void;
+  /** A daemon's own policies. @internal */
+  readonly guard?: PolicyGuard | null;
   /** Bytes of RocksDB's cache of uncompressed blocks. Default 64 MiB. */
   readonly blockCacheBytes?: number;
   /**

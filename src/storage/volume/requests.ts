@@ -25,6 +25,7 @@ import type { GossipService } from './members/gossip-service.js';
 import type { MembershipService } from './members/membership-service.js';
 import type { IngestLoop } from './pages/ingest-loop.js';
 import type { BaseService, PageService } from './pages/page-service.js';
+import { micros, ReadCost } from './pages/read-cost.js';
 import type { Questions } from './questions.js';
 import type { ScrubService } from './repair/scrub-service.js';
 import {
@@ -136,6 +137,12 @@ function logRoutes({ log, logService, logReader, committed }: RequestParts): Rou
         return;
       }
     }),
+    route(m.GetSyncTimes, ALL_ROLES, ({ syncs }, reply) => {
+      const times = logService.syncTimes.of(syncs.map(({ end }) => end));
+      reply.send(m.SyncTimesOf, {
+        syncs: times.map((ms) => ({ isKnown: ms !== null, us: micros(ms ?? 0) })),
+      });
+    }),
     route(m.GetLogTail, ALL_ROLES, async ({ epoch }, reply) => {
       const tail = await logReader.tail();
       logService.assertServesTail(epoch); // as of now: a newer epoch may have begun while the WAL was read
@@ -159,6 +166,16 @@ function pageRoutes({ pages, pageService, ingest }: RequestParts): Route[] {
     route(m.GetSlruPages, ALL_ROLES, async (body, reply) =>
       reply.sendPages(await pageService.getSlruPages({ ...body, slru: slruName(body.slru) })),
     ),
+    route(m.GetTimedPages, ALL_ROLES, (body, reply) => {
+      const cost = new ReadCost();
+      const send = (bytes: Buffer): void => reply.send(m.TimedPages, { ...cost.times(), bytes });
+      return pageService.getPages(body, reply.role === 'compute', send, cost);
+    }),
+    route(m.GetTimedSlruPages, ALL_ROLES, async (body, reply) => {
+      const cost = new ReadCost();
+      const bytes = await pageService.getSlruPages({ ...body, slru: slruName(body.slru) }, cost);
+      reply.send(m.TimedPages, { ...cost.times(), bytes });
+    }),
     route(m.GetRelationSize, ALL_ROLES, async (body, reply) => {
       const nblocks = await pageService.relationSize(body);
       reply.send(m.RelationSize, { exists: nblocks !== null, nblocks: nblocks ?? 0 });

@@ -6,6 +6,7 @@ import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { loadPolicies } from '../../engine/policies/load.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
 import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js';
 import { formatLsn, lsn } from '../../engine/lsn.js';
@@ -28,6 +29,8 @@ import type { LogUpkeep } from './log/log-upkeep.js';
 import { logDisk } from './log/pretended-disk.js';
 
 export interface VolumeStores {
+  /** Says why a user's policy was replaced by the default. */
+  readonly policyErrors: readonly string[];
   readonly identity: Identity;
   readonly log: LogStore;
   readonly pages: PageStore;
@@ -88,8 +91,9 @@ export async function openStores(
   if (nodeDir === undefined) restoreWalLink(config);
   const walDir = nodeDir === undefined ? claimWalDirectory(config) : null;
   const logDir = logDirectory(dir, nodeDir);
+  const policyErrors: string[] = [];
   // Pages first, for their lock: a second process on this directory fails here.
-  const pages = await openPages(config, onStoreFault, parent ?? null, pool, logger);
+  const pages = await openPages(config, onStoreFault, parent ?? null, pool, policyErrors, logger);
   try {
     const expected = { nodeId, volumeId };
     let identity = Identity.open(dir, expected);
@@ -143,7 +147,7 @@ export async function openStores(
           },
           `this node is a learner (${learner}): it neither votes nor counts until it is repaired`,
         );
-      return { identity, log, pages, acceptor, faults, logDir };
+      return { identity, log, pages, acceptor, faults, logDir, policyErrors };
     } catch (err) {
       await Promise.allSettled([opened?.close()]);
       identity.close();
@@ -164,13 +168,21 @@ async function openPages(
   onFault: OnStoreFault,
   parent: PageStore | null,
   pool: Pool | undefined,
+  policyErrors: string[],
   logger: Logger,
 ): Promise<PageStore> {
   const { dir, nodeId, volumeId } = config;
   const directory = path.join(dir, PAGES_DIRECTORY);
   const { replayPolicy } = config.switches;
+  const { module } = config.policies;
+  const onPolicyError = (err: DbError): void => {
+    policyErrors.push(err.message);
+    logger.error(err.message);
+  };
   const options = {
     ...config.pages,
+    guard: module === null ? null : loadPolicies({ ...config.policies, module }, ['images'], onPolicyError),
+    onPolicyError,
     ...(replayPolicy !== null && { replay: loadPolicy(replayPolicy) as ReplayPolicy }),
     maxOpenFiles: openFilesLimit() ?? Infinity,
     onFault,

@@ -15,7 +15,7 @@ import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
 import type { GcCounters } from '../../../src/engine/pages/upkeep/pass.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
-import { HEAVY } from '../../../src/engine/pages/versions/chain-weights.js';
+import { HEAVY } from '../../../src/engine/policies/images.js';
 import { QUESTIONS, random, RandomHistory } from './random-history.js';
 import { StoreDirectory } from './recorded-log.js';
 import { difference, stateOf } from './volume-state.js';

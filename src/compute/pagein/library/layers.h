@@ -22,8 +22,8 @@
  *            whatever the pool holds, is a miss.
  *   agent/   The client of the page agent. A request is retried until its deadline or the postmaster's death,
  *            and ends with a complete reply or with a reason.
- *   base/    The C library's own functions, paths, and PostgreSQL's symbols and layouts. It knows nothing of
- *            storage.
+ *   base/    The C library's own functions, paths, PostgreSQL's symbols and layouts, and the reports for
+ *            traces. It knows nothing of storage.
  *
  * Below all of them is the format of the pool, in src/engine/pages/pool/reader.
  *

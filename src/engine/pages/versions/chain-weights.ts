@@ -6,9 +6,8 @@
  * Weights are not stored. After a restart each page begins with an arbitrary one below HEAVY: on average that is what
  * was forgotten, so chains stay short even if the node restarts often.
  */
+import { HEAVY } from '../../policies/images.js';
 
-/** At this weight an image is due, and at twice as much it is written without waiting for idle time. */
-export const HEAVY = 32;
 const ROW_BYTES = 2048;
 const UNKNOWN = 0;
 const STORED_MAX = 255;

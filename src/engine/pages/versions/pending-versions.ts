@@ -154,12 +154,14 @@ export class PageState {
   used = false;
   /** Whether the page is queued for an image. */
   due = false;
+  /** An image was asked for, and the page has not received a base version since. */
+  isWanted = false;
 
   constructor(readonly pageno: number) {}
 
   /** True when the state holds nothing and can be dropped. */
   get isIdle(): boolean {
-    return this.pending === NONE && this.deltas === 0 && this.page === null;
+    return this.pending === NONE && this.deltas === 0 && !this.isWanted && this.page === null;
   }
 }
 

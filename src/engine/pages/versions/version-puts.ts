@@ -32,7 +32,8 @@ import {
   writeRunHead,
 } from '../rows/values.js';
 import type { SlruName } from '../../page/slru.js';
-import { HEAVY, rowWeight, type ChainWeights } from './chain-weights.js';
+import { HEAVY } from '../../policies/images.js';
+import { rowWeight, type ChainWeights } from './chain-weights.js';
 
 /** An object with numbered pages: a fork or an SLRU. */
 export interface PageOwner {

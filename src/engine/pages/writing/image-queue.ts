@@ -1,13 +1,10 @@
 /**
- * Decides when a page gets an image of its own (CoalescePolicy). Counts deltas since the last base version
- * for each page, in a bounded amount of memory: after a restart, or when the counts are discarded to free
- * memory, a chain can grow to twice the threshold before it is noticed.
+ * The pages that are to get an image of their own. An ImagesPolicy decides that for the pages of relations, and a count
+ * of deltas for SLRU pages. The queue counts deltas since the last base version for each page, in a bounded amount of
+ * memory: after a restart, or when the counts are discarded to free memory, a chain can grow to twice the threshold
+ * before it is noticed.
  *
- * An image falls due at the policy's number of deltas, and is written when ingest has nothing else to do.
- * While it is busy only overdue ones are written, at OVERDUE times as many, so that under load a hot page
- * gets one image where it would have got OVERDUE. On demand, a relation's page falls due only by a read, or when
- * its chain is heavy (chain-weights.ts): the compute that changed it usually still has it, and a read goes to only
- * one of the nodes.
+ * An image that is due is written when ingest has nothing else to do. While it is busy only overdue ones are written.
  *
  * Pages that their changes have made due are kept up to date in memory, SLRU pages too, and each delta is applied
  * as it comes: the image that falls due later then costs no reading. Hot
@@ -22,19 +19,12 @@ import type { WalRecord } from '../../wal/types.js';
 import { applySlruDelta } from '../effects/slru.js';
 import type { Fork } from '../versions/forks.js';
 import { PageStates, type PageState } from '../versions/pending-versions.js';
-import type { CoalescePolicy, PageKey, ReplayPolicy } from '../types.js';
+import type { PageKey } from '../types.js';
 import { applyMapChange } from '../rows/values.js';
 import type { SlruName } from '../../page/slru.js';
-import { HEAVY } from '../versions/chain-weights.js';
-
-export const DEFAULT_POLICY = {
-  kind: 'demand',
-  pageDeltas: 32,
-  slruDeltas: 128,
-} as const satisfies CoalescePolicy;
-
-/** A custom policy may want an image after any change. */
-const OWN_LIMITS = { ...DEFAULT_POLICY, kind: 'background', pageDeltas: 1 } as const;
+import { OVERDUE } from '../../policies/images.js';
+import type { ImagesPolicy, ImageTime } from '../../policies/types.js';
+import type { ImageRules } from './image-policy.js';
 
 /** A page whose image is due. */
 export type DuePage = { readonly chain: PageState } &
@@ -45,12 +35,6 @@ export type DuePage = { readonly chain: PageState } &
   );
 
 const MAX_KNOWN_PAGES = 200_000;
-const OVERDUE = 8;
-/**
- * A bulk statement adds a few hundred deltas to a page and then moves on. That should not make the page
- * overdue.
- */
-const OVERDUE_ON_DEMAND = 32;
 /** How many pages may be due while ingest is busy. Beyond that, images are written with each batch. */
 const MAX_DUE = 20_000;
 /** Pages kept in memory: 64 MiB. An evicted page costs a read of its chain when its next image is due. */
@@ -67,13 +51,13 @@ export class CoalesceQueue {
   private round = 0;
   private readonly known = { pages: 0 };
   private readonly slrus = new Map<SlruName, PageStates>();
-  /** A custom policy; if null, the limits below decide. */
-  private readonly own: ReplayPolicy | null;
+  private readonly policy: ImagesPolicy;
+  /** The argument of each call of onChange(), which is too frequent for new objects. */
+  private readonly changed = { spcOid: 0, dbOid: 0, relNumber: 0, fork: 0, blkno: 0, changes: 0 };
   private readonly isLazy: boolean;
   private readonly isOnDemand: boolean;
-  private readonly pageDeltas: number;
   private readonly slruDeltas: number;
-  private readonly overdueFactor: number;
+  private readonly slruOverdue: number;
   /** Chains whose page is kept, in a ring; the hand frees the first one not used since it last came by. */
   private readonly kept: PageState[] = [];
   private hand = 0;
@@ -81,17 +65,14 @@ export class CoalesceQueue {
   private readonly spare: Buffer[] = [];
 
   constructor(
-    policy: CoalescePolicy | ReplayPolicy,
+    { images, coalesce }: ImageRules,
     private readonly redo: RedoContext,
   ) {
-    this.own = typeof policy === 'function' ? policy : null;
-    const limits = typeof policy === 'function' ? OWN_LIMITS : policy;
-    this.isLazy = limits.kind === 'lazy';
-    this.isOnDemand = limits.kind === 'demand';
-    const counts = limits.kind === 'background' || limits.kind === 'demand';
-    this.pageDeltas = counts ? limits.pageDeltas : 1;
-    this.slruDeltas = counts ? limits.slruDeltas : 1;
-    this.overdueFactor = this.isOnDemand ? OVERDUE_ON_DEMAND : counts ? OVERDUE : 1;
+    this.policy = images;
+    this.isLazy = coalesce.kind === 'lazy';
+    this.isOnDemand = coalesce.kind === 'demand';
+    this.slruDeltas = 'slruDeltas' in coalesce ? coalesce.slruDeltas : 1;
+    this.slruOverdue = this.slruDeltas * OVERDUE[coalesce.kind];
   }
 
   get length(): number {
@@ -143,33 +124,25 @@ export class CoalesceQueue {
     return !this.isLazy && !this.isOnDemand && bytes <= FULL_PAGE_RECORD;
   }
 
-  /** Whether a page is to get an image because a read has built it from this many deltas. */
-  isWanted(deltas: number): boolean {
-    return this.isOnDemand && deltas >= this.pageDeltas && this.due.length < MAX_DUE;
+  /** When a page is to get an image because a read has built it from this many deltas. */
+  afterRead(key: PageKey, deltas: number): ImageTime {
+    if (deltas <= 0 || this.length >= MAX_DUE) return 'later';
+    const { spcOid, dbOid, relNumber, fork, blkno } = key;
+    return this.policy.onRead?.({ spcOid, dbOid, relNumber, fork, blkno, deltas }) ?? 'later';
   }
 
-  /** Makes the page's image due. */
-  want(fork: Fork, blkno: number): void {
+  /** Queues the image of a page that has been read. */
+  want(fork: Fork, blkno: number, when: ImageTime): void {
     const chain = this.page(fork, blkno);
-    if (chain.due) return;
-    chain.deltas = Math.max(chain.deltas, this.pageDeltas); // the count may be lost, or from before a restart
-    this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain), isCold: true });
+    this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain), isCold: true }, when);
   }
 
-  /** Makes the image of a page with a heavy chain due. Returns false if the policy writes none for that reason. */
+  /** Queues the image of a page with a heavy chain. Returns false if the policy writes none for that reason. */
   heavy(fork: Fork, chain: PageState, weight: number): boolean {
-    if (!this.isOnDemand) return false;
-    const isOverdue = weight >= 2 * HEAVY;
-    if (chain.due && !isOverdue) return true;
-    chain.deltas = Math.max(chain.deltas, this.pageDeltas);
-    chain.due ||= !isOverdue;
-    (isOverdue ? this.overdue : this.due).push({
-      kind: 'page',
-      chain,
-      key: keyOf(fork, chain),
-      isCold: true,
-    });
-    return true;
+    const key = keyOf(fork, chain);
+    const when = this.policy.onHeavy?.({ ...key, weight }) ?? 'later';
+    this.enqueue({ kind: 'page', chain, key, isCold: true }, when);
+    return when !== 'later';
   }
 
   /** Records a change of a visibility map page, as stored under `kind`. */
@@ -185,8 +158,12 @@ export class CoalesceQueue {
 
   slruDelta(slru: SlruName, chain: PageState, at: Lsn, parts: readonly Buffer[]): void {
     if (this.isLazy) return;
-    if (this.countDelta(chain, this.slruDeltas))
-      this.enqueue({ kind: 'slru', chain, slru, pageno: chain.pageno });
+    const deltas = ++chain.deltas;
+    if (deltas === this.slruDeltas || deltas === this.slruOverdue)
+      this.enqueue(
+        { kind: 'slru', chain, slru, pageno: chain.pageno },
+        deltas === this.slruOverdue ? 'now' : 'idle',
+      );
     if (!chain.page) return;
     if (chain.version === at) this.drop(chain);
     else
@@ -207,6 +184,7 @@ export class CoalesceQueue {
   base(chain: PageState): void {
     this.drop(chain);
     chain.deltas = 0;
+    chain.isWanted = false;
   }
 
   /** Records that the page has a new image, of `stored` bytes in the store. */
@@ -241,6 +219,7 @@ export class CoalesceQueue {
 
   private startedOver(chain: PageState, page: Readonly<Buffer>, version: Lsn): void {
     chain.deltas = 0;
+    chain.isWanted = false;
     if (chain.page === null) this.keep(chain, this.copyOf(page));
     chain.version = version;
   }
@@ -257,7 +236,7 @@ export class CoalesceQueue {
     const taken: DuePage[] = [];
     while (taken.length < max && this.overdue.length > 0) {
       const page = this.overdue.shift()!;
-      if (this.isDue(page)) taken.push(page);
+      if (page.chain.isWanted) taken.push(page);
     }
     while (taken.length < max && this.due.length > MAX_DUE) this.takeDue(taken);
     return taken;
@@ -266,12 +245,7 @@ export class CoalesceQueue {
   private takeDue(taken: DuePage[]): void {
     const page = this.due.shift()!;
     page.chain.due = false;
-    if (this.isDue(page)) taken.push(page);
-  }
-
-  /** False if the page has received a base version in the meantime. */
-  private isDue(page: DuePage): boolean {
-    return page.chain.deltas >= this.limitOf(page);
+    if (page.chain.isWanted) taken.push(page);
   }
 
   forget(): void {
@@ -298,45 +272,26 @@ export class CoalesceQueue {
   }
 
   private pageDelta(fork: Fork, chain: PageState): void {
-    if (this.own !== null) {
-      this.ask(this.own, fork, chain);
-      return;
-    }
-    const fallsDue = this.isOnDemand
-      ? ++chain.deltas === this.pageDeltas * this.overdueFactor
-      : this.countDelta(chain, this.pageDeltas);
-    if (fallsDue) this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain) });
+    const { changed } = this;
+    changed.spcOid = fork.spcOid;
+    changed.dbOid = fork.dbOid;
+    changed.relNumber = fork.relNumber;
+    changed.fork = fork.fork;
+    changed.blkno = chain.pageno;
+    changed.changes = ++chain.deltas;
+    const when = this.policy.onChange(changed);
+    if (when !== 'later') this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain) }, when);
   }
 
-  private ask(policy: ReplayPolicy, fork: Fork, chain: PageState): void {
-    const key = keyOf(fork, chain);
-    const when = policy({ ...key, changes: ++chain.deltas });
-    if (when === 'now') {
-      this.overdue.push({ kind: 'page', chain, key });
-    } else if (when === 'idle' && !chain.due) {
-      chain.due = true;
-      this.due.push({ kind: 'page', chain, key });
-    }
-  }
-
-  /** Whether the chain has just become due or overdue. */
-  private countDelta(chain: PageState, limit: number): boolean {
-    const deltas = ++chain.deltas;
-    return deltas === limit * this.overdueFactor || (deltas === limit && !chain.due);
-  }
-
-  private enqueue(page: DuePage): void {
+  private enqueue(page: DuePage, when: ImageTime): void {
+    if (when === 'later') return;
     const { chain } = page;
-    if (chain.deltas === this.limitOf(page) * this.overdueFactor) {
-      this.overdue.push(page);
-    } else {
+    chain.isWanted = true;
+    if (when === 'now') this.overdue.push(page);
+    else if (!chain.due) {
       chain.due = true;
       this.due.push(page);
     }
-  }
-
-  private limitOf({ kind }: DuePage): number {
-    return kind === 'page' ? this.pageDeltas : this.slruDeltas;
   }
 
   private states(before: PageStates | null): PageStates {

@@ -7,6 +7,7 @@ import { formatLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { BatchBytes } from '../versions/pending-versions.js';
+import { imageRules } from './image-policy.js';
 import { CoalesceQueue } from './image-queue.js';
 import { lsnValue, twoPhaseId, twoPhaseValue } from './effect-writer.js';
 import { EMPTY_ID, FactClass, nameId, numberId } from '../rows/facts.js';
@@ -38,7 +39,7 @@ export class BaseImporter implements BaseImport {
     this.pages = new PageWriter(
       parts,
       this.batch,
-      new CoalesceQueue({ kind: 'lazy' }, parts.redo),
+      new CoalesceQueue(imageRules({ coalesce: { kind: 'lazy' } }), parts.redo),
 
       new BatchBytes(),
     );

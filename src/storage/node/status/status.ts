@@ -77,6 +77,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     ingestError: volume.ingest.error,
     writeError: volume.logService.writeError,
     storeError: volume.trouble.refusal,
+    policyErrors: volume.stores.policyErrors,
     catchUp: { ...volume.catchUp.status },
     membership: volume.membership.status,
     rebuild: volume.rebuild.status,

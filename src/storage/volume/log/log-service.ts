@@ -7,6 +7,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { Loan, type Written } from '../../../engine/log/loan.js';
+import { SyncTimes } from '../../../engine/log/sync-times.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import {
   commonPoint,
@@ -85,6 +86,7 @@ export class LogService {
   /** How many of those syncs the log thread made. */
   threadSyncs = 0;
   readonly pace = new SyncPace();
+  readonly syncTimes = new SyncTimes();
   appendedBytes = 0;
   /** The reason why the WAL cannot be made durable at present. Nothing is acknowledged meanwhile. */
   writeError: string | null = null;
@@ -393,7 +395,7 @@ export class LogService {
     if (!end) return;
     const { borrower, epoch } = candidate;
     const standing = { epoch, generation: answer.generation ?? 0, life: answer.life ?? 0 };
-    this.lent = new LentEnd(borrower, new Loan(end, borrower.ring), standing, {
+    this.lent = new LentEnd(borrower, new Loan(end, borrower.ring, this.syncTimes), standing, {
       onWritten: (written) => this.adopt(epoch, written),
       onTick: () => this.collect(),
       isAwaited: () => hooks.isAwaited(),
@@ -443,6 +445,7 @@ export class LogService {
       const due = this.takeWaiting();
       const callers = this.callers;
       this.callers = [];
+      const [begunMs, endBefore] = [performance.now(), this.log.durableEnd];
       try {
         this.pace.begin();
         await this.log.sync().finally(() => this.pace.end());
@@ -462,6 +465,8 @@ export class LogService {
         continue;
       }
       this.syncs += 1;
+      if (this.log.durableEnd > endBefore)
+        this.syncTimes.record(this.log.durableEnd, performance.now() - begunMs);
       this.acceptor.durable(this.log.durableEnd, this.log.durableHistory.at(-1)?.epoch ?? -1);
       if (!this.again) this.lend(); // before the answer, which triggers the next append
       this.flushAnswers(due);

@@ -7,6 +7,7 @@ import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { PooledPages } from '../../../engine/pages/pooled-pages.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageRun } from '../../../net/storage-client.js';
+import type { ReadCost } from './read-cost.js';
 
 /** Time spent on queued runs before other work gets its turn. */
 export const TURN_MS = 2;
@@ -24,6 +25,7 @@ interface Queued {
   readonly run: PageRun;
   readonly makesImages: boolean;
   readonly use: UsePages;
+  readonly cost: ReadCost | undefined;
   /** Null until the first pages are built. */
   bytes: Buffer | null;
   done: number;
@@ -52,14 +54,14 @@ export class PageRuns {
    * The run's LSN must be applied. Returns a promise only if the run has to wait. Throws, or rejects with, what
    * the page store throws.
    */
-  build(run: PageRun, makesImages: boolean, use: UsePages): Promise<void> | void {
+  build(run: PageRun, makesImages: boolean, use: UsePages, cost?: ReadCost): Promise<void> | void {
     if (run.count > SHORT_PAGES)
       return new Promise((resolve, reject) => {
         if (this.queue.length === 0) setImmediate(() => this.takeTurn());
-        this.queue.push({ run, makesImages, use, bytes: null, done: 0, resolve, reject });
+        this.queue.push({ run, makesImages, use, cost, bytes: null, done: 0, resolve, reject });
       });
     const bytes = SHORT_RUNS[run.count]!;
-    this.read(run, 0, makesImages, bytes, null);
+    this.read(run, 0, makesImages, bytes, null, cost);
     use(bytes);
   }
 
@@ -84,9 +86,9 @@ export class PageRuns {
 
   /** Builds pages until the turn ends. Returns true if the run is complete, and has been handed over. */
   private advance(queued: Queued): boolean {
-    const { run, makesImages, done } = queued;
+    const { run, makesImages, done, cost } = queued;
     const bytes = (queued.bytes ??= this.bufferFor(run.count));
-    queued.done += this.read(run, done, makesImages, bytes.subarray(done * BLCKSZ), this.isTimeUp);
+    queued.done += this.read(run, done, makesImages, bytes.subarray(done * BLCKSZ), this.isTimeUp, cost);
     if (queued.done < run.count) return false;
     queued.use(bytes);
     return true;
@@ -106,8 +108,10 @@ export class PageRuns {
     makesImages: boolean,
     out: Buffer,
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
+    cost?: ReadCost,
   ): number {
     const { pages, pooled } = this;
+    if (cost) return cost.building(pages, () => this.read(run, from, makesImages, out, isTimeUp));
     const read = (source: PageStore | PooledPages): number =>
       source.readPages(run, run.fork, run.blkno + from, run.count - from, run.lsn, out, isTimeUp);
     // A tool is to see what this node's store has.

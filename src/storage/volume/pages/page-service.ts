@@ -26,6 +26,7 @@ import { PAGES_MAX } from '../../../net/messages.js';
 import { takeSteps } from '../take-steps.js';
 import type { IngestLoop } from './ingest-loop.js';
 import { PageRuns, SHORT_PAGES, TURN_MS, type UsePages } from './page-runs.js';
+import type { ReadCost } from './read-cost.js';
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
@@ -65,16 +66,20 @@ export class PageService {
     run: ForkAt & { blkno: number; count: number },
     makesImages: boolean,
     use: UsePages,
+    cost?: ReadCost,
   ): Promise<void> | void {
     checkRange(run.blkno, run.count);
     const build = (): Promise<void> | void => {
       this.pagesServed += run.count;
       if (run.count > SHORT_PAGES) this.ingest.scanned();
-      return this.runs.build(run, makesImages, use);
+      return this.runs.build(run, makesImages, use, cost);
     };
     return run.lsn <= this.pages.appliedLsn
       ? build()
-      : this.ingest.waitApplied(run.lsn, this.waitMs).then(build);
+      : this.ingest.waitApplied(run.lsn, this.waitMs).then(() => {
+          cost?.applied();
+          return build();
+        });
   }
 
   /** Brings the pool up to a new branch's point, in the background. Rejects only for a bug. */
@@ -93,15 +98,23 @@ export class PageService {
     return this.pooled && takeSteps(this.pooled.regionInSteps(page, page.blkno, page.lsn));
   }
 
-  async getSlruPages(run: { slru: SlruName; pageno: number; count: number; lsn: Lsn }): Promise<Buffer> {
+  async getSlruPages(
+    run: { slru: SlruName; pageno: number; count: number; lsn: Lsn },
+    cost?: ReadCost,
+  ): Promise<Buffer> {
     checkRange(run.pageno, run.count);
     await this.ingest.waitApplied(run.lsn, this.waitMs);
-    return this.inTurns(run.count, (done, count) => {
+    cost?.applied();
+    const build = (done: number, count: number): Buffer => {
       const out = Buffer.alloc(count * BLCKSZ); // a page that does not exist reads as zeros
       for (let i = 0; i < count; i++)
         this.pages.getSlruPage(run.slru, run.pageno + done + i, run.lsn)?.copy(out, i * BLCKSZ);
       return out;
-    });
+    };
+    return this.inTurns(
+      run.count,
+      cost ? (done, count) => cost.building(this.pages, () => build(done, count)) : build,
+    );
   }
 
   async relationSize(fork: ForkAt): Promise<number | null> {

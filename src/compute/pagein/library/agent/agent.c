@@ -16,6 +16,7 @@
 
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../base/trace.h"
 
 enum {
     OP_FETCH = 1,
@@ -30,6 +31,8 @@ enum {
     OP_CHECK = 10,
     OP_DROPPED = 11
 };
+/* Added to the op of a request for a traced read. Its id follows the name. */
+enum { OP_TRACED = 0x80 };
 enum { FLAG_PASS = 1 };
 enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4, STATUS_NAMED = 5 };
 
@@ -163,11 +166,22 @@ static void skip(struct iovec *iov, size_t n)
     }
 }
 
-static int send_request(struct request *req, const char *name, const char *content, int64_t deadline_ms)
+static uint32_t page_bytes(const struct request *req)
 {
-    size_t left = sizeof *req + req->name_size + (content ? req->count : 0);
+    return req->op == OP_FETCH || req->op == OP_GROUP || req->op == OP_MISSED ? req->count * BLOCK_SIZE : 0;
+}
+
+static int send_request(const struct request *req, const char *name, const char *content, int64_t deadline_ms)
+{
+    struct request sent = *req;
     struct iovec iov[3] = {
-        {req, sizeof *req}, {(void *) name, req->name_size}, {(void *) content, content ? req->count : 0}};
+        {&sent, sizeof sent}, {(void *) name, req->name_size}, {(void *) content, content ? req->count : 0}};
+    uint32_t id = page_bytes(req) > 0 ? trace_read_id() : 0;
+    if (id != 0) {
+        sent.op |= OP_TRACED;
+        iov[2] = (struct iovec){&id, sizeof id};
+    }
+    size_t left = iov[0].iov_len + iov[1].iov_len + iov[2].iov_len;
     while (left > 0) {
         struct msghdr msg = {.msg_iov = iov, .msg_iovlen = 3};
         ssize_t n = sendmsg(connection, &msg, MSG_NOSIGNAL);
@@ -233,11 +247,6 @@ static int receive_reply(struct reply *rep, int64_t deadline_ms)
     return -1;
 }
 
-static uint32_t page_bytes(const struct request *req)
-{
-    return req->op == OP_FETCH || req->op == OP_GROUP || req->op == OP_MISSED ? req->count * BLOCK_SIZE : 0;
-}
-
 /* Makes one attempt. Returns 0 on success, 1 if it is worth retrying, and -1 on a final failure. */
 static int attempt(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
                    size_t why_size)
@@ -267,8 +276,8 @@ static int attempt(struct request *req, const char *name, const char *content, i
     return rep.status == STATUS_RETRY ? 1 : -1;
 }
 
-static int call(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
-                size_t why_size)
+static int call_until(struct request *req, const char *name, const char *content, int64_t deadline_ms,
+                      char *why, size_t why_size)
 {
     size_t capacity = page_bytes(req); /* and at least a message */
     if (reserve_pages(capacity < 16 * BLOCK_SIZE ? 16 * BLOCK_SIZE : capacity, 0) < 0) {
@@ -292,6 +301,16 @@ static int call(struct request *req, const char *name, const char *content, int6
         struct timespec nap = {.tv_sec = 0, .tv_nsec = (left < pause_ms ? left : pause_ms) * 1000000L};
         nanosleep(&nap, NULL); /* a signal only shortens the pause */
     }
+}
+
+static int call(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
+                size_t why_size)
+{
+    int64_t since = trace_clock();
+    int result = call_until(req, name, content, deadline_ms, why, why_size);
+    trace_spent(TRACE_AGENT, since);
+    if (result == 0 && page_bytes(req) > 0 && !pages_named) trace_blocks(TRACE_AGENT, req->count);
+    return result;
 }
 
 static struct request make_request(uint8_t op, const char *name, uint32_t first, uint32_t count)

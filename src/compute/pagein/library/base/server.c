@@ -33,7 +33,8 @@ const char *server_find_symbols(void)
         FIND(MyLogicalRepWorker);
     FIND(RegisterXactCallback), FIND(CreateCommandTag), FIND(GetCommandTagName), FIND(GetFlushRecPtr),
         FIND(SetConfigOption);
-    FIND(IsSubTransaction), FIND(GetTopTransactionIdIfAny), FIND(XactLastRecEnd), FIND(SyncRepWaitForLSN);
+    FIND(IsSubTransaction), FIND(GetTopTransactionIdIfAny), FIND(XactLastRecEnd), FIND(XactLastCommitEnd),
+        FIND(SyncRepWaitForLSN);
     FIND(XLogBeginInsert), FIND(XLogRegisterData), FIND(XLogInsert), FIND(XLogFlush),
         FIND(my_wait_event_info), FIND(pgstat_get_wait_event);
     FIND(MyReplicationSlot), FIND(XLogSetRecordFlags), FIND(palloc), FIND(hex_decode),

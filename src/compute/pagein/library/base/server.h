@@ -31,7 +31,7 @@ struct server {
     const int *fmgr_nbuiltins;
     struct resource_manager *RmgrTable;
     struct slot **MyReplicationSlot;
-    const uint64_t *XactLastRecEnd;
+    const uint64_t *XactLastRecEnd, *XactLastCommitEnd;
     uint32_t **my_wait_event_info;
     bool *am_walsender, *am_db_walsender;
     int *TransactionTimeout;

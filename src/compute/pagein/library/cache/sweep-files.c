@@ -17,24 +17,23 @@
 #include "page-rule.h"
 
 /* The main forks that use disk space, in directory order. */
-static char **names;
+static struct listed {
+    char *name;
+    uint32_t blocks;
+} *files;
 static size_t count, capacity;
-static struct {
-    size_t file;
-    uint32_t block;
-} hand;
 
-static void add_name(const char *rel)
+static void add_file(const char *rel, off_t size)
 {
     if (count == capacity) {
         size_t more = capacity ? capacity * 2 : 1024;
-        char **grown = realloc(names, more * sizeof *names);
+        struct listed *grown = realloc(files, more * sizeof *files);
         if (!grown) return; /* some files are skipped this time */
-        names = grown;
+        files = grown;
         capacity = more;
     }
     char *copy = strdup(rel);
-    if (copy) names[count++] = copy;
+    if (copy) files[count++] = (struct listed){copy, (uint32_t) (size / BLOCK_SIZE)};
 }
 
 /* Reads the directory's next entry: its path, into inner[PATH_MAX], and its type. False at the end. */
@@ -60,38 +59,27 @@ static uint64_t list_directory(const char *rel)
         if (S_ISDIR(st.st_mode)) used += list_directory(inner);
         if (!S_ISREG(st.st_mode)) continue;
         used += (uint64_t) st.st_blocks * 512;
-        if (st.st_blocks > 0 && file_may_leave(inner)) add_name(inner);
+        if (st.st_blocks > 0 && file_may_leave(inner)) add_file(inner, st.st_size);
     }
     real.closedir(dir);
     return used;
 }
 
-/* Finds the clock hand's file in the new list. */
-static void find_hand(char **old, size_t old_count)
-{
-    char *at_hand = hand.file < old_count ? old[hand.file] : NULL;
-    size_t found = 0;
-    while (at_hand && found < count && strcmp(names[found], at_hand) != 0) found++;
-    if (found < count) hand.file = found;
-    else hand.block = 0; /* that file is gone: continue with the one in its position */
-}
-
 uint64_t list_files(void)
 {
-    char **old = names;
-    size_t old_count = count;
-    names = NULL;
-    count = capacity = 0;
+    while (count > 0) free(files[--count].name);
     uint64_t used = 0;
     static const char *const directories[] = {"base", "global", "pg_tblspc"};
     for (int i = 0; i < 3; i++) used += list_directory(directories[i]);
-    find_hand(old, old_count);
-    for (size_t i = 0; i < old_count; i++) free(old[i]);
-    free(old);
     return used;
 }
 
 size_t files_count(void) { return count; }
+
+void print_files(void)
+{
+    for (size_t i = 0; i < count; i++) printf("file %s %u\n", files[i].name, files[i].blocks);
+}
 
 bool open_named(struct opened *file, const char *rel)
 {
@@ -116,23 +104,7 @@ bool open_named(struct opened *file, const char *rel)
     return true;
 }
 
-bool open_listed(struct opened *file, size_t i) { return open_named(file, names[i]); }
-
-bool open_at_hand(struct opened *file, uint32_t *block)
-{
-    if (count == 0) return false;
-    if (hand.file >= count) hand.file = hand.block = 0;
-    *block = hand.block;
-    hand.block = 0;
-    return open_named(file, names[hand.file++]);
-}
-
-void stop_hand(const struct opened *file, uint32_t block)
-{
-    if (block >= file->nblocks) return;
-    hand.file--;
-    hand.block = block;
-}
+bool open_listed(struct opened *file, size_t i) { return open_named(file, files[i].name); }
 
 void close_opened(struct opened *file)
 {
@@ -144,13 +116,14 @@ void close_opened(struct opened *file)
 /* Pages in the kernel's cache were used recently. The kernel tracks that anyway, so readers need not. */
 void find_in_memory(const struct opened *file, uint32_t first, uint32_t blocks, uint8_t *in_memory)
 {
-    unsigned char pages[RUN_MAX * 2]; /* a page has 4 KiB or more */
-    size_t page = (size_t) sysconf(_SC_PAGESIZE), size = (size_t) blocks * BLOCK_SIZE;
+    unsigned char pages[RUN_MAX * 2];  /* a page has 4 KiB or more */
+    uint32_t before = first % RUN_MAX; /* a mapping begins at a page */
+    size_t page = (size_t) sysconf(_SC_PAGESIZE), size = (size_t) (before + blocks) * BLOCK_SIZE;
     memset(in_memory, 0, blocks);
-    void *mapped = mmap(NULL, size, PROT_READ, MAP_SHARED, file->fd, (off_t) first * BLOCK_SIZE);
+    void *mapped = mmap(NULL, size, PROT_READ, MAP_SHARED, file->fd, (off_t) (first - before) * BLOCK_SIZE);
     if (mapped == MAP_FAILED) return;
     if (mincore(mapped, size, pages) == 0)
-        for (size_t i = 0; i < size; i += page < BLOCK_SIZE ? page : BLOCK_SIZE)
-            in_memory[i / BLOCK_SIZE] |= pages[i / page] & 1;
+        for (size_t i = (size_t) before * BLOCK_SIZE; i < size; i += page < BLOCK_SIZE ? page : BLOCK_SIZE)
+            in_memory[i / BLOCK_SIZE - before] |= pages[i / page] & 1;
     munmap(mapped, size);
 }

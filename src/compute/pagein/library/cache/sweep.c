@@ -15,9 +15,6 @@
 #include "page-rule.h"
 #include "sweep-files.h"
 
-/* The number of files that are searched for cold blocks only. */
-#define COLD_FILES 32
-
 /* ---- marks of one stretch of a file, under their lock ---- */
 
 struct stretch {
@@ -85,6 +82,7 @@ static int evict(const struct opened *file, struct range r, bool cold_only)
     }
     if (given > 0 && write_marks(&s)) count_sweep();
     else given = 0;
+    if (given > 0) memcpy(file->map + r.first, s.marks, size);
     for (uint32_t i = 0, end; given > 0 && i < size; i = end) {
         for (end = i + 1; end < size && goes[end] == goes[i]; end++) {
         }
@@ -98,37 +96,54 @@ static int evict(const struct opened *file, struct range r, bool cold_only)
 }
 
 /*
- * Continues where the last sweep stopped, like the hand of a clock, and adds the blocks freed to `*won`. On
- * failure prints the reason and returns false.
+ * Evicts from `r` until `wanted` blocks are freed in all, and adds them to `*won`. Prints where it stopped,
+ * and how many blocks have stayed up to there. Returns false, with errno, if the file system cannot punch
+ * holes.
  */
-static bool advance_clock(uint64_t wanted, bool cold_only, uint64_t *won)
+static bool evict_range(const struct opened *file, struct range r, bool cold_only, uint64_t wanted,
+                        uint64_t *won)
 {
-    size_t left = files_count() + 1;
-    if (cold_only && left > COLD_FILES) left = COLD_FILES;
-    for (; left > 0 && *won < wanted; left--) {
-        struct opened file;
-        uint32_t block;
-        int given = 0;
-        if (!open_at_hand(&file, &block)) continue;
-        for (; block < file.nblocks && *won < wanted && given >= 0; block += RUN_MAX) {
-            uint32_t end = block + RUN_MAX < file.nblocks ? block + RUN_MAX : file.nblocks;
-            given = evict(&file, (struct range){block, end}, cold_only);
-            if (given > 0) *won += (uint64_t) given;
-        }
-        stop_hand(&file, block);
-        if (given < 0) printf("error %s: %s\n", file.rel, strerror(errno));
-        close_opened(&file);
+    uint32_t end = r.end < file->nblocks ? r.end : file->nblocks, block = r.first, stayed = 0;
+    while (block < end && *won < wanted) {
+        uint32_t next = (block / RUN_MAX + 1) * RUN_MAX;
+        if (next > end) next = end;
+        int given = evict(file, (struct range){block, next}, cold_only);
         if (given < 0) return false;
+        *won += (uint64_t) given;
+        for (; block < next; block++) stayed += file->map[block] != REMOTE;
     }
+    printf("range %u %u\n", block < end ? block : r.end, stayed);
     return true;
 }
 
-/* Evicts blocks that are not in the kernel's cache, and then any others if those are too few. */
-static void free_blocks(uint64_t wanted)
+/* Reads `count` lines with ranges, and evicts from one after the other until `wanted` blocks are freed. */
+static bool evict_ranges(uint64_t wanted, uint64_t count)
 {
+    char line[PATH_MAX + 64], rel[PATH_MAX], opened_rel[PATH_MAX] = "";
+    struct opened file;
+    bool is_open = false;
     uint64_t won = 0;
-    if (advance_clock(wanted, true, &won) && advance_clock(wanted, false, &won))
-        printf("freed %llu\n", (unsigned long long) won);
+    int err = 0;
+    for (; count > 0; count--) {
+        struct range r;
+        int cold_only;
+        if (!fgets(line, sizeof line, stdin) ||
+            sscanf(line, "%u %u %d %4095s", &r.first, &r.end, &cold_only, rel) != 4)
+            return false;
+        if (won >= wanted || err != 0) continue;
+        if (strcmp(rel, opened_rel) != 0) {
+            if (is_open) close_opened(&file);
+            strcpy(opened_rel, rel);
+            /* The name comes from a policy, which may be wrong. */
+            is_open = file_may_leave(rel) && open_named(&file, opened_rel);
+        }
+        if (!is_open) printf("range %u 0\n", r.end);
+        else if (!evict_range(&file, r, cold_only, wanted, &won)) err = errno;
+    }
+    if (is_open) close_opened(&file);
+    if (err != 0) printf("error %s: %s\n", opened_rel, strerror(err));
+    else printf("freed %llu\n", (unsigned long long) won);
+    return true;
 }
 
 /* ---- changed blocks ---- */
@@ -211,8 +226,12 @@ int sweep_main(void)
     prctl(PR_SET_NAME, "aurora-sweeper");
     while (fgets(line, sizeof line, stdin)) {
         if (strcmp(line, "measure\n") == 0) printf("used %llu\n", (unsigned long long) list_files());
-        else if (sscanf(line, "free %llu", &a) == 1) free_blocks(a);
-        else if (strcmp(line, "settle\n") == 0) settle();
+        else if (strcmp(line, "files\n") == 0) {
+            print_files();
+            printf("listed\n");
+        } else if (sscanf(line, "evict %llu %llu", &a, &b) == 2) {
+            if (!evict_ranges(a, b)) return 2;
+        } else if (strcmp(line, "settle\n") == 0) settle();
         else if (sscanf(line, "stored %llu %llu %llu %4095s", &a, &b, &c, rel) == 4)
             keep_settled(rel, (uint32_t) a, (struct moment){b, (uint32_t) c});
         else return 2;

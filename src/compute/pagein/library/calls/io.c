@@ -16,6 +16,7 @@
 #include "../agent/agent.h"
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "../base/trace.h"
 #include "../cache/marks.h"
 #include "../sleep/postmaster.h"
 #include "../pool/pool.h"
@@ -161,6 +162,26 @@ ssize_t __read_chk(int fd, void *buf, size_t size, size_t capacity)
     return read(fd, buf, size);
 }
 
+static ssize_t read_blocks(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
+{
+    uint64_t before = sweeps();
+    if (all_present(t, blocks_of(t, offset, total_size(iov, count)))) {
+        ssize_t n = count == 1 ? real.pread(fd, iov->iov_base, iov->iov_len, offset)
+                               : real.preadv(fd, iov, count, offset);
+        if (!swept_since(before)) return n;
+    }
+    return read_absent(t, fd, iov, count, offset);
+}
+
+static ssize_t read_reported(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
+{
+    if (!trace_is_on()) return read_blocks(t, fd, iov, count, offset);
+    trace_read_begins();
+    ssize_t n = read_blocks(t, fd, iov, count, offset);
+    trace_read_ends(t->rel, offset, n);
+    return n;
+}
+
 ssize_t pread(int fd, void *buf, size_t size, off_t offset)
 {
     ready();
@@ -169,13 +190,8 @@ ssize_t pread(int fd, void *buf, size_t size, off_t offset)
         senders_before_read(fd, offset, size);
         return real.pread(fd, buf, size, offset);
     }
-    uint64_t count = sweeps();
-    if (all_present(t, blocks_of(t, offset, size))) {
-        ssize_t n = real.pread(fd, buf, size, offset);
-        if (!swept_since(count)) return n;
-    }
     struct iovec iov = {buf, size};
-    return read_absent(t, fd, &iov, 1, offset);
+    return read_reported(t, fd, &iov, 1, offset);
 }
 
 ssize_t pread64(int fd, void *buf, size_t size, off64_t offset) { return pread(fd, buf, size, offset); }
@@ -195,13 +211,7 @@ ssize_t preadv(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
     struct tracked *t = tracked(fd);
-    if (!t) return real.preadv(fd, iov, count, offset);
-    uint64_t before = sweeps();
-    if (all_present(t, blocks_of(t, offset, total_size(iov, count)))) {
-        ssize_t n = real.preadv(fd, iov, count, offset);
-        if (!swept_since(before)) return n;
-    }
-    return read_absent(t, fd, iov, count, offset);
+    return t ? read_reported(t, fd, iov, count, offset) : real.preadv(fd, iov, count, offset);
 }
 
 ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset)

@@ -15,6 +15,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../base/trace.h"
 #include "../cache/marks.h"
 #include "../cache/sweep.h"
 #include "../pool/pool.h"
@@ -120,6 +121,7 @@ static void join(void)
         _exit(1);
     }
     server_joined = true;
+    trace_join();
     zero_pages_return();
     defaults_join();
     commits_join();

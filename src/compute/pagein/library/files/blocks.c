@@ -12,6 +12,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../base/trace.h"
 #include "../cache/marks.h"
 #include "../pool/pool.h"
 #include "hints.h"
@@ -340,7 +341,9 @@ ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, in
     struct read_request read_request = {iov, offset, total_size(iov, count)};
     struct range r = blocks_of(t, offset, read_request.size);
     int64_t deadline_ms = agent_deadline();
+    int64_t since = trace_clock();
     int lock_fd = r.first < r.end ? lock_blocks(t, fd, r) : LOCK_DROPPED;
+    trace_spent(TRACE_LOCK, since);
     if (lock_fd == LOCK_DROPPED) return real.preadv(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
     return unlock(lock_fd, all_present(t, r) ? real.preadv(fd, iov, count, offset)

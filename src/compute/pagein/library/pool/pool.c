@@ -9,6 +9,7 @@
 
 #include "../agent/agent.h"
 #include "../base/real.h"
+#include "../base/trace.h"
 #include "remote.h"
 
 _Static_assert(POOL_BLOCK == BLOCK_SIZE && POOL_RUN == RUN_MAX, "a run is read from the pool at once");
@@ -102,6 +103,7 @@ __attribute__((destructor)) static void report_hits(void)
 static void count_hits(uint32_t count)
 {
     __atomic_add_fetch(hits, count, __ATOMIC_RELAXED);
+    trace_blocks(TRACE_POOL, count);
     has_unreported = true;
     int64_t now_ms = agent_now_ms();
     if (now_ms < report_at_ms) return;
@@ -154,6 +156,7 @@ static uint32_t look_up(const char *rel, uint32_t first, uint32_t count, char *i
     static struct record record;
     static struct pool_name names[RUN_MAX];
     uint32_t total = 0;
+    int64_t begun = trace_clock();
     memset(found, 0, count * sizeof *found);
     flags = KEEPS_HITS;
     for (uint32_t done = 0, n; done < count; done += n) {
@@ -171,6 +174,7 @@ static uint32_t look_up(const char *rel, uint32_t first, uint32_t count, char *i
         }
         total += read_pool(&record, names, n, into ? into + (size_t) done * BLOCK_SIZE : NULL, found + done);
     }
+    trace_spent(TRACE_POOL, begun);
     return total;
 }
 

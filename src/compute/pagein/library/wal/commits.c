@@ -24,6 +24,7 @@
 
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../base/trace.h"
 
 #define NOTHING_ASKED (-1)
 #define ADMIN_SHUTDOWN "57P01"
@@ -161,10 +162,12 @@ static void secure_subscription(void)
 static void on_transaction(int event, void *arg)
 {
     (void) arg;
+    if (event == XACT_PRE_COMMIT) trace_commit_begins(*server.XactLastCommitEnd);
     if (event == XACT_PRE_PREPARE) is_forced = true;
     if (event == XACT_PRE_COMMIT || event == XACT_PRE_PREPARE) begin_commit();
     else if (event == XACT_COMMIT || event == XACT_PREPARE || event == XACT_ABORT)
         end_commit(event == XACT_ABORT);
+    if (event == XACT_COMMIT) trace_commit_ends(*server.XactLastCommitEnd);
     if (event == XACT_PRE_COMMIT && *server.MyLogicalRepWorker) secure_subscription();
 }
 

@@ -29,16 +29,6 @@ interface Scan {
   atMs: number;
 }
 
-interface FileState {
-  readonly scans: Scan[];
-  /**
-   * The ranges served last, as a ring. They are being written to the data directory, and the map does not show
-   * them yet.
-   */
-  readonly answered: BlockRange[];
-  requests: number;
-}
-
 /**
  * Up to this many blocks, a scan's window is twice its credit, so that a short scan waits for few round trips.
  * Beyond, it is half, which bounds what is fetched in vain when a long scan stops.
@@ -55,13 +45,12 @@ const IDLE_MS = 1000;
 const FETCHES_PER_WINDOW = 4;
 const FETCH_BLOCKS_MIN = 32;
 const SCANS_PER_FILE = 16;
-const ANSWERED_PER_FILE = 128;
 const FILES_MAX = 1024;
 
 export class Scans {
   /** Most recently used last. */
-  private readonly files = new Map<string, FileState>();
-  private newest: FileState | undefined;
+  private readonly files = new Map<string, Scan[]>();
+  private newest: Scan[] | undefined;
   /** Scans that want more than the short window. */
   private readonly long = new Set<Scan>();
 
@@ -75,12 +64,7 @@ export class Scans {
 
   /** Whether a block is within the window of a scan that is being read ahead of. */
   covers(path: string, block: number, nowMs: number): boolean {
-    return this.files.get(path)?.scans.some((scan) => this.reaches(scan, block, nowMs)) ?? false;
-  }
-
-  /** The ranges of a file that were read last. */
-  answered(path: string): readonly BlockRange[] {
-    return this.files.get(path)?.answered ?? [];
+    return this.files.get(path)?.some((scan) => this.reaches(scan, block, nowMs)) ?? false;
   }
 
   /** Records a read, and returns the blocks to read ahead now, in fetches of at most `fetchBlocksMax`. */
@@ -93,10 +77,9 @@ export class Scans {
   ): Advance | null {
     const end = first + count;
     const file = this.stateOf(path);
-    file.answered[file.requests++ % ANSWERED_PER_FILE] = { first, end };
     const scan = this.scanAt(file, first, count, nowMs);
     if (!scan) {
-      addScan(file.scans, { next: end, ahead: end, credit: 0, atMs: nowMs });
+      addScan(file, { next: end, ahead: end, credit: 0, atMs: nowMs });
       return null;
     }
     const skipped = Math.max(0, first - scan.next);
@@ -110,7 +93,7 @@ export class Scans {
 
   /** What was read ahead is lost, and that may happen again soon: all scans go back to the short window. */
   restart(): void {
-    for (const { scans } of this.files.values())
+    for (const scans of this.files.values())
       for (const scan of scans) {
         scan.ahead = scan.next;
         scan.credit = Math.min(scan.credit, SHORT_WINDOW / 2);
@@ -143,7 +126,7 @@ export class Scans {
   }
 
   /** Parallel workers and I/O workers share a scan, so its requests arrive out of order. */
-  private scanAt({ scans }: FileState, first: number, count: number, nowMs: number): Scan | undefined {
+  private scanAt(scans: readonly Scan[], first: number, count: number, nowMs: number): Scan | undefined {
     for (const scan of scans)
       if (Math.abs(first - scan.next) < count || this.reaches(scan, first, nowMs)) return scan;
     return undefined;
@@ -153,10 +136,10 @@ export class Scans {
     return scan.credit > 0 && Math.abs(block - scan.next) <= this.windowOf(scan, nowMs);
   }
 
-  private stateOf(path: string): FileState {
+  private stateOf(path: string): Scan[] {
     const known = this.files.get(path);
     if (known && known === this.newest) return known;
-    this.newest = known ?? { scans: [], answered: [], requests: 0 };
+    this.newest = known ?? [];
     this.files.delete(path);
     this.files.set(path, this.newest);
     if (this.files.size > FILES_MAX) this.files.delete(this.files.keys().next().value!);

@@ -1,0 +1,31 @@
+/** Records a trace on one of a cluster's computes, which may be on another host. */
+import type { ComputeStatus } from '../../compute/control/status.js';
+import { DbError } from '../../engine/errors.js';
+import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
+import { Cluster } from '../directory/cluster.js';
+import { pointInTimeComputes } from '../directory/point-in-time-records.js';
+import { computeNamed, withComputes } from '../status/all-computes.js';
+import { ASK_TIMEOUT_MS } from '../status/node-clients.js';
+import { recordTrace } from './record.js';
+
+/** Throws as recordTrace(), CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING. */
+export function traceCompute(
+  root: string,
+  name: string,
+  options: TraceOptions,
+  work: (ended: AbortSignal) => Promise<unknown>,
+): Promise<TraceData> {
+  return Cluster.use(root, (cluster) =>
+    withComputes(cluster, async (computes, all) => {
+      const past = pointInTimeComputes(cluster.layout).some((one) => one.name === name);
+      const compute = past ? { name, isHere: true, isRunning: true } : computeNamed(all, name);
+      const status =
+        compute.isRunning && (await computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS));
+      if (!status || status.state === 'asleep')
+        throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running, or is asleep`, {
+          hint: `Start or wake it: aurora compute start ${compute.name}`,
+        });
+      return recordTrace((path, timeoutMs) => computes.ask(compute, 'POST', path, timeoutMs), options, work);
+    }),
+  );
+}

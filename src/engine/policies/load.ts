@@ -1,0 +1,32 @@
+/** Loads the policies that a daemon's settings name. */
+import { DbError, errorMessage } from '../errors.js';
+import { loadModule } from '../lab/own-policy.js';
+import { PolicyGuard } from './guard.js';
+import type { PolicySettings } from './settings.js';
+import type { Policies } from './types.js';
+
+/**
+ * Calls the function that the module exports as `policies`, or else as its default: an experiment and its policies may
+ * be in one file. Throws USAGE_POLICY, INSTALL_LIBRARY.
+ */
+export function loadPolicies(
+  { module, options, memoryBytes }: PolicySettings & { module: string },
+  kinds: readonly (keyof Policies)[],
+  onError: (err: DbError) => void,
+): PolicyGuard {
+  const bad = (why: string, cause?: unknown): DbError =>
+    new DbError('USAGE_POLICY', `cannot use the policies of ${module}: ${why}`, {
+      hint: 'A module of policies has "export function policies(options)". docs/POLICIES.md has examples.',
+      cause,
+    });
+  const loaded = loadModule(module, bad) as { policies?: unknown; default?: unknown } | null;
+  const factory = loaded?.policies ?? loaded?.default ?? loaded;
+  if (typeof factory !== 'function') throw bad('it exports no function named "policies"');
+  let policies: unknown;
+  try {
+    policies = (factory as (options: unknown) => unknown)(structuredClone(options));
+  } catch (cause) {
+    throw bad(`its function threw: ${errorMessage(cause)}`, cause);
+  }
+  return new PolicyGuard(policies, kinds, { source: module, memoryBytes, onError });
+}
