@@ -1,248 +1,174 @@
-/**
- * Charts as SVG, by ECharts and without a browser. Each series has a colour of its own, and can be recognised without
- * it: lines by their dashes, their markers and the name at their end, bars by their pattern.
- */
-import { BarChart, CustomChart, LineChart } from 'echarts/charts';
-import { AriaComponent, GridComponent, LegendComponent, TitleComponent } from 'echarts/components';
-import { init, use } from 'echarts/core';
-import { LabelLayout } from 'echarts/features';
-import { SVGRenderer } from 'echarts/renderers';
-import type { CustomSeriesOption, EChartsOption, LineSeriesOption } from 'echarts';
-import type { Chart } from '../../src/experiment/index.js';
-import { html } from './html.js';
-import { plainNumber, type Spread } from './spread.js';
+/** Draws a picture as SVG: for a page, with its title, or for a column of a paper, whose caption replaces the title. */
+import { BARS_SHARE, barsOf, frameOf, namesOf, type Frame, type Room } from './frame.js';
+import type { Html } from './html.js';
+import { bar, colourOf, line, marker, pattern } from './marks.js';
+import { hasBars, type Picture, type PicturePoint } from './picture.js';
+import { element, LINE, pathThrough, textAt, widthOf, wrap, type Position } from './svg.js';
 
-/** A chart with its data. */
-export interface Picture {
-  readonly title: string;
-  readonly kind: Chart['kind'];
-  /** Titles with their units. */
-  readonly x: { readonly title: string; readonly isLog: boolean };
-  readonly y: { readonly title: string; readonly isLog: boolean };
-  /** Points are in the order of the x axis. */
-  readonly series: readonly { readonly name: string; readonly points: readonly PicturePoint[] }[];
-}
+const POINTS_PER_INCH = 72;
+const COLUMN_INCHES = 3.33;
+/** A page is measured in pixels, and a column in points. */
+const ROOMS = {
+  page: { width: 760, plotHeight: 300, font: 13 },
+  column: { width: COLUMN_INCHES * POINTS_PER_INCH, plotHeight: 112, font: 8 },
+} as const satisfies Record<string, Room>;
+const TITLE_FONT = 16;
+/** Bold type is wider by about this factor. */
+const BOLD = 1.15;
+/** The markers on a curve, which has too many points to mark each. */
+const MARKERS = 5;
 
-export interface PicturePoint extends Spread {
-  readonly x: number | string;
-}
-
-const WIDTH = 760;
-const HEIGHT = 430;
-const FONT = 'system-ui, sans-serif';
-/** Widths of characters, more or less: nothing measures text here. */
-const TITLE_CHARACTER = 10;
-const LABEL_CHARACTER = 7.3;
-const TITLE_LINE = 22;
-/** Okabe and Ito's colours, which people with any kind of colour blindness tell apart. */
-const COLOURS = ['#0072B2', '#D55E00', '#009E73', '#CC79A7', '#E69F00', '#56B4E9', '#000000'];
-const DASHES: readonly ('solid' | number[])[] = [
-  'solid',
-  [8, 4],
-  [2, 3],
-  [10, 3, 2, 3],
-  [4, 2],
-  [12, 3],
-  [1, 2],
-];
-const MARKERS = ['circle', 'rect', 'triangle', 'diamond', 'emptyCircle', 'emptyRect', 'emptyTriangle'];
-const PATTERN = { color: 'rgba(255, 255, 255, 0.65)', symbol: 'rect', symbolSize: 1 } as const;
-const PATTERNS = [
-  { symbol: 'none' },
-  { ...PATTERN, dashArrayX: [1, 0], dashArrayY: [2, 6], rotation: -Math.PI / 4 },
-  {
-    ...PATTERN,
-    symbol: 'circle',
-    symbolSize: 0.7,
-    dashArrayX: [
-      [8, 8],
-      [0, 8, 8, 0],
-    ],
-    dashArrayY: [6, 0],
-  },
-  { ...PATTERN, dashArrayX: [1, 0], dashArrayY: [2, 6], rotation: 0 },
-  { ...PATTERN, dashArrayX: [1, 0], dashArrayY: [4, 3], rotation: Math.PI / 4 },
-  { ...PATTERN, dashArrayX: [1, 0], dashArrayY: [2, 6], rotation: Math.PI / 2 },
-];
-const BAR_GAPS = { barGap: '8%', barCategoryGap: '30%' };
-/** Half the width of the strokes that end an error bar. */
-const CAP = 4;
-
-use([
-  BarChart,
-  CustomChart,
-  LineChart,
-  AriaComponent,
-  GridComponent,
-  LegendComponent,
-  TitleComponent,
-  LabelLayout,
-  SVGRenderer,
-]);
-
-export function drawChart(picture: Picture): string {
-  const chart = init(null, null, { renderer: 'svg', ssr: true, width: WIDTH, height: HEIGHT });
-  try {
-    chart.setOption(picture.kind === 'lines' ? lines(picture) : bars(picture));
-    const label = `role="img" aria-label="${html`${picture.title}`.text}"`;
-    return chart.renderToSVGString().replace('<svg ', () => `<svg ${label} `);
-  } finally {
-    chart.dispose();
-  }
-}
-
-function frame({ title, y }: Picture, right: number, hasLegend: boolean): EChartsOption {
-  const wrapped = wrap(title, Math.floor((WIDTH - 24) / TITLE_CHARACTER));
-  const below = 12 + wrapped.length * TITLE_LINE;
-  return {
-    animation: false,
-    backgroundColor: '#fff',
-    textStyle: { fontFamily: FONT },
-    title: { text: wrapped.join('\n'), left: 8, top: 8, textStyle: { fontSize: 16, lineHeight: TITLE_LINE } },
-    legend: {
-      show: hasLegend,
-      left: 8,
-      top: below,
-      itemWidth: 30,
-      itemHeight: 16,
-      itemGap: 24,
-      textStyle: { fontSize: 13 },
-    },
-    grid: {
-      left: 16,
-      right,
-      top: below + (hasLegend ? 54 : 30),
-      bottom: 44,
-      outerBoundsMode: 'same',
-      outerBoundsContain: 'axisLabel',
-    },
-    yAxis: {
-      type: y.isLog ? 'log' : 'value',
-      name: y.isLog ? `${y.title} (logarithmic)` : y.title,
-      nameLocation: 'end',
-      nameTextStyle: { align: 'left', padding: [0, 0, 0, -30], fontSize: 13, color: '#333' },
-      axisLabel: { formatter: plainNumber },
-    },
+/** The picture must be one that outcomeOf() does not refuse. */
+export function drawChart(picture: Picture, size: keyof typeof ROOMS = 'page'): string {
+  const room = ROOMS[size];
+  const { width, font } = room;
+  const title = size === 'page' ? wrap(picture.title, width - 2 * font, TITLE_FONT * BOLD) : [];
+  const key = legend(
+    picture,
+    room,
+    font / 4 + (title.length > 0 ? title.length * LINE * TITLE_FONT + font : 0),
+  );
+  const frame = frameOf(picture, room, key.bottom + font * 0.7);
+  const height = Math.ceil(frame.bottom);
+  const inches = { width: `${COLUMN_INCHES}in`, height: `${(height / POINTS_PER_INCH).toFixed(4)}in` };
+  const svg = {
+    xmlns: 'http://www.w3.org/2000/svg',
+    role: 'img',
+    'aria-label': picture.title,
+    ...(size === 'page' ? { width, height } : inches),
+    viewBox: `0 0 ${width.toFixed(2)} ${height}`,
+    'font-family': 'Helvetica, Arial, sans-serif',
+    'font-size': font,
   };
+  const heading = { 'font-size': TITLE_FONT, 'font-weight': 'bold' };
+  return element('svg', svg, [
+    element('defs', {}, hasBars(picture) ? picture.series.map((_, i) => pattern(i, font)) : []),
+    element('rect', { width, height, fill: '#fff' }),
+    element('g', heading, textAt(title, [font / 2, font / 2], TITLE_FONT, 'start')),
+    ...key.elements,
+    ...frame.elements,
+    ...(hasBars(picture) ? bars(picture, frame, font) : curves(picture, frame, font)),
+    ...(picture.isRelative ? [baseline(frame, font)] : []),
+  ]).text;
 }
 
-const nameBelow = (name: string): object => ({
-  name,
-  nameLocation: 'middle',
-  nameGap: 30,
-  nameTextStyle: { fontSize: 13, color: '#333' },
-});
-
-function lines(picture: Picture): EChartsOption {
-  const { series, x } = picture;
-  const longest = Math.max(...series.map(({ name }) => name.length));
-  const xs = [...new Set(series.flatMap(({ points }) => points.map((point) => Number(point.x))))];
-  return {
-    ...frame(picture, 24 + longest * LABEL_CHARACTER, false),
-    xAxis: x.isLog
-      ? {
-          type: 'log',
-          ...nameBelow(x.title),
-          min: Math.min(...xs),
-          max: Math.max(...xs),
-          // Powers of ten are seldom what was measured.
-          axisLabel: { formatter: plainNumber, customValues: xs },
-          axisTick: { customValues: xs },
-          splitLine: { show: false },
-        }
-      : { type: 'value', ...nameBelow(x.title), axisLabel: { formatter: plainNumber } },
-    series: series.flatMap(({ name, points }, i) => {
-      const color = COLOURS[i % COLOURS.length]!;
-      const line: LineSeriesOption = {
-        type: 'line',
-        name,
-        data: points.map((point) => [point.x, point.median]),
-        symbol: MARKERS[i % MARKERS.length]!,
-        symbolSize: 9,
-        itemStyle: { color },
-        lineStyle: { type: DASHES[i % DASHES.length]!, width: 2, color },
-        endLabel: { show: true, formatter: () => name, color, fontSize: 13, distance: 10 },
-        labelLayout: { moveOverlap: 'shiftY' },
-      };
-      return [
-        line,
-        errorBars(
-          points.map((point) => [Number(point.x), point]),
-          color,
-          () => 0,
-        ),
-      ];
-    }),
-  };
+/** The names of the series, in as many rows as they need. */
+function legend(picture: Picture, { width, font }: Room, top: number): Pick<Frame, 'elements' | 'bottom'> {
+  // The axes say all about a single series of bars, unless it is relative to another.
+  if (picture.kind === 'bars' && picture.series.length === 1 && !picture.isRelative)
+    return { elements: [], bottom: top };
+  const [margin, sample] = [font / 2, (hasBars(picture) ? 1.6 : 3) * font];
+  const indent = sample + font * 0.4;
+  let [x, y, bottom] = [margin, top, top];
+  const elements = picture.series.map(({ name }, i) => {
+    const lines = wrap(name, width - 2 * margin - indent, font);
+    const needed = indent + Math.max(0, ...lines.map((one) => widthOf(one, font)));
+    if (x > margin && x + needed > width - margin) [x, y] = [margin, bottom];
+    const middle = y + (LINE * font) / 2;
+    const looks = hasBars(picture)
+      ? [bar(i, [x, middle - font / 2], [x + sample, middle + font / 2], font)]
+      : [
+          line(
+            i,
+            [
+              [x, middle],
+              [x + sample, middle],
+            ],
+            font,
+          ),
+          marker(i, [x + sample / 2, middle], font),
+        ];
+    const entry = element('g', { class: 'legend' }, [
+      ...looks,
+      ...textAt(lines, [x + indent, y], font, 'start'),
+    ]);
+    x += needed + font;
+    bottom = Math.max(bottom, y + (Math.max(1, lines.length) * LINE + 0.1) * font);
+    return entry;
+  });
+  return { elements, bottom };
 }
 
-function bars(picture: Picture): EChartsOption {
-  const { series, x } = picture;
-  const names = [...new Set(series.flatMap(({ points }) => points.map((point) => String(point.x))))];
-  return {
-    ...frame(picture, 24, series.length > 1),
-    xAxis: { type: 'category', data: names, ...nameBelow(x.title), axisLabel: { interval: 0 } },
-    series: series.flatMap(({ name, points }, i) => [
-      {
-        type: 'bar' as const,
-        name,
-        data: names.map((at) => points.find((point) => String(point.x) === at)?.median ?? null),
-        itemStyle: { color: COLOURS[i % COLOURS.length]!, decal: PATTERNS[i % PATTERNS.length]! },
-        ...BAR_GAPS,
-      },
-      errorBars(
-        points.map((point) => [names.indexOf(String(point.x)), point]),
-        '#000',
-        (api) => api.barLayout({ ...BAR_GAPS, count: series.length })?.[i]?.offsetCenter ?? 0,
-      ),
-    ]),
-  };
+function bars(picture: Picture, frame: Frame, font: number): Html[] {
+  const { series, totals = [], kind } = picture;
+  const count = barsOf(picture);
+  const thickness = Math.min(BARS_SHARE / namesOf(picture).length / count, (6 * font) / frame.length);
+  const heights = new Map<number | string, number>();
+  const groups = series.map(({ points }, i) => {
+    const marks = points.flatMap((point) => {
+      const middle = frame.along(point.x) + (kind === 'stacked' ? 0 : (i - (count - 1) / 2) * thickness);
+      const from = heights.get(point.x) ?? 0;
+      const to = from + point.median;
+      const drawn = bar(
+        i,
+        frame.at(middle - thickness / 2, from),
+        frame.at(middle + thickness / 2, to),
+        font,
+      );
+      if (kind !== 'stacked') return [drawn, errorBar(frame, middle, point, '#000', font)];
+      heights.set(point.x, to);
+      return [drawn];
+    });
+    return element('g', { class: 'series' }, marks);
+  });
+  return [...groups, ...totals.map((total) => errorBar(frame, frame.along(total.x), total, '#000', font))];
 }
 
-/** Wraps a text at spaces; a word that is too long has a line of its own. */
-function wrap(text: string, width: number): string[] {
-  const found: string[] = [];
-  for (const word of text.split(/\s+/)) {
-    const last = found.at(-1);
-    if (last === undefined || last.length + 1 + word.length > width) found.push(word);
-    else found[found.length - 1] = `${last} ${word}`;
-  }
-  return found;
+function curves({ series, kind }: Picture, frame: Frame, font: number): Html[] {
+  return series.map(({ points }, i) => {
+    const through = (value: (point: PicturePoint) => number): Position[] =>
+      points.map((point) => frame.at(frame.along(point.x), value(point)));
+    const positions = through(({ median }) => median);
+    const marked = kind === 'lines' ? positions : spaced(positions, (i + 0.5) / series.length);
+    const marks = [line(i, kind === 'cdf' ? steps(positions, frame.at(0, 0)[1]) : positions, font)];
+    if (kind === 'lines' || (kind === 'timeline' && points.length === 1))
+      marks.push(...points.map((point) => errorBar(frame, frame.along(point.x), point, colourOf(i), font)));
+    else if (kind === 'timeline') {
+      const d = `${pathThrough([...through(({ low }) => low), ...through(({ high }) => high).reverse()])}Z`;
+      marks.unshift(element('path', { class: 'band', d, fill: colourOf(i), 'fill-opacity': 0.15 }));
+    }
+    return element('g', { class: 'series' }, [...marks, ...marked.map((at) => marker(i, at, font))]);
+  });
 }
 
-type RenderItem = NonNullable<CustomSeriesOption['renderItem']>;
-type Api = Parameters<RenderItem>[1];
+/** A share stays as it is until the next value, so a slope between two values would show values that never occurred. */
+const steps = (positions: readonly Position[], base: number): Position[] =>
+  positions.flatMap(([x, y], i): Position[] => [
+    [x, positions[i - 1]?.[1] ?? base],
+    [x, y],
+  ]);
 
-/** Error bars from the lowest round to the highest, at these positions of the x axis. */
-function errorBars(
-  points: readonly (readonly [number, Spread])[],
-  color: string,
-  besideX: (api: Api) => number,
-): CustomSeriesOption {
-  return {
-    type: 'custom',
-    silent: true,
-    z: 10,
-    data: points.map(([x, { low, high }]) => [x, low, high]),
-    encode: { x: 0, y: [1, 2] },
-    renderItem: (_, api) => {
-      const x = api.value(0);
-      const [at, low] = api.coord([x, api.value(1)]) as [number, number];
-      const [, high] = api.coord([x, api.value(2)]) as [number, number];
-      const middle = at + besideX(api);
-      const style = { stroke: color, lineWidth: 1.5 };
-      const stroke = (
-        x1: number,
-        y1: number,
-        x2: number,
-        y2: number,
-      ): { type: 'line'; shape: object; style: object } => ({
-        type: 'line',
-        shape: { x1, y1, x2, y2 },
-        style,
-      });
-      const caps = [low, high].map((y) => stroke(middle - CAP, y, middle + CAP, y));
-      return { type: 'group', children: [stroke(middle, low, middle, high), ...caps] };
-    },
-  };
+/** Some points at even distances, and the last one. `phase` keeps the markers of equal curves from hiding each other. */
+function spaced(positions: readonly Position[], phase: number): Position[] {
+  let length = 0;
+  const distances = positions.map(([x, y], i) => {
+    const [x0, y0] = positions[i - 1] ?? [x, y];
+    return (length += Math.hypot(x - x0, y - y0));
+  });
+  const chosen = Array.from({ length: MARKERS }, (_, i) =>
+    distances.findIndex((distance) => distance >= ((i + phase) / MARKERS) * length),
+  );
+  return [...new Set([...chosen, positions.length - 1])].map((i) => positions[i]!);
+}
+
+/** From the lowest round to the highest. */
+function errorBar(
+  frame: Frame,
+  along: number,
+  { low, high }: PicturePoint,
+  colour: string,
+  font: number,
+): Html {
+  const cap = (0.25 * font) / frame.length;
+  const strokes = [
+    [frame.at(along, low), frame.at(along, high)],
+    ...[low, high].map((value) => [frame.at(along - cap, value), frame.at(along + cap, value)]),
+  ];
+  const d = strokes.map(pathThrough).join('');
+  return element('path', { class: 'spread', d, fill: 'none', stroke: colour, 'stroke-width': font / 10 });
+}
+
+function baseline(frame: Frame, font: number): Html {
+  const d = pathThrough([frame.at(0, 1), frame.at(1, 1)]);
+  return element('path', { class: 'baseline', d, fill: 'none', stroke: '#000', 'stroke-width': font / 10 });
 }

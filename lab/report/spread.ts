@@ -1,5 +1,4 @@
 /** Summaries of rounds: their median and their spread. */
-import type { Round } from '../../src/experiment/index.js';
 import { median } from '../statistics.js';
 
 export interface Spread {
@@ -11,12 +10,6 @@ export interface Spread {
 
 export function spreadOf(values: readonly number[]): Spread {
   return { median: median(values), low: Math.min(...values), high: Math.max(...values) };
-}
-
-/** Null where the rounds do not have the figure. */
-export function spreadIn(rounds: readonly Round[], figure: string): Spread | null {
-  const values = rounds.map((round) => round[figure]).filter((value) => typeof value === 'number');
-  return values.length === 0 ? null : spreadOf(values);
 }
 
 /** Whether the ranges of their rounds do not overlap. */
@@ -51,9 +44,9 @@ export function spreadText({ median, low, high }: Spread): string {
   return `${shortNumber(median)} (${shortNumber(low)} to ${shortNumber(high)})`;
 }
 
-/** For axes: `7`, `0.5`, `2 500`. */
+/** For axes, and never rounded: `7`, `0.5`, `2 500`, `1e-9`. */
 export function plainNumber(value: number): string {
-  return shortNumber(value)
-    .replace(/(\.\d*?)0+$/, '$1')
-    .replace(/\.$/, '');
+  const size = Math.abs(value);
+  if (size !== 0 && (size < 1e-4 || size >= 1e9)) return value.toExponential().replace('+', '');
+  return String(value).replace(/\d+/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, ' '));
 }

@@ -5,13 +5,16 @@ import { DbError, errorMessage, errnoWords } from '../../src/engine/errors.js';
 import type { Setup } from '../servers/bench.js';
 import type { Axis, Chart, Experiment, Plan, Round } from '../../src/experiment/index.js';
 import type { Provenance } from './machine.js';
+import { isChartKind, isList, isObject, isText, valueFlaw, type Fields } from './shapes.js';
 
-/** A change that older releases would misread gets a new number. */
+/** The format of results that every release reads. A change that older releases would misread gets a new number. */
 export const FORMAT = 1;
+/** Adds distributions, timelines, stacked bars and baselines. */
+const NEWEST_FORMAT = 2;
 export const RESULTS = 'results.json';
 
 export interface Results extends Provenance {
-  readonly format: typeof FORMAT;
+  readonly format: typeof FORMAT | typeof NEWEST_FORMAT;
   readonly openaurora: string;
   /** ISO 8601. */
   readonly begunAt: string;
@@ -38,6 +41,14 @@ export interface MeasuredPoint {
   readonly rounds: readonly Round[];
 }
 
+/** The oldest format that can hold these experiments. */
+export function formatOf(experiments: readonly Measured[]): Results['format'] {
+  const isOld = ({ charts, points }: Measured): boolean =>
+    charts.every(({ kind, baseline }) => (kind === 'lines' || kind === 'bars') && baseline === undefined) &&
+    points.every(({ rounds }) => rounds.every((round) => Object.values(round).every(isNumber)));
+  return experiments.every(isOld) ? FORMAT : NEWEST_FORMAT;
+}
+
 /**
  * Reads the results from a directory that `aurora lab run` wrote, or from the file in it. Throws LAB_RESULTS.
  */
@@ -59,30 +70,25 @@ export function readResults(place: string): Results {
     );
   }
   const format = isObject(value) ? value['format'] : undefined;
-  if (typeof format === 'number' && format > FORMAT)
-    throw bad(`they are of format ${format}, and this release reads up to ${FORMAT}`);
-  const problem = format === FORMAT ? firstFlaw(value) : 'they have no format';
+  if (typeof format === 'number' && format > NEWEST_FORMAT)
+    throw bad(`they are of format ${format}, and this release reads up to ${NEWEST_FORMAT}`);
+  const problem = format === FORMAT || format === NEWEST_FORMAT ? firstFlaw(value) : 'they have no format';
   if (problem !== null) throw bad(problem);
   return value as Results;
 }
 
-type Fields = Readonly<Record<string, unknown>>;
-const isObject = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
-const isText = (value: unknown): boolean => typeof value === 'string';
 const isNumber = (value: unknown): boolean => typeof value === 'number';
-const isList = (value: unknown, of: (item: unknown) => boolean): boolean =>
-  Array.isArray(value) && value.every(of);
 
 /** Describes the first flaw of the results, or returns null. Another program may have written the file. */
 function firstFlaw(value: unknown): string | null {
   if (!isObject(value)) return 'they are not an object';
   const { machine, plan, experiments, failed } = value;
   if (!isText(value['openaurora']) || !isText(value['begunAt'])) return 'they name no release or no time';
-  if (!isObject(machine) || !hasNumbers(machine, ['processors', 'memoryBytes', 'syncMs', 'load']))
-    return 'they do not say what machine they are from';
-  if (!['processor', 'system', 'node', 'folder', 'fileSystem'].every((field) => isText(machine[field])))
-    return 'they do not say what machine they are from';
+  if (!isMachine(machine)) return 'they do not say what machine they are from';
+  const { hosts = [], sources = {}, postgres = '' } = value;
+  if (!isList(hosts, isHost)) return '"hosts" is not a list of hosts';
+  if (!isText(postgres) || !isObject(sources) || !Object.values(sources).every(isText))
+    return '"postgres" or one of "sources" is not a text';
   if (!isObject(plan) || typeof plan['quick'] !== 'boolean' || !hasNumbers(plan, ['rounds', 'seconds']))
     return 'they do not say how much was measured';
   if (!isList(failed, (one) => isObject(one) && isText(one['name']) && isText(one['reason'])))
@@ -97,6 +103,21 @@ function hasNumbers(object: Fields, fields: readonly string[]): boolean {
   return fields.every((field) => isNumber(object[field]));
 }
 
+function isMachine(value: unknown): boolean {
+  return (
+    isObject(value) &&
+    hasNumbers(value, ['processors', 'memoryBytes', 'syncMs', 'load']) &&
+    ['processor', 'system', 'node', 'folder', 'fileSystem'].every((field) => isText(value[field]))
+  );
+}
+
+function isHost(value: unknown): boolean {
+  if (!isObject(value)) return false;
+  const { name, address, roles, machine, roundTripMs, postgres = '' } = value;
+  const hasTrips = isObject(roundTripMs) && Object.values(roundTripMs).every(isNumber);
+  return [name, address, postgres].every(isText) && isList(roles, isText) && isMachine(machine) && hasTrips;
+}
+
 function isMeasured(value: unknown): value is Measured {
   if (!isObject(value) || !isNumber(value['tookMs'])) return false;
   const texts = ['name', 'question', 'paper', 'method', 'expect'];
@@ -105,7 +126,7 @@ function isMeasured(value: unknown): value is Measured {
   if (!isList(charts, isChart) || !isList(points, isPoint)) return false;
   return (charts as Chart[]).every(({ kind, series }) => {
     const shown = (points as MeasuredPoint[]).filter((point) => series?.includes(point.series) ?? true);
-    return kind === 'bars' || shown.every(({ x }) => isNumber(x));
+    return kind !== 'lines' || shown.every(({ x }) => isNumber(x));
   });
 }
 
@@ -115,16 +136,21 @@ function isPoint(value: unknown): value is MeasuredPoint {
     isText(value['series']) &&
     (isText(value['x']) || isNumber(value['x'])) &&
     isList(value['servers'], isObject) &&
-    isList(value['rounds'], (round) => isObject(round) && Object.values(round).every(isNumber))
+    isList(
+      value['rounds'],
+      (round) => isObject(round) && Object.values(round).every((one) => valueFlaw(one) === null),
+    )
   );
 }
 
+/** Less strict than chartFlaw(), because earlier releases stored fields that they did not know. */
 function isChart(value: unknown): value is Chart {
   return (
     isObject(value) &&
     isText(value['title']) &&
     (isText(value['value']) || (isObject(value['value']) && Object.values(value['value']).every(isText))) &&
-    (value['kind'] === 'lines' || value['kind'] === 'bars') &&
+    isChartKind(value['kind']) &&
+    (value['baseline'] === undefined || isText(value['baseline'])) &&
     isAxis(value['x']) &&
     isAxis(value['y']) &&
     (value['series'] === undefined || isList(value['series'], isText))

@@ -1,8 +1,9 @@
 /** Checks an experiment, which may be a user's, and what it has measured. */
 import { DbError } from '../../src/engine/errors.js';
-import type { Experiment, Point, Round } from '../../src/experiment/index.js';
-import { pictureOf } from '../report/report.js';
+import type { Chart, Experiment, Point, Round } from '../../src/experiment/index.js';
+import { figureNames } from '../report/picture.js';
 import type { MeasuredPoint } from '../results/results.js';
+import { chartFlaw, isObject, isText, kindOf, valueFlaw } from '../results/shapes.js';
 
 /** The name of a point in messages. */
 export const pointName = ({ series, x }: Pick<Point, 'series' | 'x'>): string => `${series}, ${x}`;
@@ -11,16 +12,25 @@ function contradiction(name: string, why: string): DbError {
   return new DbError('LAB_EXPERIMENT', `experiment ${name}: ${why}`, { reaction: 'usage' });
 }
 
-/** Returns the figures. Throws unless they have the first round's names, and all are finite. */
+/**
+ * Returns a copy of the figures, since an experiment may reuse its arrays. Throws unless they have the first round's
+ * names and kinds, and all numbers are finite.
+ */
 export function checkedRound(figures: Round, first: Round | undefined): Round {
+  if (!isObject(figures)) throw new Error('measure() must return an object of figures, such as { tps: 100 }');
   const names = Object.keys(figures).sort().join(', ');
   const wanted = Object.keys(first ?? figures)
     .sort()
     .join(', ');
   if (names !== wanted) throw new Error(`it gave the figures ${names}, and ${wanted} in the first round`);
-  for (const [name, value] of Object.entries(figures))
-    if (!Number.isFinite(value)) throw new Error(`its figure "${name}" is ${value}`);
-  return figures;
+  for (const [name, value] of Object.entries(figures)) {
+    const flaw = valueFlaw(value);
+    if (flaw !== null) throw new Error(`its figure "${name}" ${flaw}`);
+    const [kind, before] = [kindOf(value), kindOf(first?.[name] ?? value)];
+    if (kind !== before)
+      throw new Error(`its figure "${name}" is a ${kind}, and was a ${before} in the first round`);
+  }
+  return structuredClone({ ...figures });
 }
 
 /** Checks points and charts before anything is set up: the experiment may be a user's. */
@@ -29,19 +39,39 @@ export function checkPoints({ name, charts }: Experiment, points: readonly Point
   if (points.length === 0) throw bad('it has no points');
   const names = new Set<string>();
   for (const point of points) {
+    if (!isText(point.series) || !(isText(point.x) || Number.isFinite(point.x)))
+      throw bad(`point "${pointName(point)}" needs a text as series, and a text or a finite number as x`);
     if (names.has(pointName(point))) throw bad(`it has two points "${pointName(point)}"`);
     names.add(pointName(point));
   }
-  for (const { kind, title, series } of charts) {
-    const shown = points.filter((point) => series?.includes(point.series) ?? true);
-    if (kind === 'lines' && shown.some(({ x }) => typeof x !== 'number'))
-      throw bad(`chart "${title}" needs numbers as x`);
+  for (const [i, chart] of charts.entries()) {
+    const flaw = chartFlaw(chart) ?? pointsFlaw(chart, points);
+    const called = isObject(chart) && isText(chart.title) ? `"${chart.title}"` : i + 1;
+    if (flaw !== null) throw bad(`chart ${called} ${flaw}`);
   }
 }
 
-/** Throws LAB_EXPERIMENT for a chart that cannot show these points. */
+/** Says why a chart cannot show these points, whatever they will measure, or returns null. */
+function pointsFlaw({ kind, x: axis, series, baseline }: Chart, points: readonly Point[]): string | null {
+  const known = `the series are ${[...new Set(points.map((point) => `"${point.series}"`))].join(', ')}`;
+  const shown = points.filter((point) => series?.includes(point.series) ?? true);
+  if (shown.length === 0) return `has no point in its "series"; ${known}`;
+  if (kind === 'lines' && shown.some(({ x }) => typeof x !== 'number')) return 'needs numbers as x';
+  const outside = kind === 'lines' && axis.scale === 'log' && shown.find(({ x }) => Number(x) <= 0);
+  if (outside) return `has a logarithmic x axis, which has no place for point "${pointName(outside)}"`;
+  if (baseline === undefined) return null;
+  const xs = new Set(points.filter((point) => point.series === baseline).map(({ x }) => String(x)));
+  if (xs.size === 0) return `has the unknown baseline "${baseline}"; ${known}`;
+  const alone = shown.find(({ x }) => !xs.has(String(x)));
+  return alone
+    ? `has the baseline "${baseline}", which has no point at the x of "${pointName(alone)}"`
+    : null;
+}
+
+/** Throws LAB_EXPERIMENT for a chart whose figures no point has. */
 export function checkCharts({ name, charts }: Experiment, points: readonly MeasuredPoint[]): void {
+  const measured = new Set(points.flatMap(({ rounds }) => Object.keys(rounds[0] ?? {})));
   for (const chart of charts)
-    if (pictureOf(chart, points).series.length === 0)
+    if (!figureNames(chart).some((figure) => measured.has(figure)))
       throw contradiction(name, `no point has the figure of chart "${chart.title}"`);
 }

@@ -2,7 +2,9 @@
 import chalk from 'chalk';
 import { printable } from '../../src/engine/printable.js';
 import type { LabOptions } from './lab.js';
-import { alike, figuresOf, figureText } from '../report/report.js';
+import { alike, figuresOf, figureText } from '../report/figures.js';
+import { outcomeOf } from '../report/picture.js';
+import { remarksOn } from '../report/report.js';
 import { ratioText, type Difference } from '../report/compare.js';
 import { spreadText } from '../report/spread.js';
 import type { Measured, MeasuredPoint } from '../results/results.js';
@@ -25,7 +27,11 @@ export function labWatcher(say: (line: string) => void): LabOptions['watcher'] &
     progress: (done, total, next) =>
       progress.report({ what: name, done, total, unit: `measurements, now ${printable(next)}` }),
     say: line,
-    ends: ({ tookMs }) => line(`${name}: ${(tookMs / 1000).toFixed(0)} s`),
+    ends: ({ tookMs, charts, points }) => {
+      for (const chart of charts)
+        for (const remark of remarksOn(chart.title, outcomeOf(chart, points))) line(`warning: ${remark}`);
+      line(`${name}: ${(tookMs / 1000).toFixed(0)} s`);
+    },
     end: () => progress.end(),
   };
 }

@@ -84,18 +84,25 @@ describe('aurora lab', function () {
     const [ours, plain] = experiments[0]!.points;
     for (const { rounds } of [ours!, plain!])
       assert.ok(Number(rounds[0]!['tps']) > 1, JSON.stringify(rounds));
-    assert.deepEqual(ours!.servers, [
-      { kind: 'cluster', storageNodes: 1, compute: { switches: { hedgedReads: false } } },
-    ]);
+    const { applied, ...asked } = ours!.servers[0]!;
+    assert.deepEqual(asked, {
+      kind: 'cluster',
+      storageNodes: 1,
+      compute: { switches: { hedgedReads: false } },
+    });
+    assert.equal(applied![0]!.postgres['shared_buffers'], '512MB');
     assert.deepEqual((await fs.readdir(path.join(dir, 'out'))).sort(), [
+      'own-1-column.svg',
+      'own-1.csv',
       'own-1.svg',
       'report.html',
+      'results.csv',
       'results.json',
     ]);
     assert.deepEqual(await fs.readdir(temporary), []);
     assert.deepEqual(await processesWith(temporary), []);
     const compared = await aurora(['lab', 'compare', 'out', 'out'], { cwd: dir });
-    assert.match(compared.stdout, /^0 of 2 figures lie apart/);
+    assert.match(compared.stdout, /^0 of 2 figures lie apart[^\n]*\n$/);
   });
 
   it('cleans up and writes nothing when it is interrupted', async () => {

@@ -1,6 +1,7 @@
 /** Experiments that need no server, and results as a run would have them. */
-import type { Chart, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
+import type { Chart, Experiment, Plan, Point, Round } from '../../src/experiment/index.js';
 import type { Measured, Results } from '../../lab/results/results.js';
+import type { Setup } from '../../lab/servers/bench.js';
 
 export const PLAN: Plan = { quick: true, rounds: 3, seconds: 1 };
 
@@ -18,13 +19,18 @@ export function experiment(points: readonly Point[], charts: readonly Chart[] = 
 }
 
 export function results(
-  points: readonly { series: string; x: number | string; rounds: readonly Figures[] }[],
+  points: readonly {
+    series: string;
+    x: number | string;
+    rounds: readonly Round[];
+    servers?: readonly Setup[];
+  }[],
   charts = [CHART],
 ): Results {
   const { name, question, paper, method, expect } = experiment([]);
   const measured: Measured = {
     ...{ name, question, paper, method, expect, charts, tookMs: 1000 },
-    points: points.map((point) => ({ ...point, servers: [] })),
+    points: points.map((point) => ({ servers: [], ...point })),
   };
   return {
     format: 1,

@@ -167,15 +167,14 @@ function chart(results: Results): string {
     title: 'Speed beside PostgreSQL alone, whose speed is 1',
     kind: 'bars',
     x: { title: 'Workload', isLog: false },
-    y: { title: 'Speed (higher is better)', isLog: false },
+    y: { title: `Speed, relative to ${ALONE} (higher is better)`, isLog: false },
+    isRelative: true,
     series: [OURS, STANDBYS].map((name) => ({
       name,
       points: [...TRANSACTIONS, ...STATEMENTS].map((workload) => point(name, workload)),
     })),
   });
-  // ECharts numbers its names through all charts of a process.
-  const names = [...new Set(svg.match(/\bzr\d+-[a-z-]+\d+/g))];
-  return `${svg.replace(/\bzr\d+-[a-z-]+\d+/g, (name) => `n${names.indexOf(name)}`)}\n`;
+  return `${svg}\n`;
 }
 
 /** Returns what the pages and the chart must contain for these results, by their paths from `root`. */
