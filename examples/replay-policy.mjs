@@ -1,7 +1,7 @@
 /**
  * A replay policy of your own: when does a page get an image, so that readers find no long chain of changes?
  *
- *   aurora lab run ./replay-policy.mjs --quick       measures it against the production policy
+ *   aurora lab run ./replay-policy.mjs --quick       measures it against the default policy
  *
  * Storage nodes of the laboratory's clusters accept it as well: { switches: { replayPolicy:
  * '/path/of/this.mjs' } }.
@@ -15,17 +15,18 @@ export function policy({ blkno, changes }) {
 }
 
 const POLICIES = {
-  'as in production': { coalesce: { kind: 'demand', pageDeltas: 32, slruDeltas: 128 } },
+  // Makes an image after a read that has met a long chain. A policy of your own replaces that too.
+  default: {},
   'of my own': { replay: policy },
 };
 
 /** A chart with a bar for each policy. */
-const chart = (title, value, unit) => ({
+const chart = (title, value, y) => ({
   title,
   value,
   kind: 'bars',
   x: { title: 'Policy', unit: '' },
-  y: { title: value.split(',')[0], unit },
+  y,
 });
 
 export default {
@@ -33,8 +34,8 @@ export default {
   question: 'Are pages that change all the time worth fewer images?',
   paper: 'None yet.',
   method:
-    'A recorded log is made into pages by both policies; then pages are read as often as they were changed.',
-  expect: 'Less work for the storage node, and longer chains for those who read the hot pages.',
+    'Recorded WAL is made into pages by both policies. Then pages are read once, and again as often as they were changed.',
+  expect: 'Images that are made before anybody asks speed up the first read of a page. Later reads gain little, since by default the first one causes an image.',
   points: () =>
     Object.entries(POLICIES).map(([name, options]) => ({
       series: 'policies',
@@ -42,7 +43,14 @@ export default {
       prepare: async (bench) => ({ measure: () => bench.replay(options) }),
     })),
   charts: [
-    chart('What does it cost to make the pages?', 'time for 1 MB of log, ms', 'ms'),
-    chart('What does it cost to read them?', 'read of a changed page, us', 'us'),
+    chart('What does it cost to make the pages?', 'processor time for 1 MB of log, ms', {
+      title: 'Processor time for 1 MB of WAL',
+      unit: 'ms',
+    }),
+    chart(
+      'What does it cost to read them?',
+      { 'first read': 'first read of a page, us', 'later reads': 'read of a changed page, us' },
+      { title: 'Time of a read, median', unit: 'us' },
+    ),
   ],
 };
