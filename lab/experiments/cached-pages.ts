@@ -16,7 +16,7 @@ import type { AuroraServer, Bench, Session } from '../../src/experiment/index.js
 import { daemonLogger } from '../../src/net/daemon/daemon-log.js';
 import { until } from '../servers/waiting.js';
 import { quantile } from '../statistics.js';
-import { metricsAt, microseconds, valueOf } from './metrics.js';
+import { metricsAt, valueOf } from './metrics.js';
 
 export const NODES = 6;
 export const COPIES = 3;
@@ -185,7 +185,7 @@ export class CachedPages {
     // A node never learns of a hit in its pool.
     if (this.isPooled) return { us, roundTripUs: prober.roundTripUs, hits: 1 - share };
     const metrics = await metricsAt(prober.metricsPort);
-    const lateUs = microseconds(metrics, 'aurora_compute_pretended_round_trip_late_seconds');
+    const lateUs = 1e6 * valueOf(metrics, 'aurora_compute_pretended_round_trip_late_seconds');
     return { us, roundTripUs: prober.roundTripUs + lateUs, hits: share };
   }
 

@@ -25,7 +25,7 @@ export class ColdTable {
       insert into cold${i} select g, g::text from generate_series(1, ${BLOCKS}) g`);
     await client.end();
     await server.settle();
-    await server.restart({});
+    await server.restart({}, { cache: 'cold' });
     // No block is read twice.
     const reads = Math.min(quick ? 200 : 1000, Math.floor((TABLES * BLOCKS) / rounds));
     const reader = await server.client();

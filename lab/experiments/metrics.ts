@@ -1,4 +1,4 @@
-/** The metrics of a daemon on this machine. */
+/** The metrics of a daemon on this machine that `server.metrics()` does not cover, such as a replica's. */
 
 export async function metricsAt(port: number): Promise<string> {
   return (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
@@ -7,9 +7,4 @@ export async function metricsAt(port: number): Promise<string> {
 /** Reads the first sample of a metric; NaN if there is none. */
 export function valueOf(metrics: string, name: string): number {
   return Number(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'm').exec(metrics)?.[1] ?? NaN);
-}
-
-/** Reads a metric, which is in seconds, as microseconds. */
-export function microseconds(metrics: string, name: string): number {
-  return valueOf(metrics, name) * 1e6;
 }

@@ -67,6 +67,12 @@ function slowNode(x: string, write: number, slowMs: number): Point {
       const roundTripUs = slowMs === 0 ? 0 : { '3': slowMs * 1000 };
       const server = await filled(bench, { ...quorum(write, 3), compute: { switches: { roundTripUs } } });
       const table = await ColdTable.make(server, bench.plan);
+      // That has emptied the compute's caches, and the transactions are to wait for commits, not for reads.
+      const client = await server.client();
+      await client.query(
+        `create extension pg_prewarm; select pg_prewarm(oid) from pg_class where relname like 'pgbench%'`,
+      );
+      await client.end();
       return {
         async measure(): Promise<Figures> {
           const { latencyMs } = await bench.load(server, { clients: 1 });
@@ -132,7 +138,7 @@ export const quorums: Experiment = {
   question: 'What does a commit pay for more copies, for a slow node, and for the loss of a zone?',
   paper:
     'A. Verbitski et al., Amazon Aurora: Design Considerations for High Throughput Cloud-Native Relational Databases (SIGMOD 2017), and On Avoiding Distributed Consensus for I/Os, Commits, and Membership Changes (SIGMOD 2018). They keep six copies in three zones, and a commit waits for any four.',
-  method: `pgbench's TPC-B at scale ${SCALE} on clusters that differ only in their copies. A slow node is one whose messages take ${SLOW_MS} ms longer per round trip; zones are ${ZONE_MS} ms apart, and the compute is in one of them. Reads are of pages that the compute does not have, one at a time. Every ${STALLS.everyMs} ms the processes of another node are stopped for ${STALLS.forMs} ms, to show the benefit of hedged requests. A zone is lost when the processes of its nodes are killed.`,
+  method: `pgbench's TPC-B at scale ${SCALE} on clusters that differ only in their copies. The default is 2 of 3, with hedged requests. A slow node is one whose messages take ${SLOW_MS} ms longer per round trip; zones are ${ZONE_MS} ms apart, and the compute is in one of them. Reads are of pages that the compute does not have, one at a time. Every ${STALLS.everyMs} ms the processes of another node are stopped for ${STALLS.forMs} ms, to show the benefit of hedged requests. A zone is lost when the processes of its nodes are killed.`,
   expect:
     'A quorum waits for the fastest copies, so a slow node costs nothing until a commit needs all of them, and a lost zone costs nothing at all. A read goes to one node, and computes learn which one is slow. A hedged request helps against a node that stalls without warning: it is sent to another node when the first takes unusually long. Here all copies share one machine, so each further copy takes processor time from the database; on machines of their own they would take only what the compute spends on sending.',
   points: ({ quick }: Plan) => [
@@ -155,7 +161,7 @@ export const quorums: Experiment = {
       kind: 'bars',
       series: ['copies'],
       x: { title: 'Copies that a commit waits for', unit: '' },
-      y: { title: 'Latency of a transaction, 1 client', unit: 'ms' },
+      y: { title: 'Mean latency of a transaction, 1 client', unit: 'ms' },
     },
     {
       title: 'How many transactions are left when all copies share one machine?',
@@ -168,7 +174,7 @@ export const quorums: Experiment = {
     {
       title: `One node of three is ${SLOW_MS} ms away: do commits and reads wait for it?`,
       value: {
-        commit: 'commit latency, ms',
+        'transaction, mean': 'commit latency, ms',
         'read, median': 'read p50, ms',
         'read, 99th percentile': 'read p99, ms',
       },
@@ -194,7 +200,7 @@ export const quorums: Experiment = {
       kind: 'bars',
       series: ['zones'],
       x: { title: 'Copies that a commit waits for', unit: '' },
-      y: { title: 'Latency of a transaction, 1 client', unit: 'ms' },
+      y: { title: 'Mean latency of a transaction, 1 client', unit: 'ms' },
     },
   ],
 };

@@ -109,7 +109,7 @@ export const sharedStorage: Experiment = {
   question: 'What does one more reader cost when the storage is shared?',
   paper:
     'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), and A. Verbitski et al. (SIGMOD 2017), whose readers copy nothing and follow the WAL of the primary.',
-  method: `A primary with pgbench's tables, and readers that are added one by one: replicas that read pages from the storage nodes, or streaming standbys of PostgreSQL, each of which begins with a copy of all files. The experiment measures the time until the newest reader has answered its first query, what is on its disk by then, and the time from a commit on the primary until the reader shows it, while ${CLIENTS} clients write ${RATE} transactions a second.`,
+  method: `A primary with pgbench's tables (OpenAurora's has the default three storage nodes), and readers that are added one by one: replicas that read pages from the storage nodes, or streaming standbys of PostgreSQL, each of which begins with a copy of all files. The experiment measures the time until the newest reader has answered its first query, what is on its disk by then, and the time from a commit on the primary until the reader shows it, while ${CLIENTS} clients write ${RATE} transactions a second.`,
   expect:
     'A standby takes time and disk for all of the data, so both grow with the database; a replica takes what its queries touch, whatever the size. Both follow within milliseconds as long as the machine keeps up: a standby gets the WAL straight from the primary, a replica once it is committed and through a storage node.',
   points(plan: Plan) {
@@ -125,14 +125,14 @@ export const sharedStorage: Experiment = {
       title: 'How long does a new reader take to its first answer, by the size of the data?',
       value: 'first answer at this size, s',
       kind: 'bars',
-      x: { title: 'Size of the database', unit: 'MB' },
+      x: { title: 'Approximate size of the tables', unit: 'MB' },
       y: { title: 'Time to the first answer', unit: 's' },
     },
     {
       title: 'How much does it have on its disk by then?',
       value: 'on its disk, MB',
       kind: 'bars',
-      x: { title: 'Size of the database', unit: 'MB' },
+      x: { title: 'Approximate size of the tables', unit: 'MB' },
       y: { title: 'On the disk of the new reader', unit: 'MB' },
     },
     {

@@ -13,7 +13,8 @@ import { median } from '../statistics.js';
 
 /** The WAL of a small transaction. */
 const COMMIT_BYTES = 400;
-const FILE_BYTES = 16 * 1024 * 1024;
+/** As a storage node has by default. */
+const FILE_BYTES = 64 * 1024 * 1024;
 /** Waits that are not counted: files are being created and code compiled. */
 const WARM_UP = 50;
 
@@ -121,7 +122,7 @@ export const thisMachine: Experiment = {
       kind: 'bars',
       series: ['sync'],
       x: { title: 'WAL file', unit: '' },
-      y: { title: 'Time of a write and its sync', unit: 'us' },
+      y: { title: 'Time of a write and its sync, median', unit: 'us' },
     },
     {
       title: 'How long do a message and its answer take?',
@@ -129,7 +130,7 @@ export const thisMachine: Experiment = {
       kind: 'bars',
       series: ['message and answer'],
       x: { title: 'Connection', unit: '' },
-      y: { title: 'Round trip', unit: 'us' },
+      y: { title: 'Round trip, median', unit: 'us' },
     },
   ],
 };

@@ -90,7 +90,7 @@ export const whatIsShipped: Experiment = {
   question: 'What is gained by sending only WAL to storage, and no pages?',
   paper:
     'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), compare a PostgreSQL whose files are on a remote disk with one that sends only its WAL. The principle is from A. Verbitski et al., Amazon Aurora: Design Considerations for High Throughput Cloud-Native Relational Databases (SIGMOD 2017).',
-  method: `pgbench's TPC-B with ${CLIENTS} clients, from one checkpoint to the end of the next, so that all that was changed has been sent. The remote disk is a process that writes and syncs files: a library in an unmodified PostgreSQL sends it, at each sync, the 4 KiB pages that were changed since the last one, as a kernel does with a network disk. Bytes are those that leave the database's host, with the headers of their messages.`,
+  method: `pgbench's TPC-B with ${CLIENTS} clients, from one checkpoint to the end of the next, so that all that was changed has been sent. The remote disk is a process that writes and syncs files: a library in an unmodified PostgreSQL sends it, at each sync, the 4 KiB pages that were changed since the last one, as a kernel does with a network disk. Bytes are those that leave the database's host, with the headers of their messages. Three copies are OpenAurora's default. PostgreSQL recycles its WAL files, as a server does that has run for a while.`,
   expect:
     'A remote disk gets each change twice: in the WAL, with full-page images after each checkpoint, and in the pages themselves. The more transactions there are between checkpoints, the more of them change the same pages and share both costs. WAL is also sent in whole pages of 4 KiB, which matters when commits are small and few. Storage that builds the pages itself needs only the WAL, but each further copy costs the host as much as the first; a network disk makes its copies on its own side, so the host sends once.',
   points: (plan) =>
@@ -108,10 +108,10 @@ export const whatIsShipped: Experiment = {
     },
     {
       title: 'How much of that is WAL, and how much is pages?',
-      value: { log: 'log of it, kB', pages: 'pages of it, kB' },
-      kind: 'bars',
-      series: [REMOTE],
-      x: { title: 'Time between checkpoints', unit: 's' },
+      value: { WAL: 'log of it, kB', pages: 'pages of it, kB' },
+      kind: 'stacked',
+      series: [REMOTE, ONE_COPY, THREE_COPIES],
+      x: { title: 'Server, and seconds between checkpoints', unit: '' },
       y: { title: 'Sent for a transaction', unit: 'kB' },
     },
     {
