@@ -6,6 +6,8 @@ import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { DbError } from '../../src/engine/errors.js';
 import { removeLeftovers } from '../../lab/servers/leftovers.js';
 import { UserModules } from '../../lab/servers/user-modules.js';
+import { readHostsFile } from '../../lab/hosts/hosts-file.js';
+import { forHosts, onHosts } from '../../lab/hosts/site.js';
 import { chosenExperiments } from '../../lab/experiments/all.js';
 import type { Plan } from '../../src/experiment/index.js';
 import { isInMemory } from '../../lab/results/machine.js';
@@ -18,13 +20,14 @@ const LONG: Plan = { quick: false, rounds: 5, seconds: 10 };
 
 export default class LabRun extends AuroraCommand {
   static override summary = 'Run an experiment: what is a principle of cloud-native databases worth here?';
-  static override description = `Sets up its own servers in the temporary directory (TMPDIR), measures them in turns, and removes them, even when interrupted. No other cluster is touched.
+  static override description = `Sets up its own servers in the temporary directory (TMPDIR), measures them in turns, and removes them, even when interrupted. No other cluster is touched. With --hosts, the servers and the clients run on other machines.
 
 The --out directory receives report.html with the charts, each chart as a file, and results.json with every measurement and a description of the machine. "aurora lab compare" compares two such directories. Workloads need PostgreSQL's pgbench.`;
   static override examples = [
     '<%= config.bin %> lab run quorum --quick',
     '<%= config.bin %> lab run all --out ./before',
     '<%= config.bin %> lab run ./my-experiment.mjs',
+    '<%= config.bin %> lab run ./my-experiment.mjs --hosts hosts.json',
   ];
   static override args = {
     name: Args.string({
@@ -39,6 +42,10 @@ The --out directory receives report.html with the charts, each chart as a file, 
     out: Flags.string({
       description: 'directory for the report and results, empty or new (default: lab-TIME)',
       helpValue: 'DIR',
+    }),
+    hosts: Flags.string({
+      description: 'run on the machines in this file, over ssh (see docs/LAB-HOSTS.md)',
+      helpValue: 'FILE',
     }),
     rounds: Flags.integer({
       description: 'how often each point is measured (default: 5, with --quick 3)',
@@ -58,30 +65,26 @@ The --out directory receives report.html with the charts, each chart as a file, 
     const { args, flags } = await this.parse(LabRun);
     const usual = flags.quick ? QUICK : LONG;
     const plan = { ...usual, rounds: flags.rounds ?? usual.rounds, seconds: flags.seconds ?? usual.seconds };
-    const experiments = chosenExperiments(args.name);
+    const chosen = chosenExperiments(args.name);
     // A name that is neither that of an experiment nor stands for several is a file.
-    const isFile = experiments.length === 1 && experiments[0]!.name !== args.name;
+    const isFile = chosen.length === 1 && chosen[0]!.name !== args.name;
     const modules = new UserModules(isFile ? args.name : undefined);
+    const file = flags.hosts === undefined ? null : readHostsFile(flags.hosts);
     const out = path.resolve(flags.out ?? `lab-${new Date().toISOString().slice(0, 19).replaceAll(':', '')}`);
     const interrupt = new Interrupt();
+    const { signal } = interrupt;
     const watcher = labWatcher((line) => this.printNotice(line));
     try {
+      const experiments = file && !isFile ? forHosts(chosen, watcher.say) : chosen;
       await removeLeftovers(watcher.say);
-      if (isInMemory())
+      if (!file && isInMemory())
         watcher.say(
           'warning: the temporary directory is in memory, so commits are faster than on any disk: set TMPDIR',
         );
-      const { signal } = interrupt;
-      const results = await runLab({
-        experiments,
-        modules,
-        site: THIS_MACHINE,
-        plan,
-        out,
-        openaurora: this.config.version,
-        signal,
-        watcher,
-      });
+      const options = { experiments, modules, plan, out, openaurora: this.config.version, signal, watcher };
+      const results = await (file
+        ? onHosts(file, options, (site) => runLab({ ...options, site }))
+        : runLab({ ...options, site: THIS_MACHINE }));
       for (const measured of results.experiments) this.log(`${measuredText(measured)}\n`);
       this.log(path.join(out, REPORT));
       const [failed] = results.failed;

@@ -5,10 +5,13 @@ import { computeStatus } from '../../src/cluster/daemons/control-client.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { toolAccess } from '../../src/cluster/tls/access.js';
+import { recordTrace } from '../../src/cluster/trace/record.js';
 import { controlSocketPath } from '../../src/compute/control/status.js';
 import { computeDirs } from '../../src/compute/dirs.js';
 import { keptFileOf } from '../../src/compute/warm/kept-cache.js';
 import { DbError } from '../../src/engine/errors.js';
+import { Trace } from '../../src/engine/trace/trace.js';
+import type { TraceData, TraceOptions } from '../../src/engine/trace/types.js';
 import type {
   AuroraServer,
   Counters,
@@ -167,6 +170,10 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
     };
   }
 
+  async trace(work: () => Promise<unknown>, options: TraceOptions = {}): Promise<Trace> {
+    return new Trace(await this.record(work, options));
+  }
+
   async restart(settings: Settings = {}, options: RestartOptions = {}): Promise<void> {
     checkRestart(settings, options);
     checkComputePostgres(settings);
@@ -285,6 +292,14 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
     for (const id of this.processes.keys()) await this.startNode(id);
   }
 
+  protected async record(work: () => Promise<unknown>, options: TraceOptions): Promise<TraceData> {
+    checkNames('trace()', options, ['sample', 'limit']);
+    const data = await recordTrace(controlSocketPath(this.socketDir, PRIMARY), options, () => work());
+    // They say why a trace does not cover all of the work.
+    for (const note of data.notes) this.context.say(`trace: ${note}`);
+    return data;
+  }
+
   protected beginStalls(stalls: Stalls): () => Promise<void> {
     checkStalls(stalls);
     const running = [...this.processes].flatMap(([id, node]) => (this.killed.has(id) ? [] : node));
@@ -349,7 +364,7 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
       ),
     );
     for (const { id, value, problem } of answers)
-      for (const text of value ? ((value as { policyErrors?: string[] }).policyErrors ?? []) : [problem])
+      for (const text of value ? (value.policyErrors ?? []) : [problem])
         errors.push(`storage node ${id}: ${text}`);
     return errors;
   }

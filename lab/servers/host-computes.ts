@@ -44,10 +44,8 @@ export class HostComputes {
 
   async policyErrors(name: string): Promise<string[]> {
     const volume = this.cluster.withManifest(({ volume }) => volume);
-    const status: object = await computeStatus(volume, name, DAEMON_MS);
-    return ((status as { policyErrors?: string[] }).policyErrors ?? []).map(
-      (text) => `compute ${name}: ${text}`,
-    );
+    const { policyErrors = [] } = await computeStatus(volume, name, DAEMON_MS);
+    return policyErrors.map((text) => `compute ${name}: ${text}`);
   }
 
   async processorMs(): Promise<number> {

@@ -58,7 +58,7 @@ export function checkClusterOptions(options: ClusterOptions): void {
   if (!Array.isArray(zones) || !zones.every((zone) => typeof zone === 'string'))
     throw badSetting('"zones" must be a list of names');
   checkComputePostgres(settings);
-  if (policies !== undefined) checkNames('"policies"', policies, ['module', 'options']);
+  if (policies !== undefined) checkNames('"policies"', policies, ['module', 'options', 'memoryBytes']);
 }
 
 /** Throws LAB_SETTINGS. */

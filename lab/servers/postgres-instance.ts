@@ -113,11 +113,22 @@ export class Instance {
  * Runs initdb for an instance, and does not start it. Its socket is in `root`,
  * which must be closed to other users: the server trusts every client.
  */
-export async function newInstance(root: string, name: string, port: number): Promise<Instance> {
+export async function newInstance(
+  root: string,
+  name: string,
+  port: number,
+  password?: string,
+): Promise<Instance> {
   const install = await findPostgres();
   await giveTo(install, root);
   const dir = path.join(root, name);
   const args = ['-U', 'postgres', '-A', 'trust', '--no-data-checksums', '-E', 'UTF8', '--locale', 'C'];
+  if (password !== undefined) {
+    const file = path.join(root, 'password');
+    await fs.writeFile(file, password, { mode: 0o600 });
+    await giveTo(install, file);
+    args.push(`--pwfile=${file}`);
+  }
   await runInitdb(install, dir, args);
   return new Instance(install, dir, root, port);
 }
@@ -151,6 +162,27 @@ export async function standbyOf(primary: Instance, name: string, port: number): 
   }
   if (install.runAs) await run('chown', ['-R', `${install.runAs.uid}:${install.runAs.gid}`, dir]);
   return new Instance(install, dir, host, port);
+}
+
+/** Makes a standby's data directory in `root` with pg_basebackup, from a primary on another host. */
+export async function standbyOverTcp(
+  primary: { readonly host: string; readonly port: number; readonly password: string },
+  root: string,
+  name: string,
+  port: number,
+): Promise<Instance> {
+  const install = await findPostgres({ mayFetch: false });
+  await fs.mkdir(root, { recursive: true, mode: 0o700 });
+  await giveTo(install, root);
+  const dir = path.join(root, name);
+  const from = ['-h', primary.host, '-p', String(primary.port), '-U', 'postgres', '-w'];
+  await run(path.join(install.bindir, 'pg_basebackup'), [...from, '-D', dir, '-c', 'fast', '--no-sync'], {
+    ...credentials(install),
+    cwd: '/',
+    env: { ...serverEnvironment(), PGPASSWORD: primary.password },
+  });
+  await fs.writeFile(path.join(dir, 'standby.signal'), '');
+  return new Instance(install, dir, root, port);
 }
 
 /** Drops the files of a stopped server from the operating system's cache. That needs no privileges. */

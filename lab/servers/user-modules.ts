@@ -7,7 +7,6 @@ import { unlessAbsentNow } from '../../src/engine/absent-files.js';
 import type { DaemonSettings } from '../../src/experiment/index.js';
 import { badSetting, isObject } from './options.js';
 
-const IS_MODULE = /\.[cm]?[jt]s$/;
 const RELATIVE_PATH = /(['"`])(\.\.?\/[^'"`\n\0]+)\1/g;
 const PACKAGE_NAME = /\b(?:from|import|require)\s*\(?\s*['"]((?:@[\w.-]+\/)?\w[\w.-]*)(?:\/[^'"]*)?['"]/g;
 const REQUIRE_SUFFIXES = ['', '.js', '.json', '/index.js'];
@@ -22,6 +21,8 @@ export interface References {
   readonly packages: { readonly name: string; readonly from: string }[];
 }
 
+export const isModule = (file: string): boolean => /\.[cm]?[jt]s$/.test(file);
+
 const isFile = (file: string): boolean =>
   unlessAbsentNow(() => statSync(file).isFile(), false, 'ENOTDIR', 'ENAMETOOLONG');
 
@@ -30,7 +31,7 @@ export function referencesOf(module: string): References {
   const files = new Set([module]);
   const packages: References['packages'] = [];
   for (const file of files) {
-    if (!IS_MODULE.test(file) && file !== module) continue;
+    if (!isModule(file) && file !== module) continue;
     const [source, from] = [readFileSync(file, 'utf8'), path.dirname(realpathSync(file))];
     for (const [, , relative] of source.matchAll(RELATIVE_PATH)) {
       const found = REQUIRE_SUFFIXES.map((suffix) => path.join(from, relative! + suffix)).find(isFile);
@@ -67,7 +68,7 @@ export class UserModules {
 
   private record(module: string): void {
     for (const file of referencesOf(module).files)
-      if (IS_MODULE.test(file) || file === module)
+      if (isModule(file) || file === module)
         this.sources[path.relative(this.directory, file)] ??= readFileSync(file, 'utf8');
   }
 }
@@ -82,9 +83,10 @@ export async function withModules(settings: DaemonSettings, find: ModuleFinder):
   };
   return {
     ...settings,
-    ...(isObject(policies) && {
-      policies: { ...policies, module: await found('policies.module', policies['module']) },
-    }),
+    ...(isObject(policies) &&
+      policies['module'] !== null && {
+        policies: { ...policies, module: await found('policies.module', policies['module']) },
+      }),
     ...(isObject(switches) &&
       (switches['replayPolicy'] ?? null) !== null && {
         switches: { ...switches, replayPolicy: await found('replayPolicy', switches['replayPolicy']) },

@@ -1,4 +1,6 @@
 /** The types of the servers that an experiment sets up. */
+import type { Trace } from '../engine/trace/trace.js';
+import type { TraceOptions } from '../engine/trace/types.js';
 import type { Figures, Session, Settings } from './basics.js';
 
 /** A server that answers clients: on a unix socket or, with `--hosts`, over TCP. */
@@ -45,6 +47,8 @@ export interface AuroraServer extends Server {
   /** The cluster's directory, for commands and the functions of `src/cluster`. Not with `--hosts`. */
   readonly root: string;
   metrics(): Promise<Metrics>;
+  /** Records the primary's page reads and commits while `work` runs. */
+  trace(work: () => Promise<unknown>, options?: TraceOptions): Promise<Trace>;
   /** `compute`: the settings of its daemon, in place of the cluster's. */
   addReader(query: string, options?: { readonly compute?: DaemonSettings }): Promise<Reader>;
   /** Kills a storage node immediately, as a power cut would. */
@@ -103,6 +107,8 @@ export interface ClusterOptions {
     /** A relative path begins at the directory of the experiment's file. */
     readonly module: string | URL;
     readonly options?: Readonly<Record<string, unknown>>;
+    /** How much a daemon's memory may grow while it has them. Default: 512 MiB. */
+    readonly memoryBytes?: number;
   };
 }
 

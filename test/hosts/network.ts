@@ -159,7 +159,7 @@ export class Hosts {
   }
 
   /** The name of a host's namespace; host 0 is the switch. */
-  private name(host: number): string {
+  name(host: number): string {
     return `${this.prefix}-${host}`;
   }
 

@@ -75,8 +75,18 @@ describe('the servers of an experiment', function () {
     });
   });
 
-  it('restart cold or warm, which the metrics show, and record what applied', async () => {
-    const server = await bench.cluster({ storageNodes: 1, storage: { pages: { pageCachePages: 77 } } });
+  it('restart cold or warm, trace, and report the settings that applied and a policy that misbehaved', async () => {
+    const [module, broken] = [path.join(dir, 'policy.mjs'), path.join(dir, 'broken')];
+    await fs.writeFile(
+      module,
+      `import { existsSync } from 'node:fs';
+      export const policies = ({ broken }) => ({ readAhead: { onRead: () => (existsSync(broken) ? 'nonsense' : []) } });`,
+    );
+    const server = await bench.cluster({
+      storageNodes: 1,
+      storage: { pages: { pageCachePages: 77 } },
+      policies: { module, options: { broken } },
+    });
     await sql(server, 'create table t as select g, repeat(md5(g::text), 20) from generate_series(1, 6000) g');
     const blocksOfScan = async (): Promise<number> => {
       const served = async (): Promise<number> =>
@@ -102,16 +112,23 @@ describe('the servers of an experiment', function () {
     assert.deepEqual(applied[0]!.nodes!['1']!['pages'], { pageCachePages: 77 });
     assert.equal(applied[0]!.compute!['prewarmBytes'], 0);
 
-    await bench.saveLogs(dir);
-    assert.deepEqual((await fs.readdir(dir)).sort(), [
+    await bench.saveLogs(path.join(dir, 'logs'));
+    assert.deepEqual((await fs.readdir(path.join(dir, 'logs'))).sort(), [
       'c1-compute-primary-postgresql.log',
       'c1-log-compute-primary.log',
       'c1-log-storage-1.log',
     ]);
+    await fs.writeFile(broken, '');
+    const trace = await server.trace(() =>
+      sql(server, 'select count(*) from information_schema.sql_features'),
+    );
+    assert.ok(trace.summary('read').count > 0);
     await assert.rejects(server.restart({ work_men: '1MB' }), {
       code: 'LAB_SETTINGS',
       message: /"work_men"/,
     });
+    // The compute that knew of it has ended.
+    await assert.rejects(bench.inspect(), /compute primary: .*readAhead/);
   });
 
   it('refuse a setting of a library that PostgreSQL has not loaded', async () => {

@@ -82,6 +82,11 @@ export interface ClusterOptions extends FillOptions {
   scratchIn?: string | undefined;
   /** The cluster is for `aurora lab`, so its daemons accept the switches for experiments. */
   laboratory?: boolean;
+  /**
+   * The addresses of all storage nodes, on other hosts. They are filled here, and the caller moves their directories
+   * there.
+   */
+  movedTo?: readonly Endpoint[] | undefined;
   /** Entries that the directory may have already. */
   beside?: readonly string[] | undefined;
 }
@@ -299,7 +304,8 @@ async function fillCluster(
     const nodes: StorageNodeInfo[] = [];
     for (const { id } of localOf(members, options)) {
       const taken = [options.port, ...nodes.map(({ port }) => port)];
-      nodes.push({ id, ...(await nodeAddress(network, taken)), dir: storageDir(layout, id) });
+      const address = options.movedTo?.[nodes.length] ?? (await nodeAddress(network, taken));
+      nodes.push({ id, ...address, dir: storageDir(layout, id) });
     }
     const others = (options.otherHosts ?? []).map((address, i): StorageNodeInfo => ({
       id: members[nodes.length + i]!.id,
@@ -337,7 +343,8 @@ async function fillCluster(
       ...(network ? { network } : {}),
       ...(options.cacheBytes === undefined ? {} : { cacheBytes: options.cacheBytes }),
     };
-    Manifest.create(layout, volume, [...nodes, ...others], {
+    const filled = options.movedTo ? nodes.map((node) => ({ ...node, dir: '' })) : nodes;
+    Manifest.create(layout, volume, [...filled, ...others], {
       name: computeName,
       role: 'primary',
       port: options.port,

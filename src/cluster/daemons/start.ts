@@ -390,7 +390,8 @@ export async function startStorageNode(
   return pid;
 }
 
-function storageConfig(
+/** The configuration of a storage node's daemon. */
+export function storageConfig(
   layout: ClusterLayout,
   manifest: Manifest,
   volume: VolumeInfo,
