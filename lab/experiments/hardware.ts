@@ -69,11 +69,11 @@ export const hardware: Experiment = {
     DISKS.flatMap((disk) => ROUND_TRIPS.filter((_, i) => !quick || i % 2 === 0).map((us) => point(disk, us))),
   charts: [
     {
-      title: 'How long does a commit take?',
+      title: 'How long does an update with its commit take?',
       value: 'median latency, ms',
       kind: 'lines',
       x: { title: 'Added round trip to storage', unit: 'us', scale: 'log' },
-      y: { title: 'Median latency of an update and its commit, 1 client', unit: 'ms', scale: 'log' },
+      y: { title: 'Median latency, 1 client', unit: 'ms', scale: 'log' },
     },
     {
       title: 'How much of that is neither disk nor network?',
