@@ -133,7 +133,8 @@ async function raiseLimit(world: World, source: Plain, cluster: Cluster): Promis
 /** "Populating a Database" in PostgreSQL's manual advises this. The server does not start with a slot then. */
 async function loadWithoutWal(world: World, source: Plain, cluster: Cluster): Promise<void> {
   await cluster.run('follow', 'stop');
-  world.note('the plain server loads a table with wal_level = minimal');
+  // The follower must refuse that WAL, and logs an error.
+  world.disturb('the plain server loads a table with wal_level = minimal');
   await source.stop();
   await source.start({ wal_level: 'minimal', max_wal_senders: '0', wal_skip_threshold: '0' });
   await write(world, [(random, state) => reload(random, state, 'event')]);

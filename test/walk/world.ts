@@ -228,6 +228,13 @@ export class World {
       throw new Error(`commits do not become readable in ${standby.name}: ${said}`, { cause });
     });
     const state = standby instanceof Plain ? { ...this.state, zone: null } : this.state;
+    // A source cluster's settings take effect at the follower's next reload or start.
+    if (
+      standby instanceof Cluster &&
+      state.zone !== null &&
+      (await standby.session(['show timezone']))[0] !== state.zone
+    )
+      await standby.run('reload');
     await awaitSettings(standby.session, state);
     await assertState(`${standby.name}, a standby`, standby.session, state);
     this.inFlight = [this.state];
