@@ -118,7 +118,7 @@ const HEADLINE = { program: 'lab/benchmarks/headline/run.ts', needsSysbench: tru
 
 /** The third tier. Each day has other seeds for the simulations. */
 export const LONG_TIER = {
-  thorough: { env: THOROUGH, tests: ['--tier=all'] },
+  thorough: { env: THOROUGH, tests: ['--tier=all'], needsSysbench: true },
   'postgres-17': tests(
     { PG_MAJOR: '17' },
     ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/follow
@@ -161,7 +161,7 @@ export const LONG_TIER = {
 export const BENCHMARKS = {
   headline: HEADLINE,
   ...Object.fromEntries(
-    `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput upgrade`
+    `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput tracing upgrade`
       .split(' ')
       .map((name) => [name, { program: `lab/benchmarks/${name}.ts`, needsSysbench: name === 'pool' }]),
   ),

@@ -88,10 +88,12 @@ describe("a user's policies", function () {
 
   it('are told of reads, and decide what is evicted', async () => {
     await read(0, 199);
-    await eventually('blocks are evicted twice', async () => {
-      await read(BLOCKS - 1, 200);
-      return (await read(BLOCKS - 1, BLOCKS - 50)).summary('disk').count < 50;
-    });
+    assert.equal((await read(200, 249)).select('read').length, 50);
+    const hasEvicted = async (): Promise<boolean> => {
+      await read(1500, 500);
+      return (await read(200, 249)).summary('disk').count === 0;
+    };
+    await eventually('the first blocks that the policy names are evicted', hasEvicted);
     assert.equal((await read(0, 199)).summary('disk').count, 200);
     const { hits, misses } = JSON.parse(readFileSync(at('told'), 'utf8')) as { hits: number; misses: number };
     assert.ok(hits > 50 && misses > 200, `${hits} hits, ${misses} misses`);

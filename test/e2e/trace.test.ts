@@ -6,7 +6,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import type pg from 'pg';
 import { Trace } from '../../src/engine/trace/trace.js';
-import type { TraceOptions } from '../../src/engine/trace/types.js';
+import type { TraceEvent, TraceOptions } from '../../src/engine/trace/types.js';
 import type { ReplayReport } from '../../src/inspect/trace/replay.js';
 import type { TraceReport } from '../../src/inspect/trace/report.js';
 import { TestCluster } from '../helpers/cluster.js';
@@ -34,11 +34,8 @@ describe('a trace of a running cluster', function () {
       (await promisify(execFile)(process.execPath, [AURORA, 'trace', ...args, '--json'], { env })).stdout,
     ) as T;
   };
-  const total = (trace: Trace, of: 'read' | 'commit'): number =>
-    trace
-      .select(of)
-      .flatMap(({ stages }) => Object.values(stages))
-      .reduce((sum, ms) => sum + ms, 0);
+  const total = (events: readonly TraceEvent[]): number =>
+    events.flatMap(({ stages }) => Object.values(stages)).reduce((sum, ms) => sum + ms, 0);
   const assertNear = (ours: number, theirs: number): void =>
     assert.ok(
       Math.abs(ours / theirs - 1) < 0.1,
@@ -90,7 +87,7 @@ describe('a trace of a running cluster', function () {
         (event) => event.kind === 'read' && event.file.startsWith(table.slice(0, -1)),
       ),
     });
-    assertNear(total(cold, 'read'), plan['Shared I/O Read Time']!);
+    assertNear(total(cold.events), plan['Shared I/O Read Time']!);
     assert.ok(cold.summary('node').count >= 70);
     const network = least(cold, 'node', 'network');
     assert.ok(network >= ROUND_TRIP_MS && network < 2 * ROUND_TRIP_MS, `network: ${network}`);
@@ -105,20 +102,26 @@ describe('a trace of a running cluster', function () {
   });
 
   it('has the time of commits that PostgreSQL measures, with the sync and the round trip each in its stage', async () => {
-    await session.query(`create table c (n int); create procedure commits(inout n float8) language plpgsql as $$
+    await session.query(`create table c (n int); create procedure commits(inout n float8[]) language plpgsql as $$
       declare begun timestamptz; begin
         for i in 1..60 loop
           insert into c values (i);
           begun := clock_timestamp();
           commit;
-          n := n + 1000 * extract(epoch from clock_timestamp() - begun);
+          n := n || 1000 * extract(epoch from clock_timestamp() - begun)::float8;
         end loop;
       end $$`);
-    let theirs = 0;
+    let theirs: number[] = [];
     // After 32 rounds the log threads take over, so both ways of writing WAL are measured.
-    const trace = await record(async () => (theirs = await number('call commits(0)')));
+    const trace = await record(
+      async () => (theirs = (await session.query<{ n: number[] }>(`call commits('{}')`)).rows[0]!.n),
+    );
     assert.equal(trace.summary('commit').count, 60);
-    assertNear(total(trace, 'commit'), theirs);
+    // The procedure's first measurement includes reading the catalogs for its own expression.
+    assertNear(
+      total(trace.select('commit').slice(1)),
+      theirs.slice(1).reduce((sum, ms) => sum + ms),
+    );
     const [network, sync] = [least(trace, 'commit', 'network'), least(trace, 'commit', 'sync')];
     assert.ok(network >= 0.9 * ROUND_TRIP_MS && network < SYNC_MS - 2, `network: ${network}`);
     assert.ok(sync >= SYNC_MS - 1 && sync < SYNC_MS + ROUND_TRIP_MS, `sync: ${sync}`);
