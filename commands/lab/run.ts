@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
 import { AuroraCommand } from '../../src/cli/command.js';
+import { checkCharts } from '../../lab/run/checks.js';
 import { labWatcher, measuredText } from '../../lab/run/text.js';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { DbError } from '../../src/engine/errors.js';
@@ -94,6 +95,7 @@ The --out directory receives report.html with the charts, each chart as a file, 
           `${results.failed.length} of ${experiments.length} experiments failed: ${results.failed.map(({ name }) => name).join(', ')}`,
           { reaction: 'usage', hint: failed.reason },
         );
+      for (const measured of results.experiments) checkCharts(measured);
       return results;
     } finally {
       watcher.end();

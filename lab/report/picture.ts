@@ -62,7 +62,7 @@ const nameOf = ({ series, x }: MeasuredPoint): string => `${series}, ${x}`;
 const labelled = ({ value }: Chart): [label: string, figure: string][] =>
   typeof value === 'string' ? [['', value]] : Object.entries(value);
 
-export const figureNames = (chart: Chart): string[] => labelled(chart).map(([, figure]) => figure);
+const figureNames = (chart: Chart): string[] => labelled(chart).map(([, figure]) => figure);
 export const hasBars = ({ kind }: Pick<Picture, 'kind'>): boolean => kind === 'bars' || kind === 'stacked';
 
 export function outcomeOf(chart: Chart, points: readonly MeasuredPoint[]): Outcome {

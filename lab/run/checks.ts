@@ -1,8 +1,8 @@
 /** Checks an experiment, which may be a user's, and what it has measured. */
 import { DbError } from '../../src/engine/errors.js';
 import type { Chart, Experiment, Point, Round } from '../../src/experiment/index.js';
-import { figureNames } from '../report/picture.js';
-import type { MeasuredPoint } from '../results/results.js';
+import { outcomeOf } from '../report/picture.js';
+import type { Measured } from '../results/results.js';
 import { chartFlaw, isObject, isText, kindOf, valueFlaw } from '../results/shapes.js';
 
 /** The name of a point in messages. */
@@ -68,10 +68,14 @@ function pointsFlaw({ kind, x: axis, series, baseline }: Chart, points: readonly
     : null;
 }
 
-/** Throws LAB_EXPERIMENT for a chart whose figures no point has. */
-export function checkCharts({ name, charts }: Experiment, points: readonly MeasuredPoint[]): void {
-  const measured = new Set(points.flatMap(({ rounds }) => Object.keys(rounds[0] ?? {})));
-  for (const chart of charts)
-    if (!figureNames(chart).some((figure) => measured.has(figure)))
-      throw contradiction(name, `no point has the figure of chart "${chart.title}"`);
+/** Throws LAB_EXPERIMENT for the first chart that was not drawn. Call it when the measurements have been written. */
+export function checkCharts({ name, charts, points }: Measured): void {
+  for (const chart of charts) {
+    const { refusal } = outcomeOf(chart, points);
+    if (refusal !== null)
+      throw contradiction(
+        name,
+        `its measurements are saved, but chart "${chart.title}" is not drawn: ${refusal}`,
+      );
+  }
 }

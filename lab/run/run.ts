@@ -5,7 +5,7 @@ import { UserModules } from '../servers/user-modules.js';
 import type { Experiment, Plan, Point, Round, Trial } from '../../src/experiment/index.js';
 import type { Measured, MeasuredPoint } from '../results/results.js';
 import { inTurns } from '../turns.js';
-import { checkCharts, checkPoints, checkedRound, pointName } from './checks.js';
+import { checkPoints, checkedRound, pointName } from './checks.js';
 
 export interface Watcher {
   /** Reports how many of all measurements are done, and the next step. */
@@ -53,7 +53,6 @@ export async function runExperiment(experiment: Experiment, options: RunOptions)
     for (const { point, servers, rounds } of await runGroup(name, group, options, step))
       measured.set(point, { series: point.series, x: point.x, servers, rounds });
   }
-  checkCharts(experiment, [...measured.values()]);
   const tookMs = Math.round(performance.now() - begun);
   // In the order of the experiment, whatever the groups were.
   return {

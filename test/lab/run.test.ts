@@ -5,6 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { isDbError } from '../../src/engine/errors.js';
 import type { Bench, Experiment, Figures, Point } from '../../src/experiment/index.js';
+import { checkCharts } from '../../lab/run/checks.js';
 import { runExperiment, type RunOptions } from '../../lab/run/run.js';
 import type { Measured } from '../../lab/results/results.js';
 import { CHART, experiment, PLAN } from './made.js';
@@ -108,6 +109,11 @@ describe('the run of an experiment', () => {
     await refused(experiment([]), /has no points/);
     await refused(experiment([point('a'), point('a')]), /two points "s, a"/);
     await refused(experiment([point('a')], [{ ...CHART, kind: 'lines' }]), /"How long\?" needs numbers as x/);
-    await refused(experiment([point('a')], [{ ...CHART, value: 'tps' }]), /no point has the figure of chart/);
+  });
+
+  it('keeps the measurements if a chart cannot show them', async () => {
+    const measured = await run(experiment([point('a')], [{ ...CHART, value: 'tps' }]));
+    assert.equal(measured.points[0]!.rounds.length, 3);
+    assert.throws(() => checkCharts(measured), /is not drawn: no point has the figure "tps"/);
   });
 });
