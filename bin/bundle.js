@@ -43,14 +43,7 @@ const liveViews = {
     onResolve({ filter: /\/src\/terminal\/live\.js$/ }, () => ({ path: './live.cjs', external: true }));
   },
 };
-/** Charts have a file of their own, for they are as large as a third of all commands, and one command draws. */
-const charts = {
-  name: 'charts',
-  setup({ onResolve }) {
-    onResolve({ filter: /\/draw\.js$/ }, () => ({ path: './charts.cjs', external: true }));
-  },
-};
-/** So have the packages of the HTTP server, which only "aurora api" and a gateway's SQL port need. */
+/** The packages of the HTTP server have a file of their own: only "aurora api" and a gateway's SQL port need them. */
 const framework = {
   name: 'framework',
   setup({ onResolve }) {
@@ -111,14 +104,7 @@ const commandsMade = await build({
     sourcefile: 'main.js',
   },
   outfile: path.join(OUT, 'aurora.cjs'),
-  plugins: [liveViews, charts, framework],
-});
-const chartsMade = await build({
-  ...COMMON,
-  entryPoints: [path.join(ROOT, 'lab/report/draw.ts')],
-  outfile: path.join(OUT, 'charts.cjs'),
-  sourcemap: false,
-  minify: true,
+  plugins: [liveViews, framework],
 });
 const frameworkMade = await build({
   ...COMMON,
@@ -197,8 +183,5 @@ function licences(...made) {
     return `== ${name} ${version}, ${license}\n\n${text}\n`;
   });
 }
-writeFileSync(
-  path.join(OUT, 'LICENSES.txt'),
-  licences(commandsMade, chartsMade, frameworkMade, libraryMade).join('\n'),
-);
+writeFileSync(path.join(OUT, 'LICENSES.txt'), licences(commandsMade, frameworkMade, libraryMade).join('\n'));
 writeFileSync(path.join(DAEMONS, 'LICENSES.txt'), licences(daemonsMade).join('\n'));

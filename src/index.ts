@@ -79,7 +79,25 @@ export type {
 export { fewestSessions, type BalancingPolicy, type ReaderLoad } from './gateway/routing.js';
 
 /** A custom experiment, for `aurora lab run FILE`. */
-export type { Bench, Chart, Experiment, Figures, Plan, Point, Session, Trial } from './experiment/index.js';
+export type {
+  AuroraServer,
+  Bench,
+  Chart,
+  Distribution,
+  Experiment,
+  Figures,
+  FillOptions,
+  LoadOptions,
+  LoadResult,
+  Metrics,
+  Plan,
+  Point,
+  Round,
+  Server,
+  Session,
+  TransactionFunction,
+  Trial,
+} from './experiment/index.js';
 
 /** The durable WAL of a storage node. */
 export { LogStore, type Damage, type LogOptions } from './engine/log/index.js';

@@ -2,6 +2,7 @@
  * Turns recorded WAL into pages as a storage node does, but in this process, without a cluster or network.
  */
 import { setImmediate } from 'node:timers/promises';
+import { DbError } from '../../src/engine/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { PageStore } from '../../src/engine/pages/store.js';
@@ -14,7 +15,7 @@ import type { RecordedLog } from './recorded-log.js';
 
 /** Images written at a time when there is no WAL left: some milliseconds. */
 const IMAGES = 16;
-export type Policy = Pick<PageStoreOptions, 'coalesce' | 'replay'>;
+export type Policy = Pick<PageStoreOptions, 'coalesce' | 'images' | 'replay'>;
 
 export interface Read {
   readonly key: PageKey;
@@ -33,15 +34,25 @@ export class PageMaker {
   private constructor(
     readonly store: PageStore,
     private readonly ingester: Ingester,
+    private readonly policyFailed: AbortSignal,
   ) {}
 
   /** Makes the pages in `directory`. The store has no cache of pages, and is the caller's to close. */
   static async make(log: RecordedLog, directory: string, policy: Policy): Promise<PageMaker> {
-    const store = await PageStore.open(directory, { ...policy, pageCachePages: 0 });
+    const unknown = Object.keys(policy).find((name) => !['images', 'coalesce', 'replay'].includes(name));
+    if (unknown !== undefined)
+      throw new DbError(
+        'LAB_SETTINGS',
+        `replay has no option "${unknown}"; it has images, coalesce and replay`,
+      );
+    // The default's figures must not appear under the name of a policy that has failed.
+    const failure = new AbortController();
+    const onPolicyError = (err: DbError): void => failure.abort(err);
+    const store = await PageStore.open(directory, { ...policy, onPolicyError, pageCachePages: 0 });
     try {
       const source = await openSourceCluster(log.base);
       await importCluster(source, { pages: store.beginImport(source.lsn), appendLog: () => undefined });
-      const maker = new PageMaker(store, new Ingester(store, { secret: null }));
+      const maker = new PageMaker(store, new Ingester(store, { secret: null }), failure.signal);
       await maker.charged(async () => {
         for await (const records of batchesOf(log)) {
           maker.timed(() => maker.ingester.ingestBatch(records));
@@ -64,6 +75,7 @@ export class PageMaker {
       const begun = performance.now();
       this.store.getPage(key, at);
       took.push((performance.now() - begun) * 1000);
+      this.policyFailed.throwIfAborted();
       if (this.ingester.coalesce(0) > 0) await this.charged(() => this.idle());
       if (i % 32 === 0) await setImmediate();
     }
@@ -77,6 +89,7 @@ export class PageMaker {
   private timed<T>(work: () => T): T {
     const begun = performance.now();
     const result = work();
+    this.policyFailed.throwIfAborted();
     this.elapsedMs += performance.now() - begun;
     return result;
   }

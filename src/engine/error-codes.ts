@@ -386,7 +386,7 @@ export const ERROR_CODES = {
     LAB_HOST: 'A host of an experiment cannot be reached, set up or cleaned up.',
     LAB_HOSTS_FILE: "The file with an experiment's hosts is invalid.",
     LAB_INCONSISTENT: "A workload's tables do not meet its consistency conditions.",
-    LAB_LOAD: "A transaction of an experiment's load failed, or none succeeded.",
+    LAB_LOAD: "An experiment's fill or load failed, did not end in time, or finished no transaction.",
     LAB_MODULE: 'The module with an experiment cannot be loaded or used.',
     LAB_NODE: "A process or disk of an experiment's cluster could not be controlled.",
     LAB_NOT_SETTLED: "An experiment's cluster did not reach the expected state in time.",

@@ -23,7 +23,7 @@ export interface Bench {
   /** Runs a workload. Throws when a transaction fails. */
   load(server: Server, options: LoadOptions): Promise<LoadResult>;
   /** Builds pages from recorded WAL in this process, optionally with a custom policy, and reads them. */
-  replay(policy: Pick<PageStoreOptions, 'coalesce' | 'replay'>): Promise<Figures>;
+  replay(policy: Pick<PageStoreOptions, 'coalesce' | 'images' | 'replay'>): Promise<Figures>;
   /** Creates an empty directory. */
   folder(): Promise<string>;
   /** Shares a value among the points of a group: `make` runs only for the first call with this `name`. */

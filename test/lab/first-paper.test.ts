@@ -1,0 +1,50 @@
+/** docs/FIRST-PAPER.md: its code is the example's, and its commands give the figures that it promises. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import { readResults } from '../../lab/results/results.js';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+const PAGE = readFileSync(path.join(ROOT, 'docs/FIRST-PAPER.md'), 'utf8');
+const blocks = (language: string): string[] =>
+  [...PAGE.matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\``, 'gm'))].map((match) => match[1]!);
+const unindented = (text: string): string => text.replaceAll(/^ +/gm, '');
+
+describe('"Your first paper"', function () {
+  this.timeout(300_000);
+
+  it("shows the example's code", () => {
+    const example = unindented(readFileSync(path.join(ROOT, 'examples/first-paper.mjs'), 'utf8'));
+    assert.equal(blocks('js').length, 3);
+    for (const code of blocks('js')) assert.ok(example.includes(unindented(code)), code);
+  });
+
+  it('runs in a project that has the package, and the policy saves round trips', async () => {
+    const project = mkdtempSync(path.join(os.tmpdir(), 'oa-paper-'));
+    try {
+      chmodSync(project, 0o755);
+      mkdirSync(path.join(project, 'node_modules/.bin'), { recursive: true });
+      symlinkSync(ROOT, path.join(project, 'node_modules/openaurora'));
+      symlinkSync(path.join(ROOT, 'bin/run.js'), path.join(project, 'node_modules/.bin/aurora'));
+      const script = blocks('sh')
+        .join('')
+        .replace('--quick', process.env['THOROUGH'] ? '$&' : '$& --rounds 1');
+      const { stdout } = await promisify(execFile)('bash', ['-ec', script], { cwd: project });
+      assert.match(stdout, /^series,x,median,low,high\r?\ndefault,2,1,/m);
+      for (const [, file] of PAGE.matchAll(/`(first-paper-\d-column\.svg)`/g))
+        assert.ok(existsSync(path.join(project, 'results', file!)), file);
+      const [usual, own] = readResults(path.join(project, 'results')).experiments[0]!.points.map(
+        ({ rounds }) => rounds[0]!['network'] as number,
+      );
+      assert.ok(
+        usual! > 1.5 && own! < usual! / 2,
+        `a read waits ${own} ms for the network, and ${usual} ms by default`,
+      );
+    } finally {
+      rmSync(project, { recursive: true, force: true });
+    }
+  });
+});
