@@ -5,7 +5,7 @@
 import os from 'node:os';
 import { shellWord } from '../../src/cluster/shell-word.js';
 import type { HostEntry } from './hosts-file.js';
-import { FILES, RUN_OWNER, RUN_PREFIX } from './run-directory.js';
+import { BOOT_ID, FILES, RUN_OWNER, RUN_PREFIX } from './run-directory.js';
 
 /** The longest that a copy may take. It bounds the wait for a command that has vanished meanwhile. */
 export const COPY_SECONDS = 1800;
@@ -17,6 +17,8 @@ export const COPY_SECONDS = 1800;
  *   send node      it wants an archive with Node.js: a line with the size, then the bytes
  *   send package   the same for the package and the user's modules
  *   ready          the agent's messages follow
+ *
+ * On standard error, `mark` ends the output of the login.
  */
 export function bootstrapScript(host: HostEntry, root: string, mark: string, timeoutSeconds: number): string {
   const [ownNode, system] = [shellWord(process.execPath), `${os.type()} ${os.machine()}`];
@@ -24,6 +26,7 @@ export function bootstrapScript(host: HostEntry, root: string, mark: string, tim
   // The braces make the shell read all of it before it runs any. What follows on its input is data.
   return String.raw`{
 say() { printf '\n%s %s\n' ${mark} "$*"; }
+echo ${mark} >&2
 fail() { say "failed $*"; exit 1; }
 receive() {
   say "send $1"
@@ -53,7 +56,7 @@ trap 'rm -rf "$run"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 # For root, PostgreSQL runs under another account.
 [ "$(id -u)" != 0 ] || chmod 711 "$run"
-echo "$$ $(uname -n)" >"$run/${RUN_OWNER}" && mkdir "$run/${FILES}" || fail "its scratch directory $scratch is full"
+echo "$$ $(uname -n) $(cat ${BOOT_ID})" >"$run/${RUN_OWNER}" && mkdir "$run/${FILES}" || fail "its scratch directory $scratch is full"
 
 if [ -z "$node" ]; then
   receive node

@@ -24,7 +24,7 @@ export class Connection {
   private readonly exited: Promise<number | null>;
   private readonly mark = randomBytes(8).toString('hex');
   private channel: Channel | null = null;
-  /** The end of what ssh and the host have written to standard error. */
+  /** The end of what ssh and the host have written to standard error, without the login's output. */
   private errors = '';
   private isLost = false;
 
@@ -50,10 +50,9 @@ export class Connection {
     // A session of its own: ^C must not end it before the host has cleaned up.
     this.ssh = spawn('ssh', args, { detached: true });
     this.ssh.stdin.on('error', () => undefined); // ssh has ended, and its status says why
-    this.ssh.stderr.on(
-      'data',
-      (chunk: Buffer) => (this.errors = (this.errors + chunk.toString()).slice(-ERRORS_KEPT)),
-    );
+    this.ssh.stderr.on('data', (chunk: Buffer) => {
+      this.errors = (this.errors + chunk.toString()).split(this.mark).at(-1)!.slice(-ERRORS_KEPT);
+    });
     this.exited = new Promise((resolve) => {
       this.ssh.once('exit', resolve).once('error', (err) => {
         this.errors = `cannot run ssh: ${err.message}`;
@@ -80,7 +79,6 @@ export class Connection {
       stdin.write(`${archive.length}\n`);
       stdin.write(archive);
     }
-    this.errors = ''; // all that the login has printed
     this.channel = new Channel(stdout, stdin, timeoutSeconds, onMessage);
     void this.channel.ended.then(async (why) => {
       if (stdin.writableEnded) return;

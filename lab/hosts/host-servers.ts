@@ -11,6 +11,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import { memberFiles } from '../../src/cluster/tls/certificates.js';
 import type { DaemonSettings, Settings } from '../../src/experiment/index.js';
 import { removePoolOf } from '../../src/storage/pool-files.js';
+import { installedPostgres } from '../results/machine.js';
 import { ClusterDriver } from '../servers/cluster-driver.js';
 import type { Address } from '../servers/fault-net.js';
 import { HostComputes, type ReplicaOptions } from '../servers/host-computes.js';
@@ -20,7 +21,7 @@ import { standbyOverTcp, type Instance } from '../servers/postgres-instance.js';
 import type { AddedReader } from '../servers/sessions.js';
 import { withModules } from '../servers/user-modules.js';
 import { unpack } from './archive.js';
-import type { Calls, Handle } from './calls.js';
+import { hostError, type Calls, type Handle } from './calls.js';
 import { copyOf, originalOf } from './run-directory.js';
 
 /** This host, as its worker knows it. */
@@ -166,6 +167,11 @@ export class HostServers {
     password: string,
     settings: Settings,
   ): Promise<Instance> {
+    if ((await installedPostgres()) === null)
+      throw hostError(
+        `host ${this.here.calls.self} has no PostgreSQL for a standby`,
+        'Install it, or name the directory of its programs as "postgres".',
+      );
     const { host, port } = await this.newAddress();
     const standby = await standbyOverTcp({ ...primary, password }, this.directory('standbys'), name, port);
     this.standbys.add(standby);

@@ -78,12 +78,7 @@ export class HostsBench extends BaseBench {
   }
 
   override async close(): Promise<void> {
-    await super.close();
-    const { compute, storage } = this.roles;
-    await Promise.all(
-      [...new Set([...compute, ...storage])].map((host) =>
-        this.calls.main<BenchServices>(host).removeServers(),
-      ),
-    );
+    const hosts = [...new Set([...this.roles.compute, ...this.roles.storage])];
+    await super.close().finally(() => Promise.all(hosts.map((host) => this.calls.main<BenchServices>(host).removeServers())));
   }
 }

@@ -9,6 +9,8 @@ import { packageRoot } from '../../src/engine/package-root.js';
 import { Channel, type Greeting, type Message } from './channel.js';
 import { makeTemporaryDirectory, RUN_VARIABLE } from './run-directory.js';
 
+const LAST_LINES_MS = 500;
+
 /** Resolves with the reason when the connection or the worker has ended. The caller's shell then cleans up. */
 export async function relay(run: string, timeoutSeconds: number): Promise<string> {
   const temporary = await makeTemporaryDirectory(run);
@@ -24,7 +26,12 @@ export async function relay(run: string, timeoutSeconds: number): Promise<string
         createInterface({ input }).on('line', (line) => channel.send({ kind: 'output', line }));
       child.on('message', (message: Message) => channel.send(message));
       child.on('error', (err) => resolve(`its worker failed: ${err.message}`));
-      child.on('exit', (code, signal) => resolve(`its worker ended with ${signal ?? `status ${code}`}`));
+      child.on('exit', (code, signal) => {
+        const end = (): void => resolve(`its worker ended with ${signal ?? `status ${code}`}`);
+        // Its last lines say why. A process that it has started may keep the pipes open.
+        child.once('close', end);
+        setTimeout(end, LAST_LINES_MS);
+      });
       return child;
     };
     const channel = new Channel(process.stdin, process.stdout, timeoutSeconds, (message) => {

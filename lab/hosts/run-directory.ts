@@ -10,8 +10,9 @@ import { hostError } from './calls.js';
 
 /** The start of its name in the scratch directory; six random characters follow. */
 export const RUN_PREFIX = 'oa-host-';
-/** The file in it with the pid of the run's shell, and the host's name: hosts may share a scratch directory. */
+/** The file in it with the pid of the run's shell, the host's name and its boot: hosts may share a scratch directory. */
 export const RUN_OWNER = 'owner';
+export const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 /** The directory in it that stands for the root of the command's machine: copied files keep their paths below it. */
 export const FILES = 'files';
 /** All processes of a run inherit this variable, which names the directory. */
@@ -104,8 +105,9 @@ export async function removeAbandoned(run: string): Promise<string[]> {
     const other = path.join(scratch, name);
     const found = await unlessAbsent(fs.lstat(other), null);
     if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
-    const [pid, host] = (readIfThere(path.join(other, RUN_OWNER)) ?? '').trim().split(' ');
-    if (host !== os.hostname() || isAlive(Number(pid))) continue;
+    const [pid, host, boot] = (readIfThere(path.join(other, RUN_OWNER)) ?? '').trim().split(' ');
+    const isInUse = boot === readIfThere(BOOT_ID)?.trim() && isAlive(Number(pid));
+    if (host !== os.hostname() || isInUse) continue;
     await endRun(other);
     await fs.rm(other, { recursive: true, force: true });
     removed.push(other);

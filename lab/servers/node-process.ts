@@ -67,7 +67,7 @@ export function stall(
   const over = new AbortController();
   const failures: unknown[] = [];
   const stalling = (async (): Promise<void> => {
-    for (let i = 0; !over.signal.aborted; i++) {
+    for (let i = 0; nodes.length > 0 && !over.signal.aborted; i++) {
       // The next stall is due at its time, however long this order travels.
       nodes[i % nodes.length]!.pause(forMs).catch((err: unknown) => failures.push(err));
       await sleep(everyMs, undefined, { signal: over.signal }).catch(() => undefined); // the loop sees the signal

@@ -4,7 +4,7 @@
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { promises as fs, readdirSync, readFileSync } from 'node:fs';
+import { lstatSync, promises as fs, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../lab/servers/waiting.js';
@@ -17,6 +17,7 @@ import { Hosts } from './network.js';
 const run = promisify(execFile);
 const SSHD = '/usr/sbin/sshd';
 const PORT = 2222;
+const UID_COLUMN = 7;
 
 export class SshHosts {
   /** Differs between runs, so that each can tell its own processes. */
@@ -45,7 +46,7 @@ export class SshHosts {
       await hosts.build(count);
       return hosts;
     } catch (err) {
-      await hosts.network.destroy();
+      await hosts.destroy();
       throw err;
     }
   }
@@ -87,6 +88,26 @@ export class SshHosts {
       .filter((pid) => /^\d+$/.test(pid) && read(pid, 'status').includes(`\nUid:\t${this.uid}\t`))
       .map((pid) => ({ pid: Number(pid), command: read(pid, 'cmdline').replaceAll('\0', ' ').trim() }))
       .filter(({ command }) => command !== '' && !/^(\S*\/)?sshd/.test(command));
+  }
+
+  /** The user's files in the places that all hosts share with this machine, and in the scratch directories. */
+  files(): string[] {
+    const scratches = Array.from({ length: this.network.count - 1 }, (_, i) => this.scratch(i + 1));
+    return [...scratches, '/tmp', '/dev/shm', `/dev/shm/openaurora-pools-${this.uid}`]
+      .flatMap((dir) => unlessAbsentNow(() => readdirSync(dir), []).map((name) => path.join(dir, name)))
+      .filter((file) => lstatSync(file, { throwIfNoEntry: false })?.uid === this.uid);
+  }
+
+  /** The ids of the user's System V shared memory. */
+  segments(): string[] {
+    const rows = readFileSync('/proc/sysvipc/shm', 'utf8').split('\n');
+    return rows.map((row) => row.trim().split(/\s+/)).flatMap((row) => (row[UID_COLUMN] === String(this.uid) ? row[1]! : []));
+  }
+
+  async destroy(): Promise<void> {
+    await this.network.destroy();
+    for (const file of this.files()) await fs.rm(file, { recursive: true, force: true });
+    for (const id of this.segments()) await run('ipcrm', ['-m', id]);
   }
 
   private async build(count: number): Promise<void> {

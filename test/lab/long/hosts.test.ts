@@ -4,7 +4,6 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import {
   chownSync,
-  existsSync,
   lstatSync,
   mkdirSync,
   readdirSync,
@@ -36,25 +35,31 @@ export default {
   points: () => [{ series: 's', x: 1, async prepare(bench) { ${prepare} } }],
 };`;
 
-/** It has a node paused and a load running when it prints "busy", and never ends. */
+/** It ends up with pages in a pool, a paused node and a load that lasts. */
 const ENDLESS = experimentWith(`
   const server = await bench.cluster({ storageNodes: 2, writeQuorum: 2, storage: { pool: { bytes: 2 ** 21 } } });
   await bench.postgres({ standbys: 1 });
-  return { measure: () => server.whileStalling({ forMs: 600000, everyMs: 600000 }, () => {
-    console.log('busy');
-    return bench.load(server, { clients: 1, seconds: 600, script: 'select pg_sleep(1);' });
-  }) };`);
+  await one(server, 'create table t as select generate_series(1, 1000) g');
+  await server.restart({});
+  await one(server, 'select sum(g) from t');
+  return { measure: () => server.whileStalling({ forMs: 600000, everyMs: 600000 }, () =>
+    bench.load(server, { clients: 1, seconds: 600, script: 'select pg_sleep(1);' })) };`);
 
 describe('an experiment on several hosts', function () {
   this.timeout(600_000);
   let hosts: SshHosts;
   let runs = 0;
+  let last: Run | undefined;
 
   before(async function () {
     if (whyNoHosts() !== null) this.skip();
     hosts = await SshHosts.create(ALL.length);
   });
-  after(() => hosts?.network.destroy());
+  afterEach(async () => {
+    last?.child.kill('SIGINT');
+    await last?.ended;
+  });
+  after(() => hosts?.destroy());
 
   interface Run {
     readonly child: ChildProcess;
@@ -73,7 +78,7 @@ describe('an experiment on several hosts', function () {
     const run: Run = { child, out, output: '', ended: once(child, 'close').then(() => child.exitCode) };
     for (const stream of [child.stdout!, child.stderr!])
       stream.on('data', (chunk: Buffer) => (run.output += chunk.toString()));
-    return run;
+    return (last = run);
   }
 
   async function busy(file?: object): Promise<Run> {
@@ -90,17 +95,7 @@ describe('an experiment on several hosts', function () {
 
   /** Processes, files and shared memory of the user. */
   function leftovers(): string[] {
-    const pools = `/dev/shm/openaurora-pools-${hosts.uid}`;
-    const isOwn = (file: string): boolean => lstatSync(file, { throwIfNoEntry: false })?.uid === hosts.uid;
-    const within = (dir: string): string[] =>
-      (existsSync(dir) ? readdirSync(dir) : []).map((name) => path.join(dir, name));
-    return [
-      ...hosts.processes().map(({ command }) => command),
-      ...[...ALL.map((host) => hosts.scratch(host)), '/tmp', '/dev/shm', pools].flatMap(within).filter(isOwn),
-      ...readFileSync('/proc/sysvipc/shm', 'utf8')
-        .split('\n')
-        .filter((line) => line.includes(` ${hosts.uid} `)),
-    ];
+    return [...hosts.processes().map(({ command }) => command), ...hosts.files(), ...hosts.segments()];
   }
   const untilClean = (): Promise<unknown> =>
     until(() => leftovers().length === 0, { failure: 'something is left', timeoutMs: 90_000 }).catch(() =>
@@ -265,7 +260,7 @@ describe('an experiment on several hosts', function () {
     assert.equal(await run.ended, 1, run.output);
     for (const line of [
       /node1: it has no PostgreSQL 18 in \/nowhere\/bin/,
-      /node2: its scratch directory \/nowhere does not exist/,
+      /node2: its scratch directory \/nowhere does not exist$/m,
       /node3: its "address" 10.67.0.9 is not usable/,
       /node4: its "node", \/nowhere\/node, cannot be run/,
       /closed: .*Permission denied/,
@@ -285,7 +280,7 @@ describe('an experiment on several hosts', function () {
 
   it('cleans up after a command that was killed', async () => {
     const run = await busy();
-    assert.ok(leftovers().some((file) => file.includes('/pool-')));
+    assert.ok(leftovers().some((file) => file.includes('/pool-')) && hosts.segments().length > 0);
     // Only their owner can enter the directories with the secrets and the sockets.
     for (const host of ALL)
       for (const name of readdirSync(hosts.scratch(host)))
@@ -316,7 +311,7 @@ describe('an experiment on several hosts', function () {
     ] as const) {
       mkdirSync(dir);
       chownSync(dir, hosts.uid, hosts.uid);
-      writeFileSync(path.join(dir, 'owner'), `${2 ** 22 + 1} ${host}\n`);
+      writeFileSync(path.join(dir, 'owner'), `1 ${host} an-earlier-boot\n`);
     }
     const run = await start(experimentWith('process.exit(3);'));
     assert.equal(await run.ended, 1, run.output);
