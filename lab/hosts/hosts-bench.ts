@@ -79,6 +79,8 @@ export class HostsBench extends BaseBench {
 
   override async close(): Promise<void> {
     const hosts = [...new Set([...this.roles.compute, ...this.roles.storage])];
-    await super.close().finally(() => Promise.all(hosts.map((host) => this.calls.main<BenchServices>(host).removeServers())));
+    await super
+      .close()
+      .finally(() => Promise.all(hosts.map((host) => this.calls.main<BenchServices>(host).removeServers())));
   }
 }

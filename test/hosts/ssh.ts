@@ -101,7 +101,9 @@ export class SshHosts {
   /** The ids of the user's System V shared memory. */
   segments(): string[] {
     const rows = readFileSync('/proc/sysvipc/shm', 'utf8').split('\n');
-    return rows.map((row) => row.trim().split(/\s+/)).flatMap((row) => (row[UID_COLUMN] === String(this.uid) ? row[1]! : []));
+    return rows
+      .map((row) => row.trim().split(/\s+/))
+      .flatMap((row) => (row[UID_COLUMN] === String(this.uid) ? row[1]! : []));
   }
 
   async destroy(): Promise<void> {
