@@ -4,6 +4,7 @@ import { FIXED_VALUES } from '../../src/compute/postgres/settings.js';
 import { withoutEffect } from '../../src/compute/settings/without-effect.js';
 import { DbError, errorMessage } from '../../src/engine/errors.js';
 import { COMPUTE_SWITCHES, STORAGE_SWITCHES } from '../../src/engine/lab/switches.js';
+import { COPIES_MAX, COPIES_MIN } from '../../src/engine/placement/placement.js';
 import type {
   ClusterOptions,
   DaemonSettings,
@@ -40,9 +41,9 @@ export function checkNames(of: string, options: unknown, known: readonly string[
     );
 }
 
-function checkCount(name: string, value: number | undefined, min: number): void {
-  if (value !== undefined && !(Number.isInteger(value) && value >= min && value <= SERVERS_MAX))
-    throw badSetting(`"${name}" must be a whole number from ${min} to ${SERVERS_MAX}, not ${value}`);
+function checkCount(name: string, value: number | undefined, min: number, max = SERVERS_MAX): void {
+  if (value !== undefined && !(Number.isInteger(value) && value >= min && value <= max))
+    throw badSetting(`"${name}" must be a whole number from ${min} to ${max}, not ${value}`);
 }
 
 export function nodeIds({ storageNodes = 3 }: Pick<ClusterOptions, 'storageNodes'>): string[] {
@@ -51,9 +52,11 @@ export function nodeIds({ storageNodes = 3 }: Pick<ClusterOptions, 'storageNodes
 
 /** Checks all but the settings of the daemons. Throws LAB_SETTINGS. */
 export function checkClusterOptions(options: ClusterOptions): void {
-  const counts = ['storageNodes', 'copies', 'writeQuorum'] as const;
+  const counts = ['storageNodes', 'copies', 'writeQuorum'];
   checkNames('bench.cluster()', options, [...counts, 'zones', 'settings', 'storage', 'compute', 'policies']);
-  for (const name of counts) checkCount(name, options[name], 1);
+  checkCount('storageNodes', options.storageNodes, 1);
+  checkCount('copies', options.copies, COPIES_MIN, COPIES_MAX);
+  checkCount('writeQuorum', options.writeQuorum, 1);
   const { zones = [], settings = {}, policies } = options;
   if (!Array.isArray(zones) || !zones.every((zone) => typeof zone === 'string'))
     throw badSetting('"zones" must be a list of names');

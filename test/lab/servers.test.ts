@@ -31,6 +31,7 @@ describe('the servers of an experiment', function () {
     const refused: [unknown, RegExp][] = [
       [{ storagenodes: 1 }, /no option "storagenodes"/],
       [{ storageNodes: 0 }, /"storageNodes" must be a whole number from 1 to 64/],
+      [{ copies: 2 }, /"copies" must be a whole number from 3 to 9/],
       [{ compute: { cacheByte: 1 } }, /a compute has no setting "cacheByte"/],
       [{ compute: { switches: { hedged: false } } }, /no setting "switches.hedged"/],
       [{ compute: { switches: { roundTripUs: { 4: 10 } } } }, /no storage node "4"/],
