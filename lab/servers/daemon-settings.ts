@@ -12,7 +12,9 @@ type Kind = keyof typeof VARIABLES;
 const OF_ONE_RUN = new Set([
   ...['volumeId', 'mainVolumeId', 'nodeId', 'name', 'dir', 'socketDir', 'secretFile', 'tls', 'host', 'port'],
   ...['advertise', 'configuration', 'settled', 'storage', 'peers', 'join', 'settings', 'startOptions'],
-  ...['resetsFile', 'copiedFile', 'followDir', 'logFile', 'readyFile'],
+  ...['resetsFile', 'copiedFile', 'followDir', 'logFile', 'readyFile', 'superuser'],
+  // The volume's configuration decides it, whatever this setting says.
+  'quorum',
 ]);
 
 /** The queue of starts: the process has one environment, so only one start at a time may change it. */
@@ -58,10 +60,7 @@ export function runningSettings(kind: Kind, runDir: string, daemon: string): Dae
   process.env = Object.fromEntries([...variables].map(([, name, value]) => [name, value]));
   try {
     const config = (kind === 'compute' ? loadComputeConfig : loadStorageConfig)(configFile(runDir, daemon));
-    // A node takes its quorum from the volume's configuration, and leaves this setting at its default.
-    const isUsed = (name: string): boolean =>
-      !OF_ONE_RUN.has(name) && (name !== 'quorum' || kind === 'compute');
-    return Object.fromEntries(Object.entries(config).filter(([name]) => isUsed(name)));
+    return Object.fromEntries(Object.entries(config).filter(([name]) => !OF_ONE_RUN.has(name)));
   } finally {
     process.env = own;
   }
