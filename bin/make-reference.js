@@ -33,8 +33,11 @@ function settingRows(type, defaults, group = '') {
     const value = defaults[property.name.text];
     const isGroup = value !== null && typeof value === 'object' && propertiesOf(property.type).length > 0;
     if (isGroup) return settingRows(property.type, value, `${name}.`);
+    // Objects with methods, and functions, are for programs and not for a file.
+    if (property.getFullText().includes('@internal')) return [];
+    if (propertiesOf(property.type).some((member) => member.parameters)) return [];
     const text = typeText(property.type);
-    if (text.includes('=>')) return []; // for programs, not for a file
+    if (text.includes('=>')) return [];
     if (docOf(property) === '')
       throw new Error(`${property.getSourceFile().fileName}: ${name} has no doc comment`);
     return [[code(name), code(text), defaultText(property, value), prose(docOf(property))]];

@@ -340,6 +340,17 @@ describe('the table of files', () => {
       if (!isOptional) await assert.rejects(async () => read(path.join(temp.dir, 'misspelt')), /misspelt/);
     });
 
+  it('warns of a flag that has no effect with the others', async function () {
+    this.timeout(60_000);
+    const absent = path.join(temp.dir, 'absent');
+    for (const [args, warning] of [
+      [['status', '-D', absent, '--to', 'reader'], '--to has no effect without --dsn'],
+      [['import', absent, '--check', '--port', '1'], '--port has no effect with --check'],
+      [['restore', '-D', absent, '--target', 'latest'], '--target has no effect without the URL of backups'],
+    ] as const)
+      assert.ok((await aurora([...args])).stderr.includes(`warning: ${warning}\n`), warning);
+  });
+
   it('keeps the other settings of a group of which a variable changes one', async () => {
     const env = {
       AURORA_COMPUTE_SETTINGS: '{"failover": {"priority": 1}, "settings": {"work_mem": "5MB"}}',
