@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Parser } from '@oclif/core';
+import { readHostsFile } from '../../lab/hosts/hosts-file.js';
 import { prepareVolume, volumeKey } from '../../src/archive/format/volume.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import { s3Access } from '../../src/archive/stores/s3/credentials.js';
@@ -273,6 +274,7 @@ describe('the table of files', () => {
       '-----BEGIN',
     ),
     json("a storage node's configuration", NODE, (file) => loadStorageConfig(file).nodeId, 'é'),
+    json('--hosts', { compute: ['a'], storage: ['b'] }, (file) => readHostsFile(file).roles.clients, 'a'),
     json("a compute's configuration", COMPUTE, (file) => loadComputeConfig(file).superuser, 'é'),
     {
       names: ['PGPASSFILE'],
