@@ -13,7 +13,7 @@ import { answers, sh } from './shell.js';
 /** Where `kubectl proxy` serves the tests' namespace. */
 export const NAMESPACE = 'http://127.0.0.1:8001/api/v1/namespaces/db';
 
-type Probe = { httpGet: { path: string; port: string } };
+type Probe = { httpGet: { path: string; port: string }; periodSeconds: number; failureThreshold: number };
 
 export interface Pod {
   metadata: { name: string; uid: string; deletionTimestamp?: string };
@@ -120,10 +120,14 @@ async function runPod(pod: Pod): Promise<void> {
       `http://${podIP}:${ports.find((port) => port.name === httpGet.port)!.containerPort}${httpGet.path}`,
     );
   let alive = Date.now();
+  let ready = -Infinity;
   while ((await request<Pod>('GET', `pods/${name}`)).metadata.deletionTimestamp === undefined) {
     if (await passes(livenessProbe)) alive = Date.now();
     assert.ok(Date.now() - alive < 60_000, `${name} fails its liveness probe`);
-    const conditions = [{ type: 'Ready', status: (await passes(readinessProbe)) ? 'True' : 'False' }];
+    if (await passes(readinessProbe)) ready = Date.now();
+    // As for a kubelet, a pod stays ready until several probes in a row have failed, which outlasts a handover.
+    const isUp = Date.now() - ready < readinessProbe.failureThreshold * readinessProbe.periodSeconds * 1000;
+    const conditions = [{ type: 'Ready', status: isUp ? 'True' : 'False' }];
     await request('PATCH', `pods/${name}/status`, { status: { phase: 'Running', podIP, conditions } });
     await sleep(2000);
   }
