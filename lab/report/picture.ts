@@ -151,7 +151,7 @@ const stacked: Data = (chart, shown, all) => {
   const present = unique(cells.map(({ point }) => point));
   const bars = unique(present.map(({ x }) => x)).flatMap((at) => present.filter(({ x }) => x === at));
   // Even a single x must be shown if it is what the title of the axis names.
-  const name = namer(bars, chart.x.title !== '' && (bars.length === 1 || typeof bars[0]?.x === 'number'));
+  const name = namer(bars, chart.x.title !== '' && bars[0]?.x !== '');
   const place = (point: MeasuredPoint, rounds: readonly number[]): PicturePoint =>
     placed(name(point), rounds, divisor(chart, all, point, figureNames(chart)));
   const series = labelled(chart).map(([label, figure]) => ({

@@ -67,6 +67,8 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
   /** The first is this host, which has the primary. Readers go to the others in turn, if there are any. */
   protected readonly hosts: Methods<HostComputes>[] = [new HostComputes(this)];
   private readonly readers = new Map<string, { host: Methods<HostComputes>; compute: DaemonSettings }>();
+  /** By compute, as last reported. */
+  private readonly evictedByDefault = new Map<string, number>();
   private readonly killed = new Set<string>();
   private readonly inspector: Inspector;
   /** The settings of PostgreSQL that the primary was last started with. */
@@ -297,6 +299,7 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
     const data = await recordTrace(controlSocketPath(this.socketDir, PRIMARY), options, () => work());
     // They say why a trace does not cover all of the work.
     for (const note of data.notes) this.context.say(`trace: ${note}`);
+    if (data.lost > 0) this.context.say(`trace: ${data.lost} requests are missing; use a smaller sample`);
     return data;
   }
 
@@ -355,8 +358,16 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
       Boolean(policies ?? (switches as DaemonSettings | undefined)?.['replayPolicy']);
     const errors: string[] = [];
     const primary = { host: this.hosts[0]!, compute: this.plan.compute };
-    for (const [name, { host, compute }] of [[PRIMARY, primary] as const, ...this.readers])
-      if (hasPolicy(compute)) errors.push(...(await host.policyErrors(name)));
+    for (const [name, { host, compute }] of [[PRIMARY, primary] as const, ...this.readers]) {
+      if (!hasPolicy(compute)) continue;
+      const { errors: own, evictedByDefault } = await host.policies(name);
+      errors.push(...own);
+      if (evictedByDefault > 0 && evictedByDefault !== this.evictedByDefault.get(name))
+        this.context.say(
+          `warning: the cache of compute ${name} was over its limit, and the default has evicted ${evictedByDefault} blocks in place of your policy`,
+        );
+      this.evictedByDefault.set(name, evictedByDefault);
+    }
     const answers = await withNodes(this.root, 'lab', (nodes) =>
       nodes.askAllSettled(
         (client) => client.status(DAEMON_MS),

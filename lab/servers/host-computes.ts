@@ -42,10 +42,11 @@ export class HostComputes {
     return runningSettings('compute', this.cluster.layout.run, computeDaemonName(name));
   }
 
-  async policyErrors(name: string): Promise<string[]> {
+  async policies(name: string): Promise<{ errors: string[]; evictedByDefault: number }> {
     const volume = this.cluster.withManifest(({ volume }) => volume);
-    const { policyErrors = [] } = await computeStatus(volume, name, DAEMON_MS);
-    return policyErrors.map((text) => `compute ${name}: ${text}`);
+    const { policyErrors = [], pages } = await computeStatus(volume, name, DAEMON_MS);
+    const errors = policyErrors.map((text) => `compute ${name}: ${text}`);
+    return { errors, evictedByDefault: pages.evictedByDefault ?? 0 };
   }
 
   async processorMs(): Promise<number> {

@@ -49,6 +49,7 @@ export function policies({ seed }) {
             onlyCold: below(4) === 0,
           };
         }),
+      onWrite: (blocks) => void (blocks.file = ''),
       onRead: (read) => void (read.first = -1),
     },
     routing: { choose: (nodes) => pick(nodes).id },

@@ -37,15 +37,15 @@ class Files {
 describe('eviction', () => {
   it('by default continues where it stopped, takes cold blocks first, and in the end all', async () => {
     const [eviction, files] = [new Eviction(), new Files(['a', 'b', 'c'], 'b')];
-    assert.equal(await eviction.free(files, 8), 8);
+    assert.equal(await eviction.free(files, 8, 0), 8);
     files.gone.length = 0; // they are read again
-    assert.equal(await eviction.free(files, 4), 4);
+    assert.equal(await eviction.free(files, 4, 0), 4);
     assert.deepEqual(files.gone, ['a8', 'a9', 'c0', 'c1']);
-    assert.equal(await eviction.free(files, 100), 26);
+    assert.equal(await eviction.free(files, 100, 0), 26);
     assert.equal(eviction.blocksByDefault, 0);
   });
 
-  it('asks a policy again while it helps, and leaves the rest to the default', async () => {
+  it('asks a policy again while it helps, and leaves to the default only what exceeds the limit', async () => {
     let next = 9;
     const told: string[] = [];
     const eviction = new Eviction((fallback) => ({
@@ -54,7 +54,8 @@ describe('eviction', () => {
       onEvicted: (done) => void told.push(...done.map(({ file, first }) => `${file}${first}`)),
     }));
     const files = new Files(['a', 'b']);
-    assert.equal(await eviction.free(files, 5), 5);
+    assert.equal(await eviction.free(files, 9, 5), 5);
+    assert.equal(await eviction.free(files, 4, 0), 0);
     assert.deepEqual(files.gone, ['b9', 'b8', 'b7', 'a0', 'a1']);
     assert.deepEqual(told.slice(0, 4), ['b9', 'b8', 'b7', 'b7']);
     assert.equal(eviction.blocksByDefault, 2);

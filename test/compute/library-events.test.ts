@@ -19,7 +19,7 @@ describe("the library's reports", () => {
     events = new LibraryEvents({
       mapsDir,
       owner: null,
-      onRead: ({ first }) => seen.push(first),
+      policy: { onRead: ({ first }) => seen.push(first) },
       onError: assert.ifError,
     });
     fd = fs.openSync(path.join(mapsDir, 'trace'), 'r+');

@@ -14,7 +14,8 @@ const MODULE = `
 import { existsSync, writeFileSync } from 'node:fs';
 export function policies({ broken, told }) {
   const when = (answer) => (...given) => (existsSync(broken) ? null.oops : answer(...given));
-  const counts = { hits: 0, misses: 0 };
+  const counts = { hits: 0, misses: 0, writes: 0 };
+  setInterval(() => existsSync(broken + ' timer') && null.oops, 50).unref();
   return {
     readAhead: { onRead: when(({ first }) => (first % 16 === 0 ? [{ first: first - 64, count: 64 }] : [])) },
     cache: {
@@ -24,8 +25,9 @@ export function policies({ broken, told }) {
         return files.filter(({ count }) => count > 200).map(({ file, count }) => ({ file, first: 200, count }));
       },
       onRead: ({ isHit }) => counts[isHit ? 'hits' : 'misses']++,
+      onWrite: () => counts.writes++,
     },
-    routing: { choose: when((nodes) => nodes.map(({ id }) => id).sort().at(-1)) },
+    routing: { choose: (nodes) => nodes.map(({ id }) => id).sort().at(-1) },
     images: { onChange: ({ changes }) => (existsSync(broken) ? 'soon' : changes >= 3 ? 'now' : 'later') },
   };
 }`;
@@ -87,6 +89,7 @@ describe("a user's policies", function () {
   });
 
   it('are told of reads, and decide what is evicted', async () => {
+    await cluster.sql('update t set pad = pad where id = 3; checkpoint');
     await read(0, 199);
     assert.equal((await read(200, 249)).select('read').length, 50);
     const hasEvicted = async (): Promise<boolean> => {
@@ -95,8 +98,12 @@ describe("a user's policies", function () {
     };
     await eventually('the first blocks that the policy names are evicted', hasEvicted);
     assert.equal((await read(0, 199)).summary('disk').count, 200);
-    const { hits, misses } = JSON.parse(readFileSync(at('told'), 'utf8')) as { hits: number; misses: number };
-    assert.ok(hits > 50 && misses > 200, `${hits} hits, ${misses} misses`);
+    const { hits, misses, writes } = JSON.parse(readFileSync(at('told'), 'utf8')) as {
+      hits: number;
+      misses: number;
+      writes: number;
+    };
+    assert.ok(hits > 50 && misses > 200 && writes > 0, `${hits} hits, ${misses} misses, ${writes} writes`);
     assert.deepEqual((await status()).policyErrors, []);
   });
 
@@ -105,11 +112,7 @@ describe("a user's policies", function () {
     await cluster.sql('update t set pad = pad where id = 2');
     await read(BLOCKS - 1, 0);
     const { policyErrors = [], problem } = await status();
-    assert.deepEqual(policyErrors.map((text) => text.split(' ')[1]).sort(), [
-      'cache',
-      'readAhead',
-      'routing',
-    ]);
+    assert.deepEqual(policyErrors.map((text) => text.split(' ')[1]).sort(), ['cache', 'readAhead']);
     assert.match(
       problem!,
       /policy cache of .*own.mjs was replaced by the default: keeps\(\) threw: .*own.mjs:\d+/,
@@ -119,5 +122,10 @@ describe("a user's policies", function () {
         /policy images .* answered 'soon'/.test(node.problem ?? ''),
       ),
     );
+    writeFileSync(at('broken timer'), '');
+    await eventually('an error in a timer replaces the last policy', async () =>
+      /^policy routing .* its module threw: /.test((await status()).policyErrors!.at(-1)!),
+    );
+    await read(0, 9);
   });
 });

@@ -134,6 +134,28 @@ describe('a trace of a running cluster', function () {
     );
   });
 
+  it('does not take a query that prunes pages for a commit', async () => {
+    await session.query('create table p as select generate_series(1, 1000) n');
+    await session.query('delete from p where n > 1');
+    const written = (): Promise<number> => number(`select pg_current_wal_insert_lsn() - '0/0' as n`);
+    const before = await written();
+    const trace = await record(() => session.query('select count(*) from p'));
+    assert.ok((await written()) > before);
+    assert.deepEqual(trace.select('commit'), []);
+  });
+
+  it('has the requests to nodes of a point-in-time compute too', async () => {
+    const { computes } = cluster.manager;
+    const { rows } = await session.query<{ lsn: string }>('select pg_current_wal_flush_lsn() as lsn');
+    const { port } = await computes.startAsOf('past', rows[0]!.lsn);
+    try {
+      const trace = await computes.trace('past', {}, () => cluster.psql(['-p', String(port), '-c', SPARSE]));
+      assert.ok(new Trace(trace).summary('node').count >= 70);
+    } finally {
+      await computes.stop('past');
+    }
+  });
+
   it('says where each page came from, and takes a sample', async () => {
     const scan = (): Promise<number> => number('select count(secret) as n from t');
     const pagesOf = (trace: Trace, source: 'disk' | 'ahead' | 'node'): number =>
@@ -184,7 +206,7 @@ describe('a trace of a running cluster', function () {
       await cluster.stopPrimary();
       if (!ended.aborted) await new Promise((resolve) => ended.addEventListener('abort', resolve));
     });
-    assert.match(cutOff.notes.join(), /^the trace ended early: /);
+    assert.match(cutOff.notes.join(), /^the trace ended early, because the compute stopped/);
     await assert.rejects(
       record(async () => undefined),
       { code: 'CLUSTER_NOT_RUNNING' },

@@ -277,7 +277,7 @@ describe('the files of a chart', () => {
     ];
     assert.equal(
       filesOf(stages, { kind: 'stacked', value: { A: 'a', B: 'b' }, baseline: 'default' })['made-1.csv'],
-      'series,x,median,low,high\nA,default,0.25,0.25,0.25\nA,mine,0.5,0.5,0.5\nB,default,0.75,0.75,0.75\n',
+      'series,x,median,low,high\nA,"default, read",0.25,0.25,0.25\nA,"mine, read",0.5,0.5,0.5\nB,"default, read",0.75,0.75,0.75\n',
     );
   });
 

@@ -59,7 +59,9 @@ async function collect(ask: AskCompute, id: string, stop: AbortSignal): Promise<
     }
   } catch (err) {
     if (!last || !isDbError(err)) throw err;
-    notes.push(`the trace ended early: ${errorMessage(err)}`);
+    notes.push(
+      `the trace ended early, because the compute stopped or could not be reached: ${errorMessage(err)}`,
+    );
   }
   const { compute, volumeId, openaurora, durationMs, sample, lost } = last;
   events.sort((a, b) => a.atMs - b.atMs);

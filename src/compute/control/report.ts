@@ -55,7 +55,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
   const pressure = parts ? backPressureOf(parts) : null;
   const { lagBytes: lag = 0, bytesPerSecond: rate = Infinity } = pressure ?? {};
   const throttled = present.state === 'running' && (pressure?.isActive ?? false);
-  const { agent, postgres, point } = parts ?? replica?.parts ?? past?.parts ?? {};
+  const { agent, cache, postgres, point } = parts ?? replica?.parts ?? past?.parts ?? {};
   const policyErrors = context.policies?.errors ?? [];
   return {
     name: config.name,
@@ -81,6 +81,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       poolHits: agent?.counters.poolHits ?? 0,
       poolMisses: agent?.counters.poolMisses ?? 0,
       errors: agent?.counters.errors ?? 0,
+      evictedByDefault: cache?.counters.blocksByDefault ?? 0,
     },
     cache: (parts ?? replica?.parts)?.warmer.status ?? null,
     storage: links.endpoints.map(({ id }) => {

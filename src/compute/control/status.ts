@@ -44,6 +44,8 @@ export interface ComputeStatus {
     poolHits?: number;
     poolMisses?: number;
     errors: number;
+    /** Blocks that the default has evicted, because a user's cache policy named too few. Absent from older releases. */
+    evictedByDefault?: number;
   };
   /** Null unless a primary or replica runs. Absent from older releases. */
   cache?: CacheStatus | null;

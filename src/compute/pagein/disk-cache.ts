@@ -345,7 +345,8 @@ export class DiskCache implements PageSource {
   private async freeSpace(sweeper: Sweeper, sweepBytes: number): Promise<void> {
     const wanted = Math.ceil((this.used - (this.limit - sweepBytes)) / BLCKSZ);
     await this.options.beforeEviction?.();
-    const given = await this.eviction.free(sweeper, wanted).catch((err: unknown) => {
+    const excess = Math.ceil((this.used - this.limit) / BLCKSZ);
+    const given = await this.eviction.free(sweeper, wanted, excess).catch((err: unknown) => {
       // The file system is at fault, not the process, so retrying is pointless.
       this.unable = sweeper.running;
       throw err;

@@ -11,7 +11,7 @@ const TRIES = 8;
 
 export class Eviction {
   readonly policy: CachePolicy;
-  /** Blocks that the default has evicted, because a user's policy named too few. */
+  /** Blocks that the default has evicted, because a user's policy left the cache over its limit. */
   blocksByDefault = 0;
   private readonly fallback = defaultCache();
 
@@ -24,8 +24,11 @@ export class Eviction {
     return this.policy !== this.fallback;
   }
 
-  /** Evicts blocks until this many are freed, or none is left that may leave. Returns how many were. Throws as Sweeper. */
-  async free(sweeper: Pick<Sweeper, 'files' | 'evict'>, wanted: number): Promise<number> {
+  /**
+   * Evicts blocks until `wanted` are freed, or the policy names no more that may leave. `excess` of them are beyond the
+   * cache's limit, and are freed whatever it says. Returns how many were. Throws as Sweeper.
+   */
+  async free(sweeper: Pick<Sweeper, 'files' | 'evict'>, wanted: number, excess: number): Promise<number> {
     const { policy, fallback } = this;
     const files = await sweeper.files();
     if (!this.isOwn) return askOnce(policy, sweeper, files, wanted);
@@ -35,8 +38,7 @@ export class Eviction {
       tries = more > 0 ? TRIES : tries - 1;
       freed += more;
     }
-    // The limit of the cache does not depend on advice.
-    const rest = freed < wanted ? await askOnce(fallback, sweeper, files, wanted - freed) : 0;
+    const rest = freed < excess ? await askOnce(fallback, sweeper, files, excess - freed) : 0;
     this.blocksByDefault += rest;
     return freed + rest;
   }

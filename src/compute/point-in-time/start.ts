@@ -21,6 +21,7 @@ import { addBundle, singleFiles } from '../files/volume-bundles.js';
 import { ALTERED_FILE, NAMED_FILES } from '../files/volume-files.js';
 import { anyConnected } from '../nodes/waits.js';
 import { isGone } from '../nodes/read-errors.js';
+import type { ReadTiming } from '../nodes/read-timing.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { LeaseKeeper } from '../nodes/lease.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
@@ -300,10 +301,11 @@ class PointInTimeSource implements PageSource {
     void this.first?.begin();
   }
 
-  fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
+  fetch(path: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     return this.whileKept(async () => {
       const ahead = await this.first?.take(path, firstBlock, count);
-      const pages = ahead ?? (await this.volume.fetch(path, firstBlock, count));
+      if (ahead) timing?.tookAhead(firstBlock, count, timing.beginMs);
+      const pages = ahead ?? (await this.volume.fetch(path, firstBlock, count, timing));
       if (path === this.subscriptions) splitPages(pages).forEach(disableOnPage);
       return pages;
     });

@@ -78,7 +78,10 @@ async function ownPolicies({ policies }: ComputeConfig, log: Logger): Promise<Ru
   const { module } = policies;
   if (module === null) return null;
   const { loadPolicies } = await import('../../engine/policies/load.js');
-  return loadPolicies({ ...policies, module }, ['readAhead', 'cache', 'routing'], (err) =>
-    log.error(err.message),
+  return loadPolicies(
+    { ...policies, module },
+    ['readAhead', 'cache', 'routing'],
+    (err) => log.error(err.message),
+    log,
   );
 }

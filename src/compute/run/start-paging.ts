@@ -149,7 +149,7 @@ function listenToLibrary(
   const events = new LibraryEvents({
     mapsDir: dirs.maps,
     owner: install.runAs,
-    onRead: policy?.onRead?.bind(policy),
+    policy,
     onError: (err) => log.warn({ err: errorMessage(err) }, "could not read the page-in library's reports"),
   });
   tracing.attach(events);

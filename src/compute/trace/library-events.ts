@@ -17,6 +17,7 @@ const POLL_MS = 20;
 /** A process that has taken a slot and not filled it for this long has failed to. */
 const GAP_MS = 500;
 const COMMIT = 2;
+const WRITE = 3;
 
 /** Times are those of performance.now(). */
 interface Reported {
@@ -53,14 +54,15 @@ export interface Sampler {
 export interface LibraryEventsOptions {
   readonly mapsDir: string;
   readonly owner: { readonly uid: number; readonly gid: number } | null;
-  /** Gets every read. */
-  readonly onRead?: CachePolicy['onRead'] | undefined;
+  /** If it has either method, it gets every read and write. */
+  readonly policy?: Pick<CachePolicy, 'onRead' | 'onWrite'> | null;
   readonly onError: (err: unknown) => void;
 }
 
 export class LibraryEvents {
   /** Records that were not received. */
   lost = 0;
+  private readonly reportsAll: boolean;
   private fd: number | null;
   private sampler: Sampler | null = null;
   private timer: NodeJS.Timeout | undefined;
@@ -77,7 +79,8 @@ export class LibraryEvents {
     fs.writeFileSync(file, Buffer.alloc(8), { mode: 0o600 });
     if (owner) fs.chownSync(file, owner.uid, owner.gid);
     this.fd = fs.openSync(file, 'r+');
-    if (options.onRead) this.sampleFor(null);
+    this.reportsAll = Boolean(options.policy?.onRead ?? options.policy?.onWrite);
+    if (this.reportsAll) this.sampleFor(null);
   }
 
   /** Null ends the sample. Throws the errors of the file system. */
@@ -85,9 +88,9 @@ export class LibraryEvents {
     if (this.fd === null) return;
     this.sampler = sampler;
     clearInterval(this.timer);
-    if (sampler || this.options.onRead) this.timer = setInterval(() => void this.drain(), POLL_MS).unref();
+    if (sampler || this.reportsAll) this.timer = setInterval(() => void this.drain(), POLL_MS).unref();
     const share = sampler ? Math.ceil(sampler.sample * 0xffff_ffff) : 0;
-    fs.writeSync(this.fd, Uint32Array.of(share, this.options.onRead ? 1 : 0), 0, 8, 0);
+    fs.writeSync(this.fd, Uint32Array.of(share, this.reportsAll ? 1 : 0), 0, 8, 0);
   }
 
   /** Delivers the records that have been written, up to one lap of the ring. Never rejects. */
@@ -149,7 +152,7 @@ export class LibraryEvents {
     this.next += count;
     this.lost += count;
     // With a policy that gets every read, only a share of the records belongs to the sample.
-    this.sampler?.onLost(this.options.onRead ? Math.ceil(count * this.sampler.sample) : count);
+    this.sampler?.onLost(this.reportsAll ? Math.ceil(count * this.sampler.sample) : count);
   }
 
   private deliver(chunk: Buffer, at: number): void {
@@ -165,7 +168,9 @@ export class LibraryEvents {
     const first = chunk.readUInt32LE(at + 64);
     const count = chunk.readUInt16LE(at + 68);
     const pooled = chunk.readUInt16LE(at + 70);
-    this.options.onRead?.({ file, first, count, isHit: pooled + chunk.readUInt16LE(at + 72) === 0 });
+    const { policy } = this.options;
+    if (chunk[at + 74] === WRITE) return policy?.onWrite?.({ file, first, count });
+    policy?.onRead?.({ file, first, count, isHit: pooled + chunk.readUInt16LE(at + 72) === 0 });
     sampler?.onRead({
       pid,
       beginMs,

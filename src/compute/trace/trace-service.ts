@@ -61,7 +61,7 @@ export class TraceService {
     if (this.session && performance.now() - this.session.heardMs < REPLACEABLE_MS)
       throw new DbError('TRACE_BUSY', `compute "${config.name}" is already recording a trace`, {
         reaction: 'usage',
-        hint: 'Wait until that one has ended.',
+        hint: `Wait until that one has ended. If its command was killed, that takes ${REPLACEABLE_MS / 1000} seconds.`,
       });
     const before = this.session && this.remove(this.session);
     const session: Session = {

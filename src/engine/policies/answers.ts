@@ -78,6 +78,7 @@ export const ANSWERS: Readonly<Record<keyof Policies, Readonly<Record<string, Me
     evict: { check: victims, isRequired: true },
     onEvicted: EVENT,
     onRead: EVENT,
+    onWrite: EVENT,
   },
   routing: { choose: { check: node, isRequired: true }, onAnswer: EVENT },
   images: {

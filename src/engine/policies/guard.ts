@@ -61,6 +61,16 @@ export class PolicyGuard {
     return Object.fromEntries(guarded) as unknown as NonNullable<Policies[K]>;
   }
 
+  /** The names of the user's policies that are in use. */
+  get kinds(): Kind[] {
+    return [...this.own.keys()];
+  }
+
+  /** The module has thrown outside a call, so none of its policies can be trusted. */
+  strayError(err: Error): void {
+    for (const kind of this.kinds) this.fail(kind, `its module threw: ${thrown(err)}`);
+  }
+
   private ask(kind: Kind, name: string, check: Check, given: readonly unknown[]): unknown {
     const policy = this.own.get(kind);
     if (!policy) return undefined;
@@ -80,7 +90,7 @@ export class PolicyGuard {
     }
     const excess = this.memory.excess();
     // The heap does not tell whose memory it is.
-    if (excess !== null) for (const one of [...this.own.keys()]) this.fail(one, excess);
+    if (excess !== null) for (const one of this.kinds) this.fail(one, excess);
     return checked;
   }
 

@@ -3,6 +3,7 @@ import { DbError, errorMessage } from '../errors.js';
 import { loadModule } from '../lab/own-policy.js';
 import { PolicyGuard } from './guard.js';
 import type { PolicySettings } from './settings.js';
+import { catchStrayErrors } from './stray-errors.js';
 import type { Policies } from './types.js';
 
 /**
@@ -13,6 +14,7 @@ export function loadPolicies(
   { module, options, memoryBytes }: PolicySettings & { module: string },
   kinds: readonly (keyof Policies)[],
   onError: (err: DbError) => void,
+  log: { info(message: string): void },
 ): PolicyGuard {
   const bad = (why: string, cause?: unknown): DbError =>
     new DbError('USAGE_POLICY', `cannot use the policies of ${module}: ${why}`, {
@@ -28,5 +30,8 @@ export function loadPolicies(
   } catch (cause) {
     throw bad(`its function threw: ${errorMessage(cause)}`, cause);
   }
-  return new PolicyGuard(policies, kinds, { source: module, memoryBytes, onError });
+  const guard = new PolicyGuard(policies, kinds, { source: module, memoryBytes, onError });
+  catchStrayErrors(module, guard);
+  log.info(`policies from ${module}: ${guard.kinds.join(', ') || 'none for this daemon'}`);
+  return guard;
 }

@@ -63,7 +63,7 @@ export interface Victim extends Blocks {
 }
 
 export interface CachePolicy {
-  /** Whether to write these blocks to the disk. Catalogs are always kept, and are not asked about. */
+  /** Whether to write these blocks to the disk. Those of catalogs always are, and it is not asked. */
   keeps(blocks: Admission): boolean;
   /**
    * Names blocks to evict, the least useful first: at most 1,048,576 ranges. The cache goes through them until it has
@@ -77,6 +77,11 @@ export interface CachePolicy {
    * later, but before the next evict(). They cost some processor time, and only if this method exists.
    */
   onRead?(read: Blocks & { readonly isHit: boolean }): void;
+  /**
+   * PostgreSQL has written these blocks, if only for hint bits. They are on the disk now, without keeps(), and stay until
+   * storage has them. The events arrive like those of reads.
+   */
+  onWrite?(blocks: Blocks): void;
 }
 
 /** What a compute has observed of a storage node. */
@@ -158,5 +163,5 @@ export interface Policies {
   readonly images?: ImagesPolicy;
 }
 
-/** What a module exports as `policies`. Each compute calls it once, and each node once for each volume. */
+/** What a module exports as `policies`. Each compute calls it once, and each storage node once for each branch. */
 export type PoliciesFactory<Options = Readonly<Record<string, unknown>>> = (options: Options) => Policies;

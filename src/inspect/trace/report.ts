@@ -70,7 +70,12 @@ export function traceText({ compute, durationMs, sample, events, breakdown, slow
   const parts = [
     printable(`compute "${compute}", ${(durationMs / 1000).toFixed(1)} s, ${share}: ${events} events`),
   ];
-  if (events === 0) parts.push("Nothing was committed, and all pages were in PostgreSQL's buffers.");
+  if (events === 0)
+    parts.push(
+      sample < 1
+        ? 'The sample caught no request.'
+        : "Nothing was committed, and all pages were in PostgreSQL's buffers.",
+    );
   else parts.push(tableText(ROW_COLUMNS, breakdown));
   if (slowest.length > 0) parts.push(tableText(EVENT_COLUMNS, slowest));
   return parts.join('\n\n');

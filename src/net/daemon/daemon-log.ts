@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import pino, { type DestinationStream, type Logger } from 'pino';
+import { isOfPolicy } from '../../engine/policies/stray-errors.js';
 import { LOG_FILE_VARIABLE } from './pid-file.js';
 
 /**
@@ -96,7 +97,9 @@ export class LogOutput implements DestinationStream {
  * rotation.
  */
 export function logCrashes(logger: Logger): void {
-  process.on('uncaughtExceptionMonitor', (err) => logger.fatal({ err }, 'exiting on an uncaught error'));
+  process.on('uncaughtExceptionMonitor', (err) => {
+    if (!isOfPolicy(err)) logger.fatal({ err }, 'exiting on an uncaught error');
+  });
 }
 
 /**

@@ -181,7 +181,10 @@ async function openPages(
   };
   const options = {
     ...config.pages,
-    guard: module === null ? null : loadPolicies({ ...config.policies, module }, ['images'], onPolicyError),
+    guard:
+      module === null
+        ? null
+        : loadPolicies({ ...config.policies, module }, ['images'], onPolicyError, logger),
     onPolicyError,
     ...(replayPolicy !== null && { replay: loadPolicy(replayPolicy) as ReplayPolicy }),
     maxOpenFiles: openFilesLimit() ?? Infinity,

@@ -159,11 +159,14 @@ describe('the guard of policies', () => {
 
   it('loads a module with its options, and says why it cannot', async () => {
     const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-policies-'));
+    const handlers = process.listeners('uncaughtException');
     let files = 0;
     const load = async (text: string): Promise<PolicyGuard> => {
       const module = path.join(directory, `${files++}.mjs`);
       await fs.writeFile(module, text);
-      return loadPolicies({ ...POLICY_SETTINGS, module, options: { when: 'now' } }, ['images'], assert.fail);
+      return loadPolicies({ ...POLICY_SETTINGS, module, options: { when: 'now' } }, ['images'], assert.fail, {
+        info: () => undefined,
+      });
     };
     try {
       const guard = await load(
@@ -177,6 +180,9 @@ describe('the guard of policies', () => {
       );
       await assert.rejects(load('import "openaurora/policies";'), { code: 'INSTALL_LIBRARY' });
     } finally {
+      // A daemon's handler would end this process at another test's failure.
+      for (const one of process.listeners('uncaughtException'))
+        if (!handlers.includes(one)) process.off('uncaughtException', one);
       await fs.rm(directory, { recursive: true });
     }
   });

@@ -17,7 +17,7 @@
 
 #define SLOTS 32768
 #define SLOTS_AT 4096
-enum { KIND_READ = 1, KIND_COMMIT = 2 };
+enum { KIND_READ = 1, KIND_COMMIT = 2, KIND_WRITE = 3 };
 
 /* library-events.ts reads it. Times are nanoseconds of CLOCK_MONOTONIC. */
 struct record {
@@ -35,7 +35,8 @@ struct record {
 _Static_assert(sizeof(struct record) == 128, "read by library-events.ts");
 
 static const uint64_t no_wishes;
-/* The low half is the share of operations to trace, of 2^32 - 1. The high half asks for every read as well.
+/* The low half is the share of operations to trace, of 2^32 - 1. The high half asks for every read and write
+ * as well.
  */
 const volatile uint64_t *trace_wishes = &no_wishes;
 
@@ -102,17 +103,26 @@ void trace_read_begins(void)
         current = (struct record){.kind = KIND_READ, .id = id, .begin = id != 0 ? now() : 0};
 }
 
+static void report_blocks(struct record *record, const char *rel, off_t offset, ssize_t done)
+{
+    if (done <= 0 || strlen(rel) >= sizeof record->rel) return;
+    uint64_t count = (uint64_t) (offset % BLOCK_SIZE + done + BLOCK_SIZE - 1) / BLOCK_SIZE;
+    record->first = (uint32_t) (offset / BLOCK_SIZE);
+    record->count = count < UINT16_MAX ? (uint16_t) count : UINT16_MAX;
+    strcpy(record->rel, rel);
+    report(record);
+}
+
 void trace_read_ends(const char *rel, off_t offset, ssize_t done)
 {
-    if (current.kind != 0 && done > 0 && strlen(rel) < sizeof current.rel) {
-        uint64_t count = (uint64_t) (offset % BLOCK_SIZE + done + BLOCK_SIZE - 1) / BLOCK_SIZE;
-        current.first = (uint32_t) (offset / BLOCK_SIZE);
-        current.count = count < UINT16_MAX ? (uint16_t) count : UINT16_MAX;
-        strcpy(current.rel, rel);
-        report(&current);
-    }
+    if (current.kind != 0) report_blocks(&current, rel, offset, done);
     current.kind = 0;
     current.id = 0;
+}
+
+void trace_write(const char *rel, off_t offset, ssize_t done)
+{
+    if (*trace_wishes >> 32 != 0) report_blocks(&(struct record){.kind = KIND_WRITE}, rel, offset, done);
 }
 
 uint32_t trace_read_id(void) { return current.id; }
@@ -129,20 +139,17 @@ void trace_blocks(enum trace_stage from, uint32_t count)
     *(from == TRACE_POOL ? &current.pooled : &current.fetched) += (uint16_t) count;
 }
 
-void trace_commit_begins(uint64_t last_commit)
+void trace_commit_begins(void)
 {
     commit.id = trace_is_on() ? draw() : 0;
     if (commit.id == 0) return;
     commit.kind = KIND_COMMIT;
-    commit.lsn = last_commit;
     commit.begin = now();
 }
 
-void trace_commit_ends(uint64_t last_commit)
+void trace_commit_ends(uint64_t lsn)
 {
-    if (commit.id != 0 && last_commit != commit.lsn) {
-        commit.lsn = last_commit;
-        report(&commit);
-    }
+    commit.lsn = lsn;
+    if (commit.id != 0 && lsn != 0) report(&commit);
     commit.id = 0;
 }

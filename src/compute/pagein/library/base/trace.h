@@ -34,10 +34,12 @@ void trace_spent(enum trace_stage stage, int64_t since);
 /* Counts blocks of the current read that came from the pool, or from the agent. */
 void trace_blocks(enum trace_stage from, uint32_t count);
 
-/* `last_commit` is the end of this process's last commit record. A transaction that wrote none is not
- * reported. */
-void trace_commit_begins(uint64_t last_commit);
-void trace_commit_ends(uint64_t last_commit);
+/* Reports blocks that were written to the disk, if the daemon wants every read. It preserves errno. */
+void trace_write(const char *rel, off_t offset, ssize_t done);
+
+void trace_commit_begins(void);
+/* `lsn` is the end of the commit record, or 0 for a transaction that wrote none, which is not reported. */
+void trace_commit_ends(uint64_t lsn);
 
 #pragma GCC visibility pop
 #endif

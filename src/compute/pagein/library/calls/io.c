@@ -238,13 +238,22 @@ static ssize_t write_blocks(struct tracked *t, int fd, const struct iovec *iov, 
     return write_locked(t, fd, iov, count, offset);
 }
 
+static ssize_t write_reported(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
+{
+    ssize_t n = write_blocks(t, fd, iov, count, offset);
+    /* A write that was dropped has left its block absent. */
+    if (trace_is_on() && n > 0 && all_present(t, blocks_of(t, offset, (size_t) n)))
+        trace_write(t->rel, offset, n);
+    return n;
+}
+
 ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
     limit_bulk_load();
     struct tracked *t = tracked(fd);
     return written(fd, count == 1 ? iov->iov_base : NULL, offset,
-                   t ? write_blocks(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
+                   t ? write_reported(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
 }
 
 ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset)
@@ -258,7 +267,7 @@ ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
     limit_bulk_load();
     struct tracked *t = tracked(fd);
     struct iovec iov = {(void *) buf, size};
-    if (t) return written(fd, buf, offset, write_blocks(t, fd, &iov, 1, offset));
+    if (t) return written(fd, buf, offset, write_reported(t, fd, &iov, 1, offset));
     walgate_pass(fd, offset, size);
     return written(fd, buf, offset, real.pwrite(fd, buf, size, offset));
 }

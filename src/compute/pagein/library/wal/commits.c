@@ -162,12 +162,14 @@ static void secure_subscription(void)
 static void on_transaction(int event, void *arg)
 {
     (void) arg;
-    if (event == XACT_PRE_COMMIT) trace_commit_begins(*server.XactLastCommitEnd);
+    if (event == XACT_PRE_COMMIT) trace_commit_begins();
     if (event == XACT_PRE_PREPARE) is_forced = true;
     if (event == XACT_PRE_COMMIT || event == XACT_PRE_PREPARE) begin_commit();
     else if (event == XACT_COMMIT || event == XACT_PREPARE || event == XACT_ABORT)
         end_commit(event == XACT_ABORT);
-    if (event == XACT_COMMIT) trace_commit_ends(*server.XactLastCommitEnd);
+    /* Without an id there is no commit record, although a query that prunes pages sets that variable too. */
+    if (event == XACT_COMMIT)
+        trace_commit_ends(server.GetTopTransactionIdIfAny() != 0 ? *server.XactLastCommitEnd : 0);
     if (event == XACT_PRE_COMMIT && *server.MyLogicalRepWorker) secure_subscription();
 }
 
