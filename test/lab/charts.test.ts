@@ -81,7 +81,7 @@ function assertLegible(svg: string): void {
   for (let i = 1; i < lower.length; i++)
     assert.ok(
       lower[i]!.at - lower[i - 1]!.at >= (widths[i]! + widths[i - 1]!) / 2,
-      `${lower[i]!.label} has no room`,
+      `${lower[i]!.label} does not fit`,
     );
 }
 

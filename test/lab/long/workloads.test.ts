@@ -175,7 +175,7 @@ describe('workloads on a cluster', function () {
       `(select count(*) >= 4 from pg_stat_activity where backend_xid is not null and backend_type = 'client backend')`,
     );
 
-  it('go on while a node is killed and others stall', async () => {
+  it('continue while a node is killed and others stall', async () => {
     const results = await cluster.whileStalling({ forMs: 100, everyMs: 500 }, () =>
       Promise.all(loadAll({ seconds: 3 })),
     );
