@@ -150,7 +150,8 @@ function forgetEverywhere(
     if (isElsewhere) {
       const compute = computeNamed([...all, ...computes.lost(all)], name);
       assertReplica(compute);
-      if (compute.isRunning || (await computes.sleepsElsewhere(compute))) assertHere(compute, 'Remove');
+      if ((await computes.stillRuns(compute)) || (await computes.sleepsElsewhere(compute)))
+        assertHere(compute, 'Remove');
     }
     removeFromRoster(cluster.manifest.volume.socketDir, name);
     const others = all.filter((other) => other.isRunning && !other.isHere && other.name !== name);

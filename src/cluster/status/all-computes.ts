@@ -7,6 +7,7 @@ import type { ComputeRole } from '../../engine/computes/types.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { controlSocketPath } from '../../compute/control/status.js';
 import { readRoster } from '../../compute/failover/roster.js';
+import { pollUntil } from '../../net/time/waiting.js';
 import { ASLEEP, ping } from '../../pgwire/ping.js';
 import { answerOf, controlRequest } from '../daemons/control-client.js';
 import type { Cluster } from '../directory/cluster.js';
@@ -15,6 +16,7 @@ import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './node-clients.js';
 
 /** A compute that has been silent for longer than this is considered lost. */
 const SILENT_MS = 4000;
+const POLL_MS = 250;
 
 export interface AnyCompute {
   readonly name: string;
@@ -101,6 +103,23 @@ export class Computes {
       roster.length > 0 &&
       !roster.some((c) => c.name === name);
     return [...listed.filter((compute) => !isRemoved(compute)), ...this.lost(listed)];
+  }
+
+  /**
+   * Whether a listed compute runs. One that has just ended is listed as running until its last heartbeat is old, so
+   * this waits for that if it does not answer.
+   */
+  async stillRuns(compute: AnyCompute): Promise<boolean> {
+    if (!compute.isRunning) return false;
+    try {
+      await this.ask(compute, 'GET', '/status', ASK_TIMEOUT_MS);
+      return true;
+    } catch (err) {
+      if (!isDbError(err)) throw err;
+    }
+    const hasEnded = async (): Promise<boolean> =>
+      !(await this.list()).some(({ name, isRunning }) => name === compute.name && isRunning);
+    return !(await pollUntil(hasEnded, 2 * SILENT_MS, POLL_MS));
   }
 
   /**
