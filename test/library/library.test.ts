@@ -15,9 +15,10 @@ const run = promisify(execFile);
 
 /** Names that programs may rely on: one that is missing breaks them. */
 const PROMISED =
-  `Acceptor DbError ForkNumber Ingester LogStore PageStore QuorumConfig Rmgr WalReader WalStreamDecoder WriterCore applyRecord
-  assertReplayable connectCluster createCluster decodeRecord describeRecord fewestSessions formatLsn formatRecord importCluster isDbError lsn openCluster openSourceCluster openWalDirectory parseLsn
-  readPageLsn recordTypeName restoreImage rmgrName`.split(/\s+/);
+  `Acceptor DbError ForkNumber Ingester LogStore PageStore QuorumConfig Rmgr Trace WalReader WalStreamDecoder WriterCore applyRecord
+  assertReplayable connectCluster createCluster decodeRecord defaultCache defaultImages defaultReadAhead defaultRouting
+  describeRecord fewestSessions formatLsn formatRecord importCluster isDbError lsn openCluster openSourceCluster openWalDirectory parseLsn
+  readPageLsn readTrace recordTypeName restoreImage rmgrName`.split(/\s+/);
 
 describe('the package as a library', function () {
   this.timeout(120_000);
