@@ -201,15 +201,24 @@ export class Identity {
 
   /** Returns the members that a node knows, without opening its identity; undefined if it has none that can be read. */
   static membershipIn(dir: string): IdentityRecord['membership'] {
+    return Identity.peek<Partial<IdentityRecord>>(dir, 'record')?.membership;
+  }
+
+  /** The same for the text of the members' document that it has accepted last. */
+  static documentIn(dir: string): string | undefined {
+    return Identity.peek<RegisterRecord>(dir, 'document')?.accepted?.value.text;
+  }
+
+  private static peek<T>(dir: string, key: string): T | null {
     const file = path.join(dir, IDENTITY_FILE);
-    if (!isCreated(file)) return undefined;
+    if (!isCreated(file)) return null;
     let db: Database.Database | undefined;
     try {
       db = openDatabase(file);
-      const value = db.prepare<[], string>("SELECT value FROM identity WHERE key = 'record'").pluck().get();
-      return (JSON.parse(value ?? '{}') as Partial<IdentityRecord>).membership;
+      const value = db.prepare<[string], string>('SELECT value FROM identity WHERE key = ?').pluck().get(key);
+      return JSON.parse(value ?? 'null') as T | null;
     } catch {
-      return undefined; // the node reports the damage when it starts
+      return null; // the node reports the damage when it starts
     } finally {
       db?.close();
     }

@@ -1,5 +1,7 @@
 /** Three hosts follow the cluster's record of its hosts, of the branches of each, and of the API's keys. */
 import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
 import type { ListedHost } from '../../src/cluster/hosts/retire/list.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
@@ -141,8 +143,12 @@ describe("the cluster's record of what should run", function () {
     await served.says(3, /was removed from the cluster/);
     assert.doesNotMatch(served.output(3), /starting/);
     // This host's record of the branches' members is from before that removal.
+    const copy = path.join(served.hosts.directory(2), 'hosts.json');
+    const outdated = readFileSync(copy);
     await aurora(1, 'host', 'remove', address(1));
     assert.equal(await served.signal(2, 'SIGTERM'), 0);
+    // It may stop before it has looked at the list again.
+    writeFileSync(copy, outdated);
     for (const host of [1, 3]) await served.powerOff(host);
     served.start(2);
     await served.ready(2);

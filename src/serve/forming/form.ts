@@ -1,15 +1,17 @@
 /** Gives this host a cluster's directory that may be started: it makes a cluster, joins one, or waits until it can. */
 import { createCluster } from '../../cluster/create/create.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
+import { storeKnownHosts } from '../../cluster/directory/known-hosts.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { adoptDocument } from '../../cluster/directory/members-document.js';
 import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
 import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';
-import { isRemoved, syncHosts } from '../../cluster/hosts/record/host-list.js';
+import { hostsIn, isRemoved, syncHosts } from '../../cluster/hosts/record/host-list.js';
 import type { Network } from '../../cluster/network.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { parseConfiguration } from '../../engine/quorum/index.js';
+import { parseConfiguration, quorumOf } from '../../engine/quorum/index.js';
+import { parseDocument } from '../../engine/register/index.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
 import { firstStartOptions } from '../first-start/options.js';
@@ -58,7 +60,10 @@ export class Forming {
   async run(): Promise<void> {
     const { settings, peers, hasCluster, say, onWait, stop } = this.options;
     if (hasCluster && isRemoved(settings.root)) return;
-    if (peers && hasCluster) adoptFromOwnNodes(settings.root);
+    if (peers && hasCluster) {
+      adoptFromOwnNodes(settings.root);
+      adoptHostsIfAlone(settings.root);
+    }
     const sayOnce = withoutRepeats(say);
     for (let outcome = await this.round(); outcome !== 'formed'; outcome = await this.round()) {
       stop.throwIfAborted();
@@ -218,6 +223,22 @@ function adoptFromOwnNodes(root: string): void {
     const known = dir === '' ? undefined : Identity.membershipIn(dir);
     if (known) adopt(root, { ...known, retired: [] });
   }
+}
+
+/**
+ * A host may stop before it has copied the newest list of hosts, and would then wait for a peer that was removed. If it has
+ * all voters, what they have all accepted is the cluster's document.
+ */
+function adoptHostsIfAlone(root: string): void {
+  Cluster.use(root, ({ layout, manifest: { cluster } }) => {
+    const { configuration, storageNodes } = cluster.firstVolume;
+    const [text, ...others] = quorumOf(configuration).voters.map((voter) => {
+      const dir = storageNodes.find(({ id }) => id === voter)?.dir;
+      return dir ? Identity.documentIn(dir) : undefined;
+    });
+    if (text !== undefined && others.every((other) => other === text))
+      storeKnownHosts(layout, hostsIn(parseDocument(text)));
+  });
 }
 
 function adopt(root: string, { settled, retired, ...members }: PeerMembers): void {
