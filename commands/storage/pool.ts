@@ -6,8 +6,8 @@ import { directoryFlag } from '../../src/cli/command.js';
 import { bytesOf } from '../../src/cli/flags/flags.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { printable } from '../../src/engine/printable.js';
-import { POOL_BYTES_MIN, type PoolSettings } from '../../src/storage/config.js';
-import { roomIn, SHARED_MEMORY } from '../../src/storage/pool-files.js';
+import { POOL_BYTES_MIN, poolOverrides, type PoolSettings } from '../../src/storage/config.js';
+import { roomIn, SHARED_MEMORY, whyNoPool } from '../../src/storage/pool-files.js';
 import { shortBytes } from '../../src/terminal/units.js';
 
 export default class StoragePool extends ClusterCommand {
@@ -15,9 +15,9 @@ export default class StoragePool extends ClusterCommand {
     "Show or set this host's pool of built pages, and whether other hosts can read it.";
   static override description = `PostgreSQL reads pages from the pool without asking a daemon. See docs/MEMORY.md.
 
-The settings are kept in the directory of the cluster, or of a standalone node. They take effect when this host's storage nodes next start. "aurora status" shows what is in use now.`;
+The settings are kept in the directory of the cluster, or of a standalone node. They take effect when this host's storage nodes next start. AURORA_POOL_SIZE, AURORA_POOL_DIR and AURORA_FABRIC override them, and this command shows the result. "aurora status" shows what is in use now.`;
   static override examples = [
-    '<%= config.bin %> storage pool --size auto',
+    '<%= config.bin %> storage pool --size 16GB',
     '<%= config.bin %> storage pool --size 200GB --pool-dir /mnt/pmem/pool',
     '<%= config.bin %> storage pool --fabric verbs --fabric-host 10.1.0.5 --fabric-port 7480',
   ];
@@ -25,7 +25,7 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
   static override flags = {
     ...directoryFlag,
     size: Flags.custom<number | 'auto'>({
-      description: 'most memory that the pool takes, e.g. 16GB, or auto; 0: no pool',
+      description: 'most memory that the pool takes, e.g. 16GB, or auto (the default); 0: no pool',
       helpValue: 'SIZE',
       parse: async (input) => {
         if (input === 'auto') return input;
@@ -71,8 +71,22 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
     };
     const standalone = new StandaloneNode(dir);
     const owner = (await standalone.exists()) ? standalone : this.cluster(dir).storage;
-    const settings = await owner.configurePool(wanted);
+    const overrides = poolOverrides();
+    const kept = await owner.configurePool(wanted);
+    const settings = {
+      pool: { ...kept.pool, ...overrides.pool },
+      fabric: { ...kept.fabric, ...overrides.fabric },
+    };
     this.print(settings);
+    for (const [name, inForce, own] of [
+      ['AURORA_POOL_SIZE', settings.pool.bytes, kept.pool.bytes],
+      ['AURORA_POOL_DIR', settings.pool.directory, kept.pool.directory],
+      ['AURORA_FABRIC', settings.fabric.provider, kept.fabric.provider],
+    ] as const)
+      if (inForce !== own)
+        this.printNotice(
+          `warning: ${name} overrides the setting that is kept, for nodes that are started with it`,
+        );
     if (Object.values({ ...wanted.pool, ...wanted.fabric }).some((value) => value !== undefined))
       this.log("this takes effect when this host's storage nodes next start");
     return settings;
@@ -83,6 +97,8 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
     this.log(`page pool: ${bytes === 0 ? 'off' : `${size}, in ${printable(directory ?? '/dev/shm')}`}`);
     const address = `${printable(host) || "the node's address"}, ${port ? `port ${port}` : 'any free port'}`;
     this.log(`remote memory: ${provider ? `${provider}, on ${address}` : 'off'}`);
+    const why = whyNoPool({ bytes, directory });
+    if (why !== null) this.printNotice(`warning: this host will have no pool: ${why}`);
     const { mostBytes = Infinity } = existsSync(directory ?? SHARED_MEMORY) ? roomIn(directory) : {};
     if (bytes !== null && bytes > mostBytes)
       this.printNotice(

@@ -65,7 +65,6 @@ interface Contender extends System {
   readonly isOwn: boolean;
 }
 
-process.env['AURORA_POOL_SIZE'] ??= 'auto';
 const machine = describeMachine();
 const builds = buildsToCompare();
 
@@ -262,9 +261,9 @@ await onBench(async (bench) => {
       ...goal(TENTH, POSTGRES, 'at least', 0.5),
       ...(added.length > 0 ? [[`${ADDED}: at most 2`, median(added) <= 2] as const] : []),
       ...[MISSED_SCAN, MISSED_LOOKUPS, START, LOAD].flatMap((title) =>
-        goal(title, 'earlier', 'at most', 1.1),
+        goal(title, 'earlier', 'at most', 1.05),
       ),
-      ...goal(TPC_B, 'earlier', 'at least', 0.9),
+      ...goal(TPC_B, 'earlier', 'at least', 0.95),
     ]),
   );
 });

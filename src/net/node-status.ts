@@ -91,6 +91,8 @@ export interface NodeStatus {
   copiedGroups?: readonly CopiedGroups[] | undefined;
   /** The version of the newest placement that it knows. Absent if it knows none. */
   placementVersion?: number;
+  /** Why it has no page pool although one is wanted, or why that does not grow. */
+  poolProblem?: string | undefined;
   /** On the first node of a restore on several hosts: the members that have not been restored yet, if any. */
   awaitedNodes?: readonly string[];
   /** Its work towards that placement, in all volumes. Absent without a placement. */

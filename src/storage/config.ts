@@ -133,7 +133,7 @@ export interface StorageConfig {
   pool: {
     /**
      * The most that the pool takes; 0 = no pool. null: an eighth of the memory, but at most 4 GiB and a quarter of
-     * its file system. No pool takes more than half of /dev/shm.
+     * its file system, and none in a /dev/shm of less than 256 MB. No pool takes more than half of /dev/shm.
      */
     bytes: number | null;
     /**
@@ -235,7 +235,7 @@ export const STORAGE_DEFAULTS = {
   metricsHost: '127.0.0.1',
   quorum: { voters: 3, write: 2, read: 2 },
   pages: {},
-  pool: { bytes: 0, directory: null },
+  pool: { bytes: null, directory: null },
   fabric: { provider: null, host: '', port: 0 },
   ingest: { sliceMs: 2, readBytes: 1024 * 1024, batchBytes: 4 * 1024 * 1024, lingerMs: 50 },
   readWaitMs: 10_000,
@@ -472,6 +472,11 @@ export function checkPoolSettings({ pool, fabric }: PoolSettings): void {
   check(isPort(fabric.port), 'fabric.port', 'an integer from 0 to 65535');
 }
 
+/** What a node that is started now takes in place of the settings that are kept. Throws USAGE_CONFIG. */
+export function poolOverrides(): { [G in keyof PoolSettings]: Partial<PoolSettings[G]> } {
+  return { pool: poolEnvironment(), fabric: fabricEnvironment() };
+}
+
 /** The pool's settings that the environment has. Throws USAGE_CONFIG. */
 function poolEnvironment(): Partial<StorageConfig['pool']> {
   const size = process.env['AURORA_POOL_SIZE'];
@@ -527,7 +532,7 @@ export function loadStorageConfig(file: string): StorageConfig {
       { cause },
     );
   }
-  const withPool = overlaid(input, { pool: poolEnvironment(), fabric: fabricEnvironment() }, GROUPS);
+  const withPool = overlaid(input, poolOverrides(), GROUPS);
   const all = overlaid(withPool, environmentSettings('AURORA_STORAGE_SETTINGS'), [...GROUPS, 'switches']);
   return storageConfig(all as StorageConfigInput, path.dirname(path.resolve(file)));
 }

@@ -1,5 +1,6 @@
 /** The files of page pools in a directory, for the nodes that own them and for the command that kills those. */
 import fs from 'node:fs';
+import { freemem, totalmem } from 'node:os';
 import path from 'node:path';
 
 export const SHARED_MEMORY = '/dev/shm';
@@ -10,16 +11,27 @@ const FILE_NAME = /^pool-[0-9a-f]{32}(\.\d+)?$/;
 
 /** Of a file system other than /dev/shm, which may have a node's data or WAL too. */
 const RESERVE_BYTES_MAX = 1024 ** 3;
+const AUTOMATIC_BYTES_MAX = 4 * 1024 ** 3;
+const MEMORY_SHARE = 1 / 8;
+const FILE_SYSTEM_SHARE = 1 / 4;
+/** PostgreSQL's parallel queries fail when /dev/shm is full, so they get all of a small one, such as Docker's 64 MB. */
+const SHARED_BYTES_MIN = 256 * 1024 ** 2;
+
+interface Wanted {
+  /** Null: automatic. */
+  readonly bytes: number | null;
+  readonly directory: string | null;
+}
 
 /**
  * The room for a pool in a directory; null: in /dev/shm, which PostgreSQL needs too. The pool is at most `mostBytes`,
- * and does not grow while it `isShort` of free space.
+ * and leaves `reserveBytes` free.
  */
 export function roomIn(directory: string | null): {
   totalBytes: number;
   mostBytes: number;
   reserveBytes: number;
-  isShort: boolean;
+  freeBytes: number;
 } {
   const { blocks, bavail, bsize } = fs.statfsSync(directory ?? SHARED_MEMORY);
   const totalBytes = blocks * bsize;
@@ -29,8 +41,36 @@ export function roomIn(directory: string | null): {
     totalBytes: totalBytes || Infinity,
     mostBytes: totalBytes - 2 * reserve || Infinity,
     reserveBytes: reserve,
-    isShort: bavail * bsize < reserve,
+    freeBytes: bavail * bsize,
   };
+}
+
+/** The most that a pool with these settings takes. */
+export function poolLimit({ bytes, directory }: Wanted): number {
+  const { totalBytes, mostBytes } = roomIn(directory);
+  if (bytes !== null) return Math.min(bytes, mostBytes);
+  const memory = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+  return Math.floor(Math.min(AUTOMATIC_BYTES_MAX, memory * MEMORY_SHARE, totalBytes * FILE_SYSTEM_SHARE));
+}
+
+/** Why this host gets no pool in /dev/shm although these settings ask for one; null if it gets one. */
+export function whyNoPool({ bytes, directory }: Wanted): string | null {
+  if (bytes === 0 || directory !== null) return null;
+  if (!fs.existsSync(SHARED_MEMORY)) return `there is no ${SHARED_MEMORY}`;
+  if (bytes !== null || roomIn(null).totalBytes >= SHARED_BYTES_MIN) return null;
+  return `${SHARED_MEMORY} has less than ${SHARED_BYTES_MIN / 1024 ** 2} MB, which is left to PostgreSQL`;
+}
+
+/**
+ * Why a pool may not grow now; null if it may. Nobody has planned for automatic pools, and a host may have many, so
+ * together they leave more free.
+ */
+export function whyNoGrowth({ bytes, directory }: Wanted): string | null {
+  const { freeBytes, reserveBytes } = roomIn(directory);
+  const isUnplanned = bytes === null && directory === null;
+  if (freeBytes < reserveBytes * (isUnplanned ? 2 : 1))
+    return `${directory ?? SHARED_MEMORY} is short of space`;
+  return isUnplanned && freemem() < totalmem() * MEMORY_SHARE ? 'the host is short of memory' : null;
 }
 
 /** The directory of this account's pools, unless another is set. */

@@ -17,7 +17,7 @@ x-member: &member
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   ulimits: { core: 0 }
-  shm_size: 256m
+  shm_size: 512m
   # Docker keeps a container's output without a limit otherwise.
   logging: { driver: json-file, options: { max-size: 20m, max-file: "5" } }
 

@@ -95,7 +95,7 @@ spec:
         - name: tls
           secret: { secretName: openaurora-tls, optional: true, defaultMode: 0440 }
         - name: shm
-          emptyDir: { medium: Memory, sizeLimit: 256Mi }
+          emptyDir: { medium: Memory, sizeLimit: 512Mi }
   # Never give one pod a volume from a snapshot: it would forget commits. An empty one is safe.
   volumeClaimTemplates:
     - metadata:

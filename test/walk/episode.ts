@@ -18,7 +18,7 @@ export interface EpisodeOptions {
   readonly seed: number;
   readonly program?: string | undefined;
   readonly isSpread?: boolean;
-  /** The file of AURORA_POOL_CHECK. With it, the episodes of odd seeds use the pool. */
+  /** The file of AURORA_POOL_CHECK. It applies to the episodes that use the pool. */
   readonly poolCheck?: string;
   /** Takes these steps, instead of drawing them. */
   readonly route?: readonly StepName[] | undefined;
@@ -41,7 +41,7 @@ export function themeOf(seed: number): keyof typeof THEMES {
 }
 
 /** The caller's AURORA_POOL_SIZE applies to all episodes. */
-export const usesPool = (seed: number): boolean => seed % 2 === 1 || 'AURORA_POOL_SIZE' in process.env;
+export const usesPool = (seed: number): boolean => seed % 3 !== 0 || 'AURORA_POOL_SIZE' in process.env;
 
 function drawSetting(
   random: Random,
@@ -57,17 +57,17 @@ function drawSetting(
     logFileBytes: 1 << 20,
     logCacheBytes: 1 << 20,
   };
-  const hasPool = poolCheck !== undefined && usesPool(seed);
+  const hasPool = usesPool(seed);
   return {
     program,
-    poolCheck: hasPool ? poolCheck : null,
+    poolCheck: hasPool ? (poolCheck ?? null) : null,
     isSpread,
     shape: isSpread ? ['--storage-nodes', '4', '--copies', '3'] : ['--storage-nodes', nodes],
     historyWindowS: isTight ? 60 : 7200,
     mishapRate: random.pick([0.15, 0.35, 0.5]),
     env: {
-      // The small one evicts all the time.
-      ...(hasPool && { AURORA_POOL_SIZE: seed % 4 === 1 ? '256MB' : '2MB' }),
+      // No pool, the default, and a small one that evicts all the time.
+      ...(seed % 3 !== 1 && { AURORA_POOL_SIZE: hasPool ? '2MB' : '0' }),
       // Commands get none of the caller's other variables.
       ...(Object.fromEntries(
         Object.entries(process.env).filter(([name]) => name.startsWith('AURORA_POOL_')),

@@ -69,7 +69,7 @@ function report(finding: unknown): void {
 }
 
 for (; seed < first + episodes && Date.now() < deadline && (flags.continue || findings.size === 0); seed++) {
-  say(`seed ${seed} (${themeOf(seed)}${usesPool(seed) ? ', with the pool' : ''})`);
+  say(`seed ${seed} (${themeOf(seed)}${usesPool(seed) ? '' : ', without the pool'})`);
   episode = new Episode({
     seed,
     deadline,

@@ -30,7 +30,7 @@ export interface Setting {
   /** The share of commands that a mishap strikes. */
   readonly mishapRate: number;
   readonly env: Record<string, string>;
-  /** The file of AURORA_POOL_CHECK; null: the pool is off. */
+  /** The file of AURORA_POOL_CHECK; null: the pool is off, or not checked. */
   readonly poolCheck: string | null;
   /** Takes the findings after which the episode can continue. Without it, they end the episode like any other. */
   readonly onFinding?: ((finding: unknown) => void) | undefined;

@@ -37,14 +37,23 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
 /** The size is that of the fullest pool, since each host has its own. */
 export function poolLines({ storage, computes }: Pick<ClusterReport, 'storage' | 'computes'>): string[] {
   const [pool] = storage.flatMap((node) => node.pool ?? []).sort((a, b) => b.usedBytes - a.usedBytes);
-  if (!pool) return remoteMemoryLines(storage);
+  const notes = [...poolProblemLines(storage), ...remoteMemoryLines(storage)];
+  if (!pool) return notes;
   const sum = (key: 'poolHits' | 'poolMisses'): number =>
     computes.reduce((total, { pages }) => total + (pages?.[key] ?? 0), 0);
   const size = `${shortBytes(pool.usedBytes)} of ${shortBytes(pool.limitBytes)}`;
-  return [
-    `page pool: ${size}; ${sum('poolHits')} hits, ${sum('poolMisses')} misses`,
-    ...remoteMemoryLines(storage),
-  ];
+  return [`page pool: ${size}; ${sum('poolHits')} hits, ${sum('poolMisses')} misses`, ...notes];
+}
+
+/** The nodes of a host have the same problem, and share its lines. */
+function poolProblemLines(storage: ClusterReport['storage']): string[] {
+  const nodes = new Map<string, string[]>();
+  for (const { id, pool, poolProblem } of storage) {
+    if (poolProblem === undefined) continue;
+    const text = `${pool ? 'does not grow' : 'is not in use'}:\n  ${printable(poolProblem)}`;
+    nodes.set(text, [...(nodes.get(text) ?? []), id]);
+  }
+  return [...nodes].flatMap(([text, ids]) => `page pool of storage ${ids.join(', ')} ${text}`.split('\n'));
 }
 
 function remoteMemoryLines(storage: ClusterReport['storage']): string[] {

@@ -116,6 +116,8 @@ export interface StorageNodeReport {
   redoVerify: { compared: number; mismatched: number } | null;
   /** The page pool, which the nodes of a host share. Absent if the node has none, or does not answer. */
   pool?: { usedBytes: number; limitBytes: number };
+  /** Why the node has no pool although it is not turned off, or why the pool does not grow. Reads are only slower. */
+  poolProblem?: string;
   /** Whether other hosts can read the pool as remote memory. Absent if the node is not set to serve it. */
   servesPool?: boolean;
 }
@@ -418,7 +420,7 @@ function nodeReport(
       findings: status.scrub.findings.map(findingReport),
     },
     redoVerify: redoVerified(status.metrics),
-    ...poolOf(status.metrics),
+    ...poolOf(status),
   });
   return report;
 }
@@ -429,10 +431,14 @@ function rebuilding({ rebuild }: NodeStatus): StorageNodeReport['rebuild'] {
   return { state, peer, lsn: formatLsn(lsn), pagesDone, pagesTotal, copiedBytes, lastError };
 }
 
-function poolOf(metrics: NodeStatus['metrics']): Pick<StorageNodeReport, 'pool' | 'servesPool'> {
+function poolOf({
+  metrics,
+  poolProblem,
+}: NodeStatus): Pick<StorageNodeReport, 'pool' | 'poolProblem' | 'servesPool'> {
   const { poolBytes = 0, poolLimitBytes, poolOffered, poolServed } = metrics;
   return {
     ...(poolLimitBytes ? { pool: { usedBytes: poolBytes, limitBytes: poolLimitBytes } } : {}),
+    ...(poolProblem ? { poolProblem } : {}),
     ...(poolOffered ? { servesPool: poolServed === 1 } : {}),
   };
 }

@@ -22,7 +22,7 @@ import { parseDataPath } from './page-path.js';
 import type { RemotePools } from './remote-pools.js';
 import { LatelyAsked } from '../../engine/policies/lately-asked.js';
 
-/** A reader waits this long for names. They are still used if they come later. */
+/** A reader waits this long for names, if they are likely to spare it a request. They are still used if they come later. */
 const WAIT_MS = 500;
 /** A node whose pool is out of reach, or that has failed to answer, is not asked for so long. */
 const NO_POOL_MS = 60_000;
@@ -33,6 +33,10 @@ const GAP_NAMED = 64;
 const GAP_MAX = 256;
 /** A scan is quicker with read-ahead unless the pool has this share of a region. */
 const DENSE_SHARE = 0.75;
+/** With this share in the pool, the next region's names are worth waiting for. */
+const WARM_SHARE = 0.25;
+/** After an answer that is of no use, no other region is asked for until so many blocks have been missed. */
+const QUIET_BLOCKS = 128;
 const PASSED_BLOCKS = 2 ** 20;
 
 /** A storage node that names pages. */
@@ -86,9 +90,12 @@ export class PoolNames {
   /** The pool on this host that the library can open. */
   private localId: Buffer | null = null;
   private hasPool = false;
+  private isInUse = false;
   private hasWarned = false;
-  /** The last question has turned a miss into a hit, so the next region's first miss is worth one. */
+  /** The pool had much of the last region, so the next region's first miss is worth a question, and the wait. */
   private isWarm = false;
+  /** Blocks to be missed before the next question. */
+  private quiet = 0;
 
   /** Call it before PostgreSQL starts. Throws the file system's errors. */
   constructor(private readonly options: PoolNamesOptions) {
@@ -123,19 +130,23 @@ export class PoolNames {
       this.regionCount++;
     }
     if (isScan && region.isSparse) this.removeSparse(file, named);
-    if (region.asking || --region.left > 0) return region.asking;
+    if (region.asking) return this.isWarm ? region.asking : null;
+    if (--region.left > 0 || this.quiet > 0) return null;
     region.left = region.gap = Math.min(region.gap * GAP_MIN, GAP_MAX);
     const asked = region;
     const answer = this.ask(file, contents.rel, contents.firstBlock, first, isScan).catch((err: unknown) => {
       this.options.log.debug({ err: errorMessage(err) }, 'could not get the names of pages');
       return false;
     });
-    return (region.asking = within(answer, WAIT_MS).finally(() => (asked.asking = null)));
+    region.asking = within(answer, WAIT_MS).finally(() => (asked.asking = null));
+    return this.isWarm ? region.asking : null;
   }
 
   /** Counts blocks that the agent has served. */
   served(file: string, count: number): void {
-    if (this.hasPool && this.files.has(file)) this.misses += count;
+    if (!this.hasPool || !this.files.has(file)) return;
+    this.misses += count;
+    this.quiet -= count;
   }
 
   /**
@@ -217,6 +228,7 @@ export class PoolNames {
   /** Each region's next miss asks for names, and may ask this node. */
   private askSoon(nodeId: string): void {
     this.pausedUntilMs.delete(nodeId);
+    this.quiet = 0;
     for (const { regions } of this.files.values())
       for (const region of regions.values()) region.left = region.gap = 1;
   }
@@ -283,10 +295,13 @@ export class PoolNames {
     const isSparse = answer.pooled < answer.blocks * DENSE_SHARE;
     const isShared = answer.inherited > answer.blocks / 2;
     named.isShared = isShared && source === 0;
-    if (!this.hasPool) this.names.set('isInUse');
+    const isUseless = answer.pooled === 0 && answer.inherited === 0 && source === 0;
+    if (!this.isInUse && !isUseless) this.names.set('isInUse');
+    this.isInUse ||= !isUseless;
     this.hasPool = true;
-    this.isWarm = answer.isPooled && !(isScan && isSparse);
-    if (isScan && isSparse) return false;
+    this.quiet = isUseless ? Math.min(QUIET_BLOCKS, answer.blocks) : 0;
+    this.isWarm = answer.pooled > 0 && (isScan ? !isSparse : answer.pooled >= answer.blocks * WARM_SHARE);
+    if (isUseless || (isScan && isSparse)) return false;
     // The volume's own pages also go to the disk, which a warm start keeps.
     const keeps = !named.isShared && this.options.keeps(file, number * REGION_BLOCKS, answer.blocks);
     if (!this.names.add({ ...miss, region: number, source, keepsHits: keeps, answer })) return false;

@@ -1,9 +1,13 @@
-/** A store's reads for computes: pages of main forks come from the pool if they are there, and else go into it. */
+/**
+ * A store's reads for computes: pages of main forks come from the pool if they are there. Those that are inherited,
+ * or read for the second time, go into it.
+ */
 import { isDbError } from '../errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { hasDeadEntries, unmarkDeadEntries } from '../page/dead-entries.js';
 import { pdUpper } from '../page/header.js';
+import { LatelyAsked } from '../policies/lately-asked.js';
 import { GLOBAL_TABLESPACE } from '../wal/relation-path.js';
 import { ForkNumber, type RelFileLocator } from '../wal/types.js';
 import type { PageStore } from './store.js';
@@ -13,6 +17,8 @@ import type { PageNames } from './versions/page-names.js';
 
 /** A longer read is taken for part of a scan. */
 const SCAN_PAGES = 8;
+/** A turn of the event loop builds about so many pages. The others would be named and looked up again in the next. */
+const TURN_PAGES = 32;
 const REFRESHED_PER_STEP = 8;
 /** A reader waits meanwhile. */
 const REFRESH_MS = 100;
@@ -23,6 +29,15 @@ const SHARED_MS = 3_600_000;
 const FIRST_USER_RELATION = 16384;
 /** Holds one page at a time, never across steps. */
 const scratch = Buffer.alloc(BLCKSZ);
+
+interface Read {
+  readonly rel: RelFileLocator;
+  readonly first: number;
+  readonly count: number;
+  readonly at: Lsn;
+  /** Whether the volume's own pages go into the pool, as inherited ones do. */
+  readonly takesOwn: boolean;
+}
 
 interface Survey {
   readonly file: PoolFile;
@@ -58,6 +73,7 @@ export function isPoolable(rel: RelFileLocator, fork: number): boolean {
 
 export class PooledPages {
   private readonly pool: Pool;
+  private asked: LatelyAsked | null = null;
 
   constructor(
     private readonly store: PageStore,
@@ -80,22 +96,36 @@ export class PooledPages {
     store.partsAsOf(at, null);
     const file = isPoolable(rel, fork) ? pool.file() : null;
     if (file === null) return store.readPages(rel, fork, first, wanted, at, out, isTimeUp);
+    const key = `${rel.dbOid}/${rel.relNumber}`;
+    const asked = pool.takesAll ? null : (this.asked ??= new LatelyAsked(file.pages));
+    const takesOwn = asked?.observe(key, first, 1) ?? true;
+    // Most pages are read once, and stay on the compute's disk. The pool adds nothing to their cost.
+    const done =
+      takesOwn || store.sharedFrom !== null
+        ? this.readRuns(file, { rel, first, count: wanted, at, takesOwn }, out, isTimeUp)
+        : store.readPages(rel, fork, first, wanted, at, out, isTimeUp);
+    asked?.observe(key, first + 1, done - 1);
+    return done;
+  }
+
+  private readRuns(
+    file: PoolFile,
+    read: Read,
+    out: Buffer,
+    isTimeUp: ((wastesRows: boolean) => boolean) | null,
+  ): number {
     let done = 0;
-    for (let asked = 0; done === asked && done < wanted;) {
-      asked = Math.min(wanted, done + POOL_RUN);
-      done += this.readRun(
-        file,
-        { rel, first: first + done, count: asked - done, at },
-        out.subarray(done * BLCKSZ),
-        isTimeUp,
-      );
+    for (let end = 0; done === end && done < read.count && !(done > 0 && isTimeUp?.(false));) {
+      end = Math.min(read.count, done + (isTimeUp ? TURN_PAGES : POOL_RUN));
+      const run = { ...read, first: read.first + done, count: end - done };
+      done += this.readRun(file, run, out.subarray(done * BLCKSZ), isTimeUp);
     }
     return done;
   }
 
   private readRun(
     file: PoolFile,
-    { rel, first, count, at }: { rel: RelFileLocator; first: number; count: number; at: Lsn },
+    { rel, first, count, at, takesOwn }: Read,
     out: Buffer,
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
   ): number {
@@ -112,13 +142,18 @@ export class PooledPages {
     const built: PageToPool[] = [];
     for (let index = 0; index < done; index++) {
       const page = out.subarray(index * BLCKSZ, (index + 1) * BLCKSZ);
-      if (!hits[index]) built.push(toPool(index, page, versions[index]!, run.names[index]!));
-      else if (claimed && claimed.compare(page, 0, BLCKSZ, index * BLCKSZ, (index + 1) * BLCKSZ) !== 0)
+      const name = run.names[index]!;
+      if (hits[index]) counters.pageCacheHits++;
+      else if (takesOwn || name.depth > 0) built.push(toPool(index, page, versions[index]!, name));
+      if (
+        hits[index] &&
+        claimed &&
+        claimed.compare(page, 0, BLCKSZ, index * BLCKSZ, (index + 1) * BLCKSZ) !== 0
+      )
         pool.checked.differs(
           `the pool has a wrong block ${first + index} of ${rel.dbOid}/${rel.relNumber} at ${formatLsn(at)}`,
         );
     }
-    counters.pageCacheHits += done - built.length;
     // A scan of a large relation would push out everything else, and its own beginning too.
     const evicts = count <= SCAN_PAGES || forks.current(rel, fork).nblocks <= file.pages / 2;
     if (built.length > 0 && pool.hasRoom) this.attempt(() => pool.added(file.write(run, built, evicts)));

@@ -4,7 +4,6 @@
  */
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import fs from 'node:fs';
-import { totalmem } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
@@ -20,12 +19,15 @@ import {
   makePoolDirectory,
   openIfExists,
   OWNER_AT,
+  poolLimit,
   poolsIn,
   poolsOf,
   readAt,
   roomIn,
-  SHARED_MEMORY,
+  whyNoGrowth,
+  whyNoPool,
 } from '../pool-files.js';
+import { removeAtDeath } from './pool-remover.js';
 
 /** In the node's directory, from a clean stop to the next start. */
 const TOKEN_FILE = 'pool-token';
@@ -36,20 +38,23 @@ const TOKENS = { at: 1024, count: 96, bytes: 32 } as const;
 /** How long a node may still use a file that has been removed. Its pages are right, but nobody finds them. */
 const CHECK_MS = 1000;
 const COMPLAIN_MS = 600_000;
-const DEFAULT_BYTES_MAX = 4 * 1024 ** 3;
-const MEMORY_SHARE = 1 / 8;
-const FILE_SYSTEM_SHARE = 1 / 4;
+/** A cluster whose computes have all been asleep or stopped for so long gives the memory back. */
+const UNUSED_MS = 600_000;
 /** A scan could fill a small file system within CHECK_MS, so the free space is also checked after so many pages. */
 const CHECK_PAGES = 128;
 
-type PoolConfig = Pick<StorageConfig, 'pool' | 'dir' | 'nodeId' | 'volumeId'>;
+type PoolConfig = Pick<StorageConfig, 'pool' | 'dir' | 'nodeId' | 'volumeId'> &
+  Partial<Pick<StorageConfig, 'fabric'>>;
 
 export class HostPool implements Pool {
   /** Only members of the cluster can work the name out, and other accounts cannot list the directory. */
   readonly path: string;
   readonly isKept: boolean;
+  readonly takesAll: boolean;
   readonly checked = PoolCheck.fromEnvironment();
   hasRoom = true;
+  /** Why there is no pool although one is wanted, or why it does not grow. */
+  problem: string | null = null;
   /** Called when this node has begun to use another file, or none. */
   onReplaced: (() => void) | null = null;
   private readonly directory: string;
@@ -63,6 +68,8 @@ export class HostPool implements Pool {
   private uncheckedPages = 0;
   private complainAtMs = 0;
   private isOn = false;
+  private usedAtMs = performance.now();
+  private stopRemover: (() => Promise<void>) | null = null;
 
   constructor(
     private readonly config: PoolConfig,
@@ -71,6 +78,7 @@ export class HostPool implements Pool {
   ) {
     const { directory } = config.pool;
     this.isKept = directory !== null;
+    this.takesAll = this.isKept || Boolean(config.fabric?.provider);
     this.directory = directory ?? defaultPoolDirectory();
     fs.mkdirSync(config.dir, { recursive: true, mode: 0o700 });
     this.owner = fs.realpathSync(path.dirname(config.dir));
@@ -109,8 +117,10 @@ export class HostPool implements Pool {
     this.attempt(() => this.removeFormerPools());
     this.attempt(() => {
       const token = this.takeToken();
-      if (bytes === 0 || !(this.isKept || fs.existsSync(SHARED_MEMORY))) return;
+      this.problem = whyNoPool(this.config.pool);
+      if (bytes === 0 || this.problem !== null) return;
       makePoolDirectory(this.directory);
+      fs.accessSync(this.directory, fs.constants.W_OK);
       if (!this.continues(token)) this.remove(this.path);
       this.isOn = true;
       this.removeOrphans();
@@ -125,7 +135,14 @@ export class HostPool implements Pool {
     if (file) await this.leaveToken(file).catch((err: unknown) => this.failed(err));
     else if (isOn && !this.isKept) this.attempt(() => this.remove(this.path));
     this.use(null);
-    await Promise.all(this.releasing);
+    await Promise.all([...this.releasing, this.stopRemover?.()]);
+  }
+
+  /** Call it regularly. `isUsed`: a compute or a command is connected to the node. */
+  noteUse(isUsed: boolean, nowMs = performance.now()): void {
+    if (!isUsed && nowMs - this.usedAtMs < UNUSED_MS) return;
+    this.usedAtMs = nowMs;
+    if (!isUsed && !this.takesAll) this.discard();
   }
 
   /** `creates`: whether a missing file is made. */
@@ -165,10 +182,12 @@ export class HostPool implements Pool {
 
   failed(err: unknown): void {
     this.hasRoom = false;
+    // The file's name is secret.
+    this.problem = errorMessage(err).replaceAll(this.path, 'the pool');
     if (performance.now() < this.complainAtMs) return;
     this.complainAtMs = performance.now() + COMPLAIN_MS;
     this.logger.warn(
-      { err: errorMessage(err).replaceAll(this.path, 'the pool') },
+      { err: this.problem },
       `the page pool in ${this.directory} cannot be used fully, so more pages are built`,
     );
   }
@@ -183,11 +202,7 @@ export class HostPool implements Pool {
   }
 
   private limit(): number {
-    const { bytes, directory } = this.config.pool;
-    const { totalBytes, mostBytes } = roomIn(directory);
-    if (bytes !== null) return Math.min(bytes, mostBytes);
-    const memory = Math.min(totalmem(), process.constrainedMemory() || Infinity);
-    return Math.floor(Math.min(DEFAULT_BYTES_MAX, memory * MEMORY_SHARE, totalBytes * FILE_SYSTEM_SHARE));
+    return poolLimit(this.config.pool);
   }
 
   private check(creates: boolean): void {
@@ -199,13 +214,21 @@ export class HostPool implements Pool {
     }
     if (!this.current) return;
     this.uncheckedPages = 0;
-    this.hasRoom = !roomIn(this.config.pool.directory).isShort;
+    this.problem = whyNoGrowth(this.config.pool);
+    this.hasRoom = this.problem === null;
   }
 
   private open(creates: boolean): PoolFile | null {
     makePoolDirectory(this.directory);
     const found = this.openExisting();
     if (found || !creates) return found;
+    if (!this.isKept)
+      this.stopRemover ??= removeAtDeath(this.path, (err) =>
+        this.logger.warn(
+          { err: errorMessage(err) },
+          'the page pool will stay in memory if this node is killed',
+        ),
+      );
     const draft = `${this.path}.${process.pid}`;
     fs.rmSync(draft, { force: true });
     const fd = fs.openSync(draft, 'wx', 0o600);

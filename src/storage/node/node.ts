@@ -121,6 +121,7 @@ export class StorageNode implements NodeServices, ReportingNode {
         home,
         memory,
         missingVotes: this.missingVotes,
+        pool,
         pace: this.pace,
         idleMs: config.branches.idleMs,
         scrub: config.scrub,

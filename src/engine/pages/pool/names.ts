@@ -21,6 +21,8 @@ export interface Pool {
   readonly hasRoom: boolean;
   /** Whether the file can outlast this process. */
   readonly isKept: boolean;
+  /** Whether a volume's own pages are added at their first read: the pool is set up for a later start, or other hosts. */
+  readonly takesAll: boolean;
   /** If set, every hit is compared with the page that is built, and a difference is reported here. */
   readonly checked: Pick<PoolCheck, 'differs'> | null;
   /** Told how many pages were written. */

@@ -29,7 +29,7 @@ export interface MeasuredNode {
   readonly tls: TlsCredentials | null;
   readonly disk: DiskGuard;
   readonly loopDelay: LoopDelay;
-  readonly pool: Pick<HostPool, 'size'>;
+  readonly pool: Pick<HostPool, 'size' | 'problem'>;
   readonly servedPool: { readonly isConfigured: boolean; readonly isListening: boolean };
   readonly branches: Branches;
   readonly refusedConnections: number;

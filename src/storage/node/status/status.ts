@@ -56,6 +56,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     lacksVoteIn: lacksVoteIn.length > 0 ? lacksVoteIn : undefined,
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,
+    poolProblem: node.pool.problem ?? undefined,
     // The volume
     volumeId: volume.id,
     generation: identity.generation,

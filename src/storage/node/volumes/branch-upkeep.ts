@@ -15,6 +15,7 @@ import type { ScrubConfig } from '../../config.js';
 import type { BranchMemory } from '../../identity.js';
 import type { ConnectedPeer } from '../../volume/members/peers.js';
 import type { Volume } from '../../volume/volume.js';
+import type { HostPool } from '../host-pool.js';
 import type { Branch, Branches } from './branches.js';
 import type { MissingVotes } from './missing-votes.js';
 import type { Volumes } from './volumes.js';
@@ -26,6 +27,7 @@ export interface UpkeepParts {
   readonly home: Volume;
   readonly memory: BranchMemory;
   readonly missingVotes: MissingVotes;
+  readonly pool: Pick<HostPool, 'noteUse'>;
   readonly pace: Pace;
   readonly idleMs: number;
   readonly scrub: ScrubConfig;
@@ -123,6 +125,7 @@ export class BranchUpkeep {
     void this.watched('regaining the votes', () => missingVotes.regain());
     void this.watched('opening the main branch', () => volumes.openMain());
     void this.watched('closing idle branches', () => volumes.closeIdle(idleMs));
+    this.parts.pool.noteUse(volumes.areUsed);
     this.repairing ??= this.repair().finally(() => (this.repairing = null));
     this.resuming ??= this.resume().finally(() => (this.resuming = null));
     if (this.parts.scrub.enabled && this.scrubbing === null)

@@ -82,6 +82,11 @@ export class Volumes {
     return this.slots.has(volumeId);
   }
 
+  /** Whether any volume has a compute or a command connected, or work running. */
+  get areUsed(): boolean {
+    return this.openSlots.some(({ open }) => open!.volume.isNeeded);
+  }
+
   /** The volume, if it is open. */
   find(volumeId: string): Volume | null {
     return this.slots.get(volumeId)?.open?.volume ?? null;
