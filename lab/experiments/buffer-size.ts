@@ -54,6 +54,7 @@ const smallDisk: Start = (bench, settings) =>
   bench.cluster({
     storageNodes: 1,
     settings,
+    storage: { pool: { bytes: 0 } },
     compute: { cacheBytes: Math.round(dataKb(bench.plan) * 1024 * SMALL_DISK) },
   });
 const postgres: Start = (bench, settings) => bench.postgres({ settings });
@@ -63,7 +64,7 @@ export const bufferSize: Experiment = {
   question: 'How much of the data must a compute have in memory when storage is remote?',
   paper:
     'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024). They found that buffers win back most of what reads lose when the disk is at the other end of a network, and less of what writes lose.',
-  method: `pgbench with ${CLIENTS} clients, its one-row query and its TPC-B, on rows chosen at random, so that the share of the data in memory equals the share of queries that find their page there. The size is that of shared_buffers, which has ${CATALOGS_KB} kB more for the catalogs. OpenAurora has one storage node where the default is three, so that it keeps one copy, as PostgreSQL does here. Its compute keeps on its own disk the pages that it has read: all of them, or as many as fit into ${SMALL_DISK * 100} % of the data's size. PostgreSQL reads from its own disk, which here is the system's memory.`,
+  method: `pgbench with ${CLIENTS} clients, its one-row query and its TPC-B, on rows chosen at random, so that the share of the data in memory equals the share of queries that find their page there. The size is that of shared_buffers, which has ${CATALOGS_KB} kB more for the catalogs. OpenAurora has one storage node where the default is three, so that it keeps one copy, as PostgreSQL does here. The compute with the small disk has no page pool, like one on another host than the node. A compute keeps on its own disk the pages that it has read: all of them, or as many as fit into ${SMALL_DISK * 100} % of the data's size. PostgreSQL reads from its own disk, which here is the system's memory.`,
   expect:
     'A page that is neither in memory nor on the disk of the compute costs a request to a storage node, and another page must be evicted for it, so reads depend on the amount of memory. If the disk holds all pages in use they hardly do, because a miss costs the same as in PostgreSQL. With everything in memory, all setups are alike. Writes wait for the WAL, so memory matters less to them.',
   points: ({ quick }: Plan) =>
