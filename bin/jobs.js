@@ -32,8 +32,10 @@ async function run({ tests, program, command, env, args = [], needsSysbench }, g
 async function isPoolChecked(file) {
   const { assertPoolChecked } = await import('../dist/src/engine/pages/pool/check.js');
   try {
-    const { hits, droppedWrites } = assertPoolChecked(file);
-    console.log(`At least ${hits} hits of the pool and ${droppedWrites} dropped writes were right.`);
+    const { hits, droppedWrites, adoptedBlocks } = assertPoolChecked(file);
+    console.log(
+      `At least ${hits} hits, ${droppedWrites} dropped writes and ${adoptedBlocks} adopted blocks were right.`,
+    );
     return true;
   } catch (err) {
     console.error(err.message);

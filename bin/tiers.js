@@ -49,6 +49,7 @@ const LONG = [
   'e2e/two-hosts', // e2e/serve-record, cluster/document, sim/register
   'e2e/upgrade-keeps', // e2e/upgrade
   'e2e/upgrade-mishaps', // e2e/upgrade
+  'e2e/warm-crashes', // e2e/warm-start
   'engine/pages/gc-recorded', // engine/pages/gc, storage/gc
   'engine/pages/holdings-model', // engine/pages/holdings, engine/pages/share-model
   'engine/pages/replayed-log', // engine/redo/replay
@@ -112,6 +113,7 @@ export const SOAKS = {
   times: tests(THOROUGH, 'e2e/point-in-time-times.test'),
   vacuum: tests({ LOAD_MIB: '300', LOAD_MS: '150000' }, 'e2e/garbage-collection.test'),
   walk: { program: 'test/walk/soak.ts' },
+  warm: tests({ ROUNDS: '100' }, 'e2e/warm-crashes.test'),
 };
 
 const HEADLINE = { program: 'lab/benchmarks/headline/run.ts', needsSysbench: true };

@@ -12,8 +12,8 @@ import { DatabaseDirectories } from '../../src/compute/pagein/database-directori
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { Adoption } from '../../src/compute/warm/adoption.js';
 import { Changes } from '../../src/compute/warm/changes.js';
-import { findCache, keepCache, keptFileOf, sampleOf } from '../../src/compute/warm/kept-cache.js';
-import type { KeptCache } from '../../src/compute/warm/rule.js';
+import { findCache, keepCache, keptFileOf } from '../../src/compute/warm/kept-cache.js';
+import { sampleOf, type KeptCache } from '../../src/compute/warm/rule.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../src/engine/wal/types.js';
@@ -76,7 +76,7 @@ describe('a kept cache', () => {
     changes = new Changes(),
     withIndexes = true,
   ): Promise<{ adoption: Adoption; directories: DatabaseDirectories }> {
-    const found = find();
+    const found = await find();
     if (typeof found === 'string') assert.fail(`cold: ${found}`);
     const [dataDir, mapsDir] = [at('new/data'), at('new/maps')];
     const log = { warn: (fields: unknown) => void warnings.push(JSON.stringify(fields)) };
@@ -223,14 +223,14 @@ describe('a kept cache', () => {
   });
 
   it('is found once at most, and not after a crash, a reboot, a remount, a copy or a move', async () => {
-    assert.equal(find(at('nothing')), 'no-cache');
-    assert.equal(find(), 'unclean-stop');
+    assert.equal(await find(at('nothing')), 'no-cache');
+    assert.equal(await find(), 'unclean-stop');
     fs.writeFileSync(at('old/data/postmaster.pid'), '1');
     keep();
-    assert.equal(find(), 'unclean-stop');
+    assert.equal(await find(), 'unclean-stop');
     fs.rmSync(at('old/data/postmaster.pid'));
     keep();
-    assert.equal(findCache(at('pgdata'), 'other programs'), 'upgrade');
+    assert.equal(await findCache(at('pgdata'), 'other programs'), 'upgrade');
     const file = keptFileOf(at('old/data'));
     const text = fs.readFileSync(file, 'utf8');
     const kept = JSON.parse(text) as KeptCache;
@@ -241,15 +241,15 @@ describe('a kept cache', () => {
       ['null', 'upgrade'],
     ] as const) {
       fs.writeFileSync(file, content);
-      assert.equal(find(), reason);
+      assert.equal(await find(), reason);
     }
     keep();
     fs.renameSync(at('old'), at('moved'));
-    assert.equal(find(at('moved/data')), 'moved');
+    assert.equal(await find(at('moved/data')), 'moved');
     execFileSync('cp', ['-a', at('moved'), at('old')]);
-    assert.equal(find(), 'moved');
+    assert.equal(await find(), 'moved');
     keep();
     await start([]);
-    assert.equal(find(), 'unclean-stop');
+    assert.equal(await find(), 'unclean-stop');
   });
 });

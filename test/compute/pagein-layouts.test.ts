@@ -17,7 +17,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   catalog/pg_tablespace catalog/storage commands/tablespace executor/instrument libpq/auth libpq/crypt libpq/pqcomm
   miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/lmgr storage/pmsignal
-  storage/proc
+  storage/proc storage/buf_internals storage/ipc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
   access/nbtxlog utils/rel`.split(/\s+/);
@@ -67,6 +67,13 @@ const CONSTANTS: Record<string, string> = {
   PG_BACKUP_START: 'F_PG_BACKUP_START',
   DEFAULT_TABLESPACE: 'DEFAULTTABLESPACE_OID',
   GLOBAL_TABLESPACE: 'GLOBALTABLESPACE_OID',
+  MAIN_FORK: 'MAIN_FORKNUM',
+  BUFFER_PINS: 'BUF_REFCOUNT_MASK',
+  BUFFER_LOCKED: 'BM_LOCKED',
+  BUFFER_DIRTY: 'BM_DIRTY',
+  BUFFER_VALID: 'BM_VALID',
+  BUFFER_HAS_TAG: 'BM_TAG_VALID',
+  BUFFER_PERMANENT: 'BM_PERMANENT',
   ACCESS_SHARE_LOCK: 'AccessShareLock',
   EXCLUSIVE_LOCK: 'ExclusiveLock',
   INVALID_DATABASE: 'DATCONNLIMIT_INVALID_DB',
@@ -134,8 +141,14 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct naming', 'DeclareCursorStmt', 'tag:type name:portalname'],
   ['struct wal_usage', 'WalUsage', 'records:wal_records images:wal_fpi bytes:wal_bytes'],
   ['struct slot', 'ReplicationSlot', 'name:data.name database:data.database'],
-  ['struct decoded_record', 'DecodedXLogRecord', 'info:header.xl_info main_data'],
-  ['struct wal_reader', 'XLogReaderState', 'record'],
+  ['struct decoded_record', 'DecodedXLogRecord', 'info:header.xl_info manager:header.xl_rmid main_data'],
+  ['struct wal_reader', 'XLogReaderState', 'end:EndRecPtr record'],
+  [
+    'struct buffer_tag',
+    'BufferTag',
+    'tablespace:spcOid database:dbOid relation:relNumber fork:forkNum block:blockNum',
+  ],
+  ['struct buffer_descriptor', 'BufferDesc', 'tag id:buf_id state'],
   ['struct resource_manager', 'RmgrData', 'name:rm_name redo:rm_redo'],
   ['struct sender', 'WalSnd', 'pid state'],
   ['struct setting', 'struct config_int', 'variable boot.integer:boot_val'],
@@ -217,9 +230,10 @@ function layoutChecks(): string[] {
       return [size, `offsetof(${prefixed(struct)}, ${ours}) == offsetof(${type}, ${theirs})`];
     }),
   );
-  // The library steps through arrays of the first three, and writes the last to the WAL.
+  // The library steps through arrays of the first four, and writes the last to the WAL.
   const sizes = [
     'sizeof(struct our_resource_manager) == sizeof(RmgrData)',
+    'sizeof(struct our_buffer_descriptor) == sizeof(BufferDescPadded)',
     'sizeof(struct our_builtin) == sizeof(FmgrBuiltin)',
     'sizeof(struct our_option *) == sizeof(ListCell)',
     'sizeof(struct our_message) == SizeOfLogicalMessage',

@@ -1,9 +1,10 @@
 /** The rule for adopting a kept cache, and the search of the WAL for the blocks that it must not supply. */
 import assert from 'node:assert/strict';
-import { RECORD_BYTES_MAX, type Changes } from '../../src/compute/warm/changes.js';
-import { compareWithVolume, sampleOf, type StartingVolume } from '../../src/compute/warm/kept-cache.js';
+import { addChangesIn, Changes } from '../../src/compute/warm/changes.js';
+import { compareWithVolume, type StartingVolume } from '../../src/compute/warm/kept-cache.js';
 import {
   doubtAboutFiles,
+  sampleOf,
   SPAN_BYTES_MAX,
   type ColdReason,
   type KeptCache,
@@ -11,6 +12,7 @@ import {
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import type { EpochHistory } from '../../src/engine/quorum/types.js';
+import { crc32c } from '../../src/engine/wal/crc32c.js';
 import { ForkNumber, Rmgr } from '../../src/engine/wal/types.js';
 import { encodeRecord, placeRecord, type RecordToWrite } from '../../src/engine/wal/writer.js';
 
@@ -40,7 +42,6 @@ const storage = (info: number, ...words: number[]): NewRecord => ({
 
 class Wal {
   end = FIRST;
-  bytesRead = 0;
   history: EpochHistory = [IMPORT, EPOCH];
   private last = lsn(0);
   private readonly parts: Buffer[] = [];
@@ -75,8 +76,7 @@ class Wal {
     });
   }
 
-  private slice(begin: Lsn, end: Lsn): Buffer {
-    this.bytesRead += end - begin;
+  slice(begin: Lsn, end: Lsn): Buffer {
     return Buffer.concat(this.parts).subarray(begin - FIRST, end - FIRST);
   }
 }
@@ -159,26 +159,44 @@ describe('the rule for adopting a cache', () => {
     assert.deepEqual(blocksOf(await wal.compare(wal.kept(), asReplica), '100'), [3, 4]);
   });
 
-  it('reads little of a busy span before it gives up', async () => {
+  it('lists all blocks of a busy span', async () => {
     const kept = wal.kept();
-    wal.add(...Array<NewRecord>(RECORD_BYTES_MAX / 4096).fill(plain(Rmgr.Heap, 4096)));
-    assert.equal(await wal.compare(kept), 'changed');
-    assert.ok(wal.bytesRead < RECORD_BYTES_MAX / 4, `${wal.bytesRead} bytes were read`);
+    const blocks = Array.from({ length: 800 }, (_, blkno) => blkno);
+    wal.add(...blocks.map((blkno) => ({ ...change(100, blkno), mainData: Buffer.alloc(4096) })));
+    assert.deepEqual(blocksOf(await wal.compare(kept), '100'), blocks);
   });
 
-  it('gives up at changes that it cannot list, and at too many, but not at large messages', async () => {
-    for (const record of [
-      plain(Rmgr.Database),
-      plain(Rmgr.Tablespace),
-      plain(Rmgr.Storage, 16, 0x30),
-      plain(Rmgr.Heap, RECORD_BYTES_MAX),
-    ]) {
+  it('gives up if DROP DATABASE may have discarded buffers, and its WAL may be lost', async () => {
+    const begin = wal.end;
+    const blocks = [{ id: 0, spcOid: 1664, dbOid: 0, relNumber: 1262, fork: 0, blkno: 0 }];
+    const end = wal.add({ ...plain(Rmgr.Heap, 8, 0x70), blocks });
+    for (const mayBeLost of [false, true]) {
+      const read = (from: Lsn, to: Lsn): Promise<Buffer> => Promise.resolve(wal.slice(from, to));
+      const isListed = await addChangesIn(
+        new Changes(),
+        { begin, end, mayBeLost },
+        { segmentSize: SEGMENT },
+        read,
+      );
+      assert.equal(isListed, !mayBeLost);
+    }
+  });
+
+  it("counts every block as changed that has a marked place in the library's table", () => {
+    const changes = new Changes();
+    changes.addPlace((crc32c(Buffer.from('base/5/100.1')) + 7) % 65536);
+    assert.deepEqual(blocksOf(changes, '100.1'), [7, 65536 + 7]);
+    assert.deepEqual(changes.of('base/5/100.1', 7), []);
+  });
+
+  it('gives up at changes that it cannot list, and at too much WAL, but not at large messages', async () => {
+    for (const record of [plain(Rmgr.Database), plain(Rmgr.Tablespace), plain(Rmgr.Storage, 16, 0x30)]) {
       const kept = wal.kept();
       wal.add(record);
       assert.equal(await wal.compare(kept), 'changed');
     }
     const kept = wal.kept();
-    wal.add(plain(Rmgr.LogicalMessage, RECORD_BYTES_MAX));
+    wal.add(plain(Rmgr.LogicalMessage, 3 * 1024 * 1024));
     assert.deepEqual(blocksOf(await wal.compare(kept), '100'), []);
     assert.equal(await wal.compare(kept, { lsn: lsn(kept.endLsn + SPAN_BYTES_MAX + 8) }), 'changed');
   });

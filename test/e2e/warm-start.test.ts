@@ -3,15 +3,17 @@
  * pages, and the answers with those from before.
  */
 import { strict as assert } from 'node:assert';
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import type { CacheStatus } from '../../src/compute/control/status.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
+import { childrenOf } from '../../src/compute/postgres/children.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
@@ -56,9 +58,10 @@ describe('a warm start', function () {
     await cluster?.destroy();
   });
 
-  async function ask(name: string, sql: string): Promise<Record<string, unknown>> {
+  async function ask(name: string, ...statements: string[]): Promise<Record<string, unknown>> {
     const client = await computes.client(name);
-    const result = await client.query(sql).finally(() => client.end());
+    for (const sql of statements.slice(0, -1)) await client.query(sql);
+    const result = await client.query(statements.at(-1)!).finally(() => client.end());
     return ([result].flat().at(-1)!.rows[0] ?? {}) as Record<string, unknown>;
   }
   async function write(name: string, sql: string): Promise<void> {
@@ -169,9 +172,36 @@ describe('a warm start', function () {
     await cluster.amcheck();
   });
 
-  it('does not follow an immediate stop: the hot blocks are fetched in the background instead', async () => {
-    await write('primary', 'update big set n = n + 1 where id = 5');
+  it('follows an immediate stop, with the pages that were only in buffers', async () => {
+    await write('primary', 'update big set n = n + 1');
     await stop('primary', 'immediate');
+    await start('primary');
+    await checkWarm('primary');
+  });
+
+  it('follows a fault without those pages, but not a second fault', async () => {
+    for (const reason of [null, 'unclean-stop']) {
+      await write('primary', 'update big set n = n + 1 where id <= 800');
+      const { postgresPid } = await computes.report('primary');
+      const writer = "select pid from pg_stat_activity where backend_type = 'background writer'";
+      process.kill((await ask('primary', writer))['pid'] as number, 'SIGSEGV');
+      await eventually('it runs again', async () => {
+        const now = await computes.report('primary');
+        return now.state === 'running' && now.postgresPid !== postgresPid;
+      });
+      const fetched = await check('primary');
+      assert.equal((await cacheOf('primary')).coldReason, reason);
+      if (reason === null) assert.ok(fetched >= 100, `${fetched} blocks were fetched`);
+    }
+  });
+
+  it('does not follow the death of all processes at once: the hot blocks are fetched in the background instead', async () => {
+    await write('primary', 'update big set n = n + 1 where id = 5');
+    const { pid, postgresPid } = await computes.report('primary');
+    for (const parent of [pid!, postgresPid!]) process.kill(parent, 'SIGSTOP');
+    const all = [...(await childrenOf(postgresPid!)), postgresPid!, pid!];
+    for (const one of all) process.kill(one, 'SIGKILL');
+    for (const one of all) assert.ok(await gone(one, PATIENCE_MS));
     await start('primary');
     const cache = await eventually('the cache is prewarmed', async () => {
       const now = await cacheOf('primary');
@@ -223,30 +253,39 @@ describe('a warm start', function () {
     await check('primary');
   });
 
-  thorough('leaves out what another primary wrote meanwhile, and is cold if that was much', async () => {
-    for (const [sql, reason] of [
-      ['update big set n = n + 1 where id % 400 = 3; delete from big where id > 2900; truncate small', null],
-      ["update big set n = n + 1, filler = md5(n::text); update big set filler = 'x'", 'changed'],
-    ] as const) {
-      await start('r1');
-      await stop('primary');
-      await switchTo('r1', true);
-      await write('r1', sql);
-      await ask('r1', 'vacuum big');
-      await ask('r1', 'checkpoint');
-      await start('primary');
-      await check('primary');
-      assert.equal((await cacheOf('primary')).coldReason, reason);
-      await compareWithStorage('primary');
-      await switchTo('primary');
-      await check('primary');
-      await cluster.amcheck();
-      await computes.is('r1', 'replica');
-      await stop('r1');
-    }
-  });
+  thorough(
+    'leaves out what another primary wrote meanwhile, and is cold if that cannot be listed',
+    async () => {
+      for (const [sql, reason] of [
+        [
+          'update big set n = n + 1 where id % 400 = 3; delete from big where id > 2900; truncate small',
+          null,
+        ],
+        ["update big set n = n + 1, filler = md5(n::text); update big set filler = 'x'", null],
+        ['update big set n = n + 1 where id = 1', 'changed'],
+      ] as const) {
+        await start('r1');
+        await stop('primary');
+        await switchTo('r1', true);
+        await write('r1', sql);
+        if (reason === 'changed')
+          await ask('r1', 'set allow_in_place_tablespaces = on', "create tablespace more location ''");
+        await ask('r1', 'vacuum big');
+        await ask('r1', 'checkpoint');
+        await start('primary');
+        await check('primary');
+        assert.equal((await cacheOf('primary')).coldReason, reason);
+        await compareWithStorage('primary');
+        await switchTo('primary');
+        await check('primary');
+        await cluster.amcheck();
+        await computes.is('r1', 'replica');
+        await stop('r1');
+      }
+    },
+  );
 
-  thorough('is refused after a shutdown whose WAL reached no quorum', async () => {
+  thorough('leaves out the changes of a shutdown whose WAL reached no quorum', async () => {
     const client = await cluster.client();
     await client.query('set synchronous_commit = off');
     await write('primary', 'insert into small default values');
@@ -255,10 +294,10 @@ describe('a warm start', function () {
     await cluster.killStorage('1');
     await client.query(remove, [0]);
     await stop('primary');
-    assert.equal(existsSync(`${cluster.computeDir}/pgdata/../kept-cache.json`), false);
     await cluster.startStorage('1');
     await start('primary');
-    assert.equal((await cacheOf('primary')).coldReason, 'unclean-stop');
+    assert.equal((await cacheOf('primary')).start, 'warm');
     await check('primary');
+    await compareWithStorage('primary');
   });
 });

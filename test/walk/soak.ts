@@ -97,7 +97,9 @@ say(
 );
 // Another release may have no counts.
 if (!isInterrupted && !flags.program && findings.size === 0 && (usesPool(first) || seed > first + 1)) {
-  const { hits, droppedWrites } = assertPoolChecked(poolCheck);
-  say(`at least ${hits} hits of the pool and ${droppedWrites} dropped writes were right`);
+  const { hits, droppedWrites, adoptedBlocks } = assertPoolChecked(poolCheck);
+  say(
+    `at least ${hits} hits, ${droppedWrites} dropped writes and ${adoptedBlocks} adopted blocks were right`,
+  );
 }
 process.exitCode = findings.size > 0 ? 1 : 0;

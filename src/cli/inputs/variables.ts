@@ -179,7 +179,7 @@ const VARIABLES: readonly Variables[] = [
     names: ['AURORA_POOL_CHECK'],
     kind: 'setting',
     about:
-      'A file. Daemons that are started now compare every page from the pool, and every write that they drop, with the page that storage builds. They append differences to it, and their counts to `FILE.counts`. For tests.',
+      'A file. Daemons that are started now compare every page from the pool, every write that they drop, and every block that a warm start adopts, with the page that storage builds. They append differences to it, and their counts to `FILE.counts`. For tests.',
   },
   {
     names: ['AURORA_RESTART'],

@@ -8,7 +8,7 @@ import { shortBytes } from '../../terminal/units.js';
 const REASONS: Readonly<Record<ColdReason, string>> = {
   off: 'keepCache is off',
   'no-cache': 'there was no earlier cache',
-  'unclean-stop': 'the last run did not stop cleanly',
+  'unclean-stop': 'the last run ended too abruptly',
   reboot: 'the host has restarted',
   remount: 'the disk was mounted again',
   moved: 'its directory was moved or copied',

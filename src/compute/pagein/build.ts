@@ -83,6 +83,8 @@ export interface PageinEnvironment {
   activatorSocket?: string;
   /** The role of the daemon's sessions. */
   superuser?: string;
+  /** Whether the server's last process prepares the files for a warm start. */
+  keepCache?: boolean;
   /** Timeout of one fetch. */
   timeoutMs: number;
 }
@@ -272,6 +274,7 @@ export function pageinEnvironment(settings: PageinEnvironment): Record<string, s
     ...(settings.sweeps === undefined ? {} : { AURORA_PAGEIN_SWEEPS: settings.sweeps }),
     ...(settings.activatorSocket === undefined ? {} : { AURORA_PAGEIN_DOOR: settings.activatorSocket }),
     ...(settings.superuser === undefined ? {} : { AURORA_PAGEIN_SUPERUSER: settings.superuser }),
+    ...(settings.keepCache ? { AURORA_PAGEIN_KEEP: '1' } : {}),
     AURORA_PDEATHSIG: '1',
     AURORA_PARENT_PID: String(process.pid),
   };

@@ -272,17 +272,16 @@ export class MapFiles implements RemoteMaps {
 const REMOTE = 0;
 const PRESENT = 2;
 
-/** Marks a block as absent in an open map that no process uses yet. */
-export function markRemote(mapFd: number, block: number): void {
-  fs.writeSync(mapFd, Buffer.of(REMOTE), 0, 1, block);
-}
-
-/** Returns the first of `nblocks` blocks that an open map shows to be on the disk; null if there is none. */
-export function firstOnDisk(mapFd: number, nblocks: number): number | null {
+/** Returns the first marks of an open map that no process uses yet, with the `absent` blocks marked so. */
+export function marksWithout(mapFd: number, nblocks: number, absent: readonly number[]): Buffer {
   const marks = Buffer.alloc(nblocks, REMOTE);
   fs.readSync(mapFd, marks, 0, nblocks, 0);
-  const block = marks.findIndex((mark) => mark !== REMOTE);
-  return block < 0 ? null : block;
+  for (const block of absent) if (block < nblocks) marks[block] = REMOTE;
+  return marks;
+}
+
+export function isOnDisk(mark: number): boolean {
+  return mark !== REMOTE;
 }
 
 /**

@@ -3,7 +3,7 @@
  * postmaster's memory.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync, promises as fs, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -12,6 +12,7 @@ import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { signalTo } from '../../net/daemon/pid-file.js';
 import { retrying } from '../../net/time/waiting.js';
+import { titleOf } from './children.js';
 import { serverCommand, type PgInstall } from './install.js';
 
 const TIMEOUT_MS = 10_000;
@@ -55,6 +56,41 @@ export async function freeSharedMemory(install: PgInstall, dataDir: string): Pro
   const run = (): Promise<unknown> =>
     promisify(execFile)(file, args, { ...options, cwd: '/', timeout: TIMEOUT_MS });
   await retrying(run, (err) => errorMessage(err).includes('is still in use'), SESSIONS_MS, ASK_MS);
+}
+
+/**
+ * Waits a moment for the children of a killed postmaster, or until `isDone`. As for PostgreSQL itself, they are
+ * the processes that are attached to the System V segment which its lock file names.
+ */
+export async function whileSessionsEnd(dataDir: string, isDone: () => boolean): Promise<void> {
+  const [key, id] = (readIfThere(path.join(dataDir, 'postmaster.pid'))?.split('\n')[6] ?? '')
+    .trim()
+    .split(/\s+/);
+  const isInUse = (line: string): boolean => {
+    const fields = line.trim().split(/\s+/);
+    return fields[0] === key && fields[1] === id && fields[6] !== '0';
+  };
+  const deadline = performance.now() + SESSIONS_MS;
+  while (
+    !isDone() &&
+    performance.now() < deadline &&
+    readIfThere('/proc/sysvipc/shm')?.split('\n').some(isInUse)
+  )
+    await sleep(ASK_MS); // not our children: there is no event to wait for
+}
+
+/** Whether the sweeper and the prewarmer of a killed daemon are gone, after a short wait. Their titles name the directory. */
+export async function helpersHaveEnded(dataDir: string): Promise<boolean> {
+  const run = `/${path.basename(path.dirname(dataDir))}/`;
+  const isHelper = (title: string): boolean => title.startsWith('aurora: ') && title.includes(run);
+  let pids = (await fs.readdir('/proc')).filter((entry) => /^\d+$/.test(entry)).map(Number);
+  for (const deadline = performance.now() + SESSIONS_MS; performance.now() < deadline; await sleep(ASK_MS)) {
+    const left: number[] = [];
+    for (const pid of pids) if (isHelper(await titleOf(pid))) left.push(pid);
+    if (left.length === 0) return true;
+    pids = left;
+  }
+  return false;
 }
 
 async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void> {

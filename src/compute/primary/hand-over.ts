@@ -18,8 +18,7 @@ import {
 } from '../../engine/wal/writer.js';
 import { packKeptFiles } from '../files/kept-files.js';
 import { fileRecord } from '../slots/slot-keeper.js';
-import { SAMPLE_BYTES, sampleOf } from '../warm/kept-cache.js';
-import type { Extent } from '../warm/rule.js';
+import { SAMPLE_BYTES, sampleOf, type Extent } from '../warm/rule.js';
 import { exactSequences } from './sequences.js';
 import type { RunParts } from './start.js';
 import { KEPT_FILES, STATISTICS_FILE } from '../files/volume-files.js';

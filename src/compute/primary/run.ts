@@ -180,5 +180,6 @@ export class PrimaryRun extends PostgresRun {
     writer.close();
     source.close();
     await agent.close();
+    this.parts.warmer.released();
   }
 }

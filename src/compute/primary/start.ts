@@ -52,12 +52,13 @@ export async function startPrimaryRun(
     const server = await startServer(context, start, pages, onStreamLost);
 
     const { core, lease, writer } = recovery.epoch;
-    const { point } = recovery.beginning;
+    const { point, recoveryLsn } = recovery.beginning;
     const { dirs, directories, files, slots, warmer, resets, afterResets } = dataDir;
     if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
     const { agent, cache, source } = pages;
     const beforePrewarm = (): Promise<void> => source.savePrefetchList();
+    warmer.saw(recoveryLsn, core.history);
     useDirectories(dirs, context, warmer.start({ directories, agent, cache, beforePrewarm }));
     lease.moveTo(() => writer.commitLsn);
     log.info(

@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { commonPoint, formatHistory } from '../../engine/quorum/history.js';
-import type { EpochEntry, EpochHistory } from '../../engine/quorum/types.js';
+import type { EpochHistory } from '../../engine/quorum/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { CommittedSource } from '../replication/server.js';
 import type { StorageLinks } from '../nodes/links.js';
@@ -15,13 +15,6 @@ const PIECE_BYTES = 1024 * 1024;
 const WAIT_MS = 1000;
 /** Pause when no node can be asked. */
 const RETRY_MS = 100;
-
-/** The piece of WAL that reaches furthest, and the epoch of its last byte. */
-export interface RelayedEnd {
-  readonly end: Lsn;
-  readonly bytes: Buffer;
-  readonly epoch: EpochEntry;
-}
 
 export interface RelayOptions {
   /** Random in [0, 1): replicas spread over the nodes. */
@@ -41,10 +34,11 @@ export class LogRelay implements CommittedSource {
   switches = 0;
   /** Called when more is committed. */
   onCommit: (commitLsn: Lsn) => void = () => undefined;
+  /** Called before the first WAL of a later epoch is relayed. */
+  onEpoch: () => void = () => undefined;
   private known: Lsn = INVALID_LSN;
   private past: EpochHistory = [];
   private nodeId: string | null = null;
-  private furthest: RelayedEnd | null = null;
   private readonly random: () => number;
 
   constructor(
@@ -64,9 +58,9 @@ export class LogRelay implements CommittedSource {
     return this.past.at(-1)?.epoch ?? 0;
   }
 
-  /** PostgreSQL has seen no WAL beyond this. Null until some is relayed. */
-  get relayedEnd(): RelayedEnd | null {
-    return this.furthest;
+  /** The epochs of the WAL that was relayed last, and of all before it. */
+  get history(): EpochHistory {
+    return this.past;
   }
 
   /** The node that it is reading from. */
@@ -118,12 +112,10 @@ export class LogRelay implements CommittedSource {
       }
       const from = at;
       at = lsn(at + piece.bytes.length);
+      const { epoch } = this;
       this.past = piece.history.filter((entry) => entry.startLsn < at);
       this.bytes += piece.bytes.length;
-      if (at > (this.furthest?.end ?? INVALID_LSN)) {
-        const epoch = this.past.at(-1);
-        this.furthest = epoch ? { end: at, bytes: piece.bytes, epoch } : null;
-      }
+      if (this.epoch > epoch) this.onEpoch();
       yield { begin: from, bytes: piece.bytes, commitLsn: piece.commitLsn };
     }
   }

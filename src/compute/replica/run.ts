@@ -20,12 +20,10 @@ import { addBundle } from '../files/volume-bundles.js';
 import { NAMED_FILES } from '../files/volume-files.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { SlotWatch } from '../slots/slot-watch.js';
-import { SAMPLE_BYTES, sampleOf } from '../warm/kept-cache.js';
 import type { RunContext } from '../run/context.js';
 
 const WATCH_MS = 1000;
 const CATCH_UP_MS = 300;
-const IN_RECOVERY: readonly number[] = [DbState.inArchiveRecovery, DbState.shutdownedInRecovery];
 const EARLY =
   'the replica may show commits earlier than recovery_min_apply_delay allows, because the history that it would have resumed from is gone; keep more with: aurora storage configure --history-window';
 
@@ -163,7 +161,6 @@ export class ReplicaRun extends PostgresRun {
       await listed;
     } finally {
       await this.release();
-      this.keepCache();
       this.finish(null);
     }
   }
@@ -179,19 +176,6 @@ export class ReplicaRun extends PostgresRun {
     // A standby that is too slow is stopped all the same.
     while (postgres.running && this.progress.replayed < target && !signal.aborted)
       await once(server, 'status', { signal }).catch(() => undefined);
-  }
-
-  /**
-   * However a standby ends, its files have every change before its last restartpoint, and none that was not
-   * relayed.
-   */
-  private keepCache(): void {
-    const { dirs, point, relay, warmer } = this.parts;
-    const [control, last] = [readControlFile(dirs.data), relay.relayedEnd];
-    if (!control || !IN_RECOVERY.includes(control.dbState) || !last || last.end < point.lsn) return;
-    const tail = last.bytes.subarray(-SAMPLE_BYTES);
-    const sample = sampleOf(lsn(last.end - tail.length), tail);
-    warmer.keep({ completeLsn: control.checkpoint.redo, endLsn: last.end, epoch: last.epoch, sample });
   }
 
   private async abandon(reason: DbError): Promise<void> {
@@ -214,6 +198,7 @@ export class ReplicaRun extends PostgresRun {
     this.parts.restartLease.close();
     await server.close();
     await agent.close();
+    this.parts.warmer.released();
   }
 
   /** `atLeast`: a position that PostgreSQL may not have reported yet. Never rejects. */

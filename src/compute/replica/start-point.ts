@@ -37,6 +37,12 @@ const REDO_BYTES = XLOG_BLCKSZ + 512;
 const REDO_WAIT_MS = 1000;
 /** With more WAL than this after the last checkpoint, a new checkpoint is cheaper than replaying it all. */
 const REPLAY_BYTES_MAX = 256 * 1024 * 1024;
+/**
+ * A kept cache loses every block that was changed after the checkpoint. With more WAL than this in between, the
+ * start waits a moment for a new checkpoint.
+ */
+const CACHE_AHEAD_BYTES = 2 * 1024 * 1024;
+const FOR_CACHE_MS = 3000;
 
 /**
  * Where a replica's PostgreSQL begins to replay: at the redo LSN of a checkpoint, with pages as of exactly
@@ -65,6 +71,8 @@ export interface ReplicaPointParts {
   readonly context: RunContext;
   /** How far this replica had replayed; null for a new one, and for a former primary. */
   readonly replayed: Lsn | null;
+  /** The end of the WAL that its kept cache reflects; null if it has none. */
+  readonly cached: Lsn | null;
   /** Its recovery_min_apply_delay. Called once a storage node has answered. */
   delayMs(): Promise<number>;
   /** Asks the primary for a checkpoint after this LSN. INVALID_LSN withdraws the request. */
@@ -88,13 +96,23 @@ export async function findReplicaPoint(
   parts: ReplicaPointParts,
   stop: AbortSignal | undefined,
 ): Promise<FoundPoint> {
-  const deadline = performance.now() + CHECKPOINT_MS;
+  const begun = performance.now();
+  const deadline = begun + CHECKPOINT_MS;
+  const waitsForCache = async ({ redo }: CheckpointAt, isFollowing: boolean): Promise<boolean> =>
+    !isFollowing &&
+    (parts.cached ?? 0) - redo > CACHE_AHEAD_BYTES &&
+    performance.now() < begun + FOR_CACHE_MS &&
+    (await untilStopped(parts.delayMs(), stop)) === 0;
   let after: Lsn = INVALID_LSN;
   let why = 'no storage node reports a checkpoint';
   try {
     for (;;) {
       const known = await untilStopped(lookAtVolume(parts), stop);
-      if (known?.checkpoint && known.checkpoint.redo > after) {
+      if (
+        known?.checkpoint &&
+        known.checkpoint.redo > after &&
+        !(await waitsForCache(known.checkpoint, known.isFollowing))
+      ) {
         const { checkpoint } = known;
         const found = await untilStopped(choosePoint(parts, { ...known, checkpoint }), stop);
         if ('point' in found) return found;

@@ -98,7 +98,14 @@ export async function startReplica(
         files,
         delayMs: await onDisk(context, () => delayOfStart(context, dirs, files)),
       })));
-    const wanted = { context, replayed, askCheckpoint, delayMs: async () => (await stored()).delayMs };
+    const cached = typeof local.found === 'string' ? null : local.found.kept.endLsn;
+    const wanted = {
+      context,
+      replayed,
+      cached,
+      askCheckpoint,
+      delayMs: async () => (await stored()).delayMs,
+    };
     const { point, lease, earlyUntilMs = 0 } = await findReplicaPoint(wanted, stop);
     onFailure(() => lease.close());
     const { files, delayMs } = await stored();
@@ -161,6 +168,8 @@ export async function startReplica(
     );
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
     await onDisk(context, () => checkSettingsFiles(context, dirs.data, settings));
+    relay.onEpoch = () => warmer.saw(point.redo, relay.history);
+    relay.onEpoch();
     useDirectories(dirs, context, warmer.start({ directories, agent, cache }));
     log.info(
       {

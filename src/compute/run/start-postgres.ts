@@ -37,6 +37,7 @@ export async function startPostgres(
     superuser: config.superuser,
     ...(walGate === undefined ? {} : { walGate }),
     sweeps,
+    keepCache: config.keepCache && !config.past,
     ...(config.past ? {} : { activatorSocket: activatorSocketPath(config.socketDir, config.name) }),
   });
   const logFile = config.postgresLog ?? dirs.postgresLog;

@@ -1,6 +1,7 @@
 /** The step of a start that decides whether it is warm, and takes over the last run's cache if so. */
 import { existsSync } from 'node:fs';
 import { errorMessage } from '../../engine/errors.js';
+import { PoolCheck } from '../../engine/pages/pool/check.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { RunDirs } from '../dirs.js';
 import { Adoption } from '../warm/adoption.js';
@@ -31,7 +32,12 @@ export interface LocalStart {
 /** Throws COMPUTE_DISK. */
 export async function beginLocally(context: RunContext, onFailure: OnFailure): Promise<LocalStart> {
   const programs = programsOf(context.install);
-  const found = context.config.keepCache ? findCache(context.dirs.current, programs) : 'off';
+  const found = context.config.keepCache
+    ? await findCache(context.dirs.current, programs).catch((err: unknown) => {
+        context.log.warn({ err: errorMessage(err) }, 'could not read what the last run has left');
+        return 'unreadable' as const;
+      })
+    : 'off';
   const dirs = await directoriesOfStart(context, onFailure, typeof found === 'string' ? null : found.dataDir);
   return { dirs, programs, found };
 }
@@ -52,9 +58,9 @@ export async function warmerOfStart(
     if (typeof found !== 'string') await freeSpace(context, dirs, null);
   }
   const pagein = pageinOf(context, dirs);
-  const { volume, isPrimary } = start;
+  const followsFault = typeof outcome !== 'string' && typeof found !== 'string' && found.hasFault;
   const warmer = new CacheWarmer(
-    { config, dirs, install, pagein, programs, volume, isPrimary, log },
+    { config, dirs, install, pagein, programs, start, followsFault, log },
     outcome,
   );
   onFailure(() => warmer.close());
@@ -62,7 +68,7 @@ export async function warmerOfStart(
 }
 
 async function tryToAdopt(
-  { install, log }: RunContext,
+  { install, log, reader }: RunContext,
   dirs: RunDirs,
   found: FoundCache,
   start: StartingVolume,
@@ -70,11 +76,20 @@ async function tryToAdopt(
 ): Promise<Adoption | ColdReason> {
   if (!existsSync(keptFileOf(found.dataDir))) return 'no-space'; // freeSpace() has removed it
   try {
-    const compared = untilStopped(compareWithVolume(found.kept, start), AbortSignal.timeout(COMPARE_MS));
+    const compared = untilStopped(
+      compareWithVolume(found.kept, start, found.changes),
+      AbortSignal.timeout(COMPARE_MS),
+    );
     const changes = await untilStopped(compared, stop);
     if (typeof changes === 'string') return changes;
     const withIndexes = adoptsIndexes(found.kept, start);
-    return Adoption.claim(found, { dirs, owner: install.runAs, changes, withIndexes, log });
+    const adoption = Adoption.claim(found, { dirs, owner: install.runAs, changes, withIndexes, log });
+    const check = PoolCheck.fromEnvironment();
+    if (check) {
+      const { checkAdoption } = await import('../warm/check.js');
+      await untilStopped(checkAdoption(adoption, reader, start, check), stop);
+    }
+    return adoption;
   } catch (err) {
     if (stop?.aborted) throw err;
     log.warn({ err: errorMessage(err) }, 'could not compare the cache with the volume, or take it over');

@@ -15,7 +15,7 @@ import { pdSpecial } from '../../engine/page/header.js';
 import { isSequencePage } from '../../engine/page/sequence.js';
 import { removeDirectory, type RunDirs } from '../dirs.js';
 import type { DatabaseDirectories, KeptFiles } from '../pagein/database-directories.js';
-import { firstOnDisk, LateFiles, LocalFiles, markRemote, type FileOwner } from '../pagein/files.js';
+import { isOnDisk, LateFiles, LocalFiles, marksWithout, type FileOwner } from '../pagein/files.js';
 import type { Changes } from './changes.js';
 import { keptFileOf, type FoundCache } from './kept-cache.js';
 
@@ -33,6 +33,15 @@ export interface AdoptionOptions {
   /** If false, only the files of tables are adopted. */
   readonly withIndexes: boolean;
   readonly log: Pick<Logger, 'warn'>;
+}
+
+/** A kept file that can be adopted. */
+export interface UsableFile {
+  readonly dataFd: number;
+  readonly mapFd: number;
+  readonly stats: fs.Stats;
+  /** Those of the blocks that both the file and storage have, after the changed ones are marked as absent. */
+  readonly marks: Buffer;
 }
 
 export class Adoption implements KeptFiles {
@@ -76,7 +85,7 @@ export class Adoption implements KeptFiles {
     if (this.isClosed || !fs.existsSync(data)) return false;
     const newMap = path.join(this.options.dirs.maps, file);
     try {
-      const bytes = this.fit(data, map, nblocks, this.options.changes.of(file));
+      const bytes = this.withUsable(file, nblocks, (usable) => fit(usable, nblocks)) ?? 0;
       if (bytes > 0) {
         fs.renameSync(map, newMap);
         fs.renameSync(data, path.join(dataDir, file));
@@ -143,37 +152,50 @@ export class Adoption implements KeptFiles {
     return removeDirectory(this.root);
   }
 
-  /** Makes a file and its map right for this start. Returns its disk space; 0 if it is not to be adopted. */
-  private fit(data: string, map: string, nblocks: number, changed: Iterable<number> | null): number {
-    if (changed === null) return 0;
-    return this.withUntouched(data, (dataFd, { size, blocks }) =>
+  /** The kept files of main forks that wait to be adopted. */
+  waitingFiles(): string[] {
+    const names = fs.readdirSync(path.join(this.root, 'data'), { recursive: true, encoding: 'utf8' });
+    return names.filter((name) => /^(global|base\/\d+|pg_tblspc\/\d+\/\w+\/\d+)\/\d+(\.\d+)?$/.test(name));
+  }
+
+  /** Returns null if a kept file is not to be adopted. It has `nblocks` in storage. Throws the file system's error. */
+  withUsable<T>(file: string, nblocks: number, use: (usable: UsableFile) => T): T | null {
+    const changed = this.options.changes.of(file, nblocks);
+    if (changed === null) return null;
+    return this.withUntouched(path.join(this.root, 'data', file), (dataFd, stats) =>
       // Without its map, a sparse file would read as zeros.
-      this.withUntouched(map, (mapFd, { size: marks }) => {
-        const common = Math.min(Math.floor(size / BLCKSZ), nblocks);
-        if (common === 0 || marks < RELSEG_SIZE || (common === 1 && holdsSequence(dataFd))) return 0;
-        if (!this.options.withIndexes && !holdsTable(dataFd, mapFd, common)) return 0;
-        // This also drops the fixups, which were for transactions of the earlier run.
-        fs.ftruncateSync(mapFd, common);
-        fs.ftruncateSync(mapFd, RELSEG_SIZE);
-        for (const block of changed) if (block < common) markRemote(mapFd, block);
-        // PostgreSQL does not log the empty pages by which it extends a relation.
-        if (size !== nblocks * BLCKSZ) fs.ftruncateSync(dataFd, nblocks * BLCKSZ);
-        return Math.min(blocks * 512, nblocks * BLCKSZ);
+      this.withUntouched(path.join(this.root, 'maps', file), (mapFd, { size: mapBytes }) => {
+        const common = Math.min(Math.floor(stats.size / BLCKSZ), nblocks);
+        if (common === 0 || mapBytes < RELSEG_SIZE || (common === 1 && holdsSequence(dataFd))) return null;
+        const marks = marksWithout(mapFd, common, changed);
+        if (!this.options.withIndexes && !holdsTable(dataFd, marks)) return null;
+        return use({ dataFd, mapFd, stats, marks });
       }),
     );
   }
 
-  /** Returns 0 unless this is a plain file of PostgreSQL's account, which nobody has changed since the stop. */
-  private withUntouched(file: string, use: (fd: number, stats: fs.Stats) => number): number {
+  /** Returns null unless this is a plain file of PostgreSQL's account, which nobody has changed since the stop. */
+  private withUntouched<T>(file: string, use: (fd: number, stats: fs.Stats) => T): T | null {
     const fd = fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_NOFOLLOW);
     try {
       const stats = fs.fstatSync(fd);
       const isOwn = stats.uid === (this.options.owner?.uid ?? process.getuid?.());
-      return stats.isFile() && isOwn && stats.ctimeMs <= this.keptAtMs ? use(fd, stats) : 0;
+      return stats.isFile() && isOwn && stats.ctimeMs <= this.keptAtMs ? use(fd, stats) : null;
     } finally {
       fs.closeSync(fd);
     }
   }
+}
+
+/** Makes a file and its map right for this start. Returns its disk space. */
+function fit({ dataFd, mapFd, stats, marks }: UsableFile, nblocks: number): number {
+  // This also drops the fixups, which were for transactions of the earlier run.
+  fs.ftruncateSync(mapFd, marks.length);
+  fs.ftruncateSync(mapFd, RELSEG_SIZE);
+  fs.writeFileSync(mapFd, marks);
+  // PostgreSQL does not log the empty pages by which it extends a relation.
+  if (stats.size !== nblocks * BLCKSZ) fs.ftruncateSync(dataFd, nblocks * BLCKSZ);
+  return Math.min(stats.blocks * 512, nblocks * BLCKSZ);
 }
 
 /** A sequence's page counts on values that the WAL has reserved, and a clean stop gives those back. */
@@ -182,12 +204,12 @@ function holdsSequence(fd: number): boolean {
 }
 
 /** Judges by the first block on the disk: only a table's pages have no special space. A new page proves nothing. */
-function holdsTable(dataFd: number, mapFd: number, nblocks: number): boolean {
-  const block = firstOnDisk(mapFd, nblocks);
-  return block !== null && pdSpecial(readPage(dataFd, block)) === BLCKSZ;
+function holdsTable(dataFd: number, marks: Buffer): boolean {
+  const block = marks.findIndex(isOnDisk);
+  return block >= 0 && pdSpecial(readPage(dataFd, block)) === BLCKSZ;
 }
 
-function readPage(fd: number, block: number): Buffer {
+export function readPage(fd: number, block: number): Buffer {
   const page = Buffer.alloc(BLCKSZ);
   fs.readSync(fd, page, 0, BLCKSZ, block * BLCKSZ);
   return page;

@@ -8,6 +8,8 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
+import type { Lsn } from '../../engine/lsn.js';
+import type { EpochHistory } from '../../engine/quorum/types.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { ComputeConfig } from '../config.js';
 import type { RunDirs } from '../dirs.js';
@@ -17,9 +19,9 @@ import type { DiskCache } from '../pagein/disk-cache.js';
 import type { PageAgent } from '../pagein/page-agent.js';
 import type { PgInstall } from '../postgres/install.js';
 import type { Adoption } from './adoption.js';
-import { keepCache } from './kept-cache.js';
+import { keepCache, recordRun, type StartingVolume } from './kept-cache.js';
 import { fetchHotBlocks, listHotBlocks, type PrewarmProgress } from './prewarm.js';
-import type { ColdReason, Extent, VolumeIdentity } from './rule.js';
+import type { ColdReason, Extent } from './rule.js';
 
 /** The list of hot blocks. It is in the compute's directory, so that it outlives those of the runs. */
 const HOT_BLOCKS = 'hot-blocks';
@@ -30,6 +32,8 @@ const HEAD_START_MS = 1000;
 /** The longest that the removal of the last run's directory, and a stop, wait for the list. */
 const LIST_MS = 10_000;
 const STOP_MS = 1000;
+/** A standby that is further behind than this many epochs has no cache worth keeping. */
+const EPOCHS_MAX = 16;
 
 /** How a run's cache began, and what has been done for it since. */
 export interface CacheStatus {
@@ -51,8 +55,9 @@ export interface CacheWarmerOptions {
   readonly pagein: PageinEnvironment;
   /** As of the start: a package may replace them while the run lasts. */
   readonly programs: string;
-  readonly volume: VolumeIdentity;
-  readonly isPrimary: boolean;
+  readonly start: StartingVolume;
+  /** See BegunRun. */
+  readonly followsFault: boolean;
   readonly log: Logger;
 }
 
@@ -71,6 +76,7 @@ export class CacheWarmer {
   private readonly progress: PrewarmProgress = { fetchedBytes: 0, done: 0 };
   private isPrewarming = false;
   private isLastRun = true;
+  private seen: { readonly walFrom: Lsn; readonly history: EpochHistory } | null = null;
   private readonly stopping = new AbortController();
   private readonly closing = new AbortController();
   private work: Promise<void> = Promise.resolve();
@@ -125,6 +131,19 @@ export class CacheWarmer {
     return listed;
   }
 
+  /** Lets the next start adopt the files after a sudden end. Call this once PostgreSQL runs, and when a new epoch is seen. */
+  saw(walFrom: Lsn, history: EpochHistory): void {
+    if (this.seen && this.seen.history.at(-1)?.epoch === history.at(-1)?.epoch) return;
+    this.seen = { walFrom, history: history.slice(-EPOCHS_MAX) };
+    this.record(false);
+  }
+
+  /** Call this when PostgreSQL and all services of the run have ended. */
+  released(): void {
+    this.record(true);
+    this.seen = null;
+  }
+
   /** The next run follows at once, so finish() makes no list. If that run is cold, it makes one itself. */
   expectNextRun(): void {
     this.isLastRun = false;
@@ -152,11 +171,25 @@ export class CacheWarmer {
     await Promise.all([this.lastWork, this.adoption ? undefined : this.work]);
   }
 
-  /** Offers the files to the next start. PostgreSQL and all services of the run must have ended. */
+  /** Describes the files after a clean stop, which spares the next start some reading. Call this after released(). */
   keep(extent: Extent): void {
-    const { config, dirs, programs, volume, isPrimary, log } = this.options;
+    const { dirs, programs, start } = this.options;
+    const { volume, isPrimary } = start;
+    this.describe(() => keepCache(dirs.data, programs, { ...extent, volume, isPrimary }));
+  }
+
+  private record(isReleased: boolean): void {
+    const { dirs, programs, followsFault, start } = this.options;
+    const { volume, isPrimary, segmentSize, postgresMajor } = start;
+    const run = { volume, isPrimary, segmentSize, postgresMajor, followsFault, isReleased };
+    const { seen } = this;
+    if (seen) this.describe(() => recordRun(dirs.data, programs, { ...run, ...seen }));
+  }
+
+  private describe(write: () => void): void {
+    const { config, log } = this.options;
     try {
-      if (config.keepCache) keepCache(dirs.data, programs, { ...extent, volume, isPrimary });
+      if (config.keepCache) write();
     } catch (err) {
       log.warn({ err: errorMessage(err) }, 'could not keep the cache for the next start');
     }

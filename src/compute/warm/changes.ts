@@ -1,32 +1,37 @@
-/** The blocks of main forks that a span of the WAL changes. Their kept copies must not be used. */
+/** The blocks of main forks whose kept copies must not be used, such as those that a span of the WAL changes. */
+import { setImmediate as turn } from 'node:timers/promises';
 import { RecordReader } from '../../engine/control/record-reader.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
-import { relationPath, segmentPath } from '../../engine/wal/relation-path.js';
+import { crc32c } from '../../engine/wal/crc32c.js';
+import { GLOBAL_TABLESPACE, relationPath, segmentPath } from '../../engine/wal/relation-path.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
-import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
+import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../engine/wal/types.js';
 
 /** Reads the WAL in [begin, end). */
 export type ReadWal = (begin: Lsn, end: Lsn) => Promise<Buffer>;
 
-/**
- * A client waits for the start, so a longer span is read only if it is nearly all messages, as those that a
- * clean stop appends are. The search then gives up after very few other records.
- */
-export const RECORD_BYTES_MAX = 2 * 1024 * 1024;
-const AMONG_MESSAGES_BYTES_MAX = 64 * 1024;
-const PIECE_BYTES = 256 * 1024;
+const READ_BYTES = 1024 * 1024;
+/** This much is decoded without yielding to the event loop. */
+const TURN_BYTES = 128 * 1024;
 
 /** storage_xlog.h */
 const SMGR_CREATE = 0x10;
 const SMGR_TRUNCATE = 0x20;
+/** heapam_xlog.h */
+const HEAP_OPMASK = 0x70;
+const HEAP_INPLACE = 0x70;
+/** See the library's early-commits.h. */
+const WRITE_PLACES = 65536;
 
 export class Changes {
   /** Block numbers within each segment file, by its path. */
   private readonly blocks = new Map<string, Set<number>>();
   /** The first segments of relations that were created or truncated. */
   private readonly replaced = new Set<string>();
+  /** A flag for each place in the library's table of writes. */
+  private places: Uint8Array | null = null;
 
   /**
    * Returns false for a record whose changes cannot be listed. A drop needs no entry: the relation is not in
@@ -42,43 +47,70 @@ export class Changes {
       if (operation === SMGR_TRUNCATE) reader.u32();
       this.replaced.add(relationPath(reader.relation(), ForkNumber.main, record));
     }
-    for (const block of record.blocks) {
-      if (block.fork !== ForkNumber.main) continue;
-      const file = segmentPath(
-        relationPath(block, ForkNumber.main, record),
-        Math.floor(block.blkno / RELSEG_SIZE),
-      );
-      this.blocks.set(file, (this.blocks.get(file) ?? new Set<number>()).add(block.blkno % RELSEG_SIZE));
-    }
+    for (const block of record.blocks) if (block.fork === ForkNumber.main) this.addBlock(block, record);
     return true;
   }
 
-  /** Returns the changed blocks of a segment file; null if all of them may have changed. */
-  of(file: string): Iterable<number> | null {
-    return this.replaced.has(file.replace(/\.\d+$/, '')) ? null : (this.blocks.get(file) ?? []);
+  addBlock(block: RelFileLocator & { readonly blkno: number }, of: OfMajorVersion): void {
+    const file = segmentPath(relationPath(block, ForkNumber.main, of), Math.floor(block.blkno / RELSEG_SIZE));
+    this.blocks.set(file, (this.blocks.get(file) ?? new Set<number>()).add(block.blkno % RELSEG_SIZE));
+  }
+
+  /** Adds all blocks that have this place in the library's table of writes. */
+  addPlace(place: number): void {
+    (this.places ??= new Uint8Array(WRITE_PLACES))[place] = 1;
+  }
+
+  /** Returns the changed ones among the first blocks of a segment file; null if all of them may have changed. */
+  of(file: string, nblocks = RELSEG_SIZE): number[] | null {
+    if (this.replaced.has(file.replace(/\.\d+$/, ''))) return null;
+    const changed = [...(this.blocks.get(file) ?? [])].filter((block) => block < nblocks);
+    const { places } = this;
+    if (!places) return changed;
+    const first = crc32c(Buffer.from(file));
+    for (let block = 0; block < nblocks; block++)
+      if (places[(first + block) % WRITE_PLACES]) changed.push(block);
+    return changed;
   }
 }
 
-/**
- * Reads the span, which begins at a record boundary. A record that it cuts off has changed nothing. Returns
- * null if there are too many changes to list. Throws as `read`, WAL_*.
- */
-export async function changesIn(
-  { begin, end }: { begin: Lsn; end: Lsn },
+/** A part of the WAL that begins at a record boundary. A record that it cuts off has changed nothing. */
+export interface Span {
+  readonly begin: Lsn;
+  readonly end: Lsn;
+  /** Set for a primary's own WAL that may have reached no quorum. */
+  readonly mayBeLost?: boolean;
+}
+
+/** Adds the changes of a span. Returns false if they cannot be listed. Throws as `read`, WAL_*. */
+export async function addChangesIn(
+  changes: Changes,
+  { begin, end, mayBeLost }: Span,
   { segmentSize, postgresMajor }: OfMajorVersion & { readonly segmentSize: number },
   read: ReadWal,
-): Promise<Changes | null> {
-  const changes = new Changes();
+): Promise<boolean> {
   const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize, postgresMajor });
-  const limit = end - begin > RECORD_BYTES_MAX ? AMONG_MESSAGES_BYTES_MAX : RECORD_BYTES_MAX;
-  let bytes = 0;
-  for (let at = begin; at < end; at = lsn(at + PIECE_BYTES)) {
-    decoder.push(await read(at, lsn(Math.min(end, at + PIECE_BYTES))));
-    for (let record = decoder.next(); record; record = decoder.next()) {
-      // Each counts for something, or a flood of small messages would take long.
-      bytes += record.rmid === Rmgr.LogicalMessage ? Math.min(record.raw.length, 64) : record.raw.length;
-      if (bytes > limit || !changes.add(record)) return null;
+  const pieceAt = (at: Lsn): Promise<Buffer> | null => {
+    const piece = at < end ? read(at, lsn(Math.min(end, at + READ_BYTES))) : null;
+    piece?.catch(() => undefined); // it is not awaited if the search gives up
+    return piece;
+  };
+  for (let at = begin, next = pieceAt(at); next;) {
+    const bytes = await next;
+    next = pieceAt((at = lsn(at + READ_BYTES)));
+    for (let from = 0; from < bytes.length; from += TURN_BYTES) {
+      if (from > 0) await turn();
+      decoder.push(bytes.subarray(from, from + TURN_BYTES));
+      for (let record = decoder.next(); record; record = decoder.next())
+        if ((mayBeLost && mayBeginDrop(record)) || !changes.add(record)) return false;
     }
   }
-  return changes;
+  return true;
+}
+
+/** DROP DATABASE marks its row in place, and then discards the dirty buffers before it logs anything else. */
+function mayBeginDrop({ rmid, info, blocks }: WalRecord): boolean {
+  return (
+    rmid === Rmgr.Heap && (info & HEAP_OPMASK) === HEAP_INPLACE && blocks[0]?.spcOid === GLOBAL_TABLESPACE
+  );
 }

@@ -1,31 +1,35 @@
 /**
- * The file in which a run that has ended describes its cache, and the check of that description by the next
- * start. Nothing is synced: the description is valid only within one boot and one mount.
+ * The file in which a run describes its cache, and the check of that description by the next start. Nothing is
+ * synced: the description is valid only within one boot and one mount.
  */
-import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
-import { lsn, type Lsn } from '../../engine/lsn.js';
+import type { Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
-import { changesIn, type Changes, type ReadWal } from './changes.js';
+import { helpersHaveEnded, whileSessionsEnd } from '../postgres/former.js';
+import { addChangesIn, Changes, type ReadWal } from './changes.js';
 import {
   doubtAboutFiles,
   isSameHistory,
+  sampleOf,
   spanToRead,
+  type BegunRun,
   type ColdReason,
   type KeptCache,
   type VolumeIdentity,
-  type WalSample,
 } from './rule.js';
+import { bufferListOf, readSuddenEnd } from './sudden-end.js';
 import { surroundingsOf } from './surroundings.js';
 
 /** Next to the run's data directory. */
 const KEPT_FILE = 'kept-cache.json';
-/** Enough for the header of a record, with its checksum. */
-export const SAMPLE_BYTES = 512;
+/** Any server that runs in a data directory writes this file. */
+const CONTROL_FILE = 'global/pg_control';
+/** No server writes this one. */
+const VERSION_FILE = 'PG_VERSION';
 
 /** The cache of the last run, whose files are as that run left them. */
 export interface FoundCache {
@@ -33,6 +37,10 @@ export interface FoundCache {
   readonly kept: KeptCache;
   /** The ctime of the description. No file of the cache has a later one. */
   readonly keptAtMs: number;
+  /** The blocks for which the description does not hold. */
+  readonly changes: Changes;
+  /** See SuddenEnd. */
+  readonly hasFault: boolean;
 }
 
 /** The volume as a start finds it. */
@@ -52,38 +60,74 @@ export function keptFileOf(dataDir: string): string {
   return path.join(path.dirname(dataDir), KEPT_FILE);
 }
 
-/** `bytes` is the WAL from `begin` on. */
-export function sampleOf(begin: Lsn, bytes: Buffer): WalSample {
-  return { begin, end: lsn(begin + bytes.length), digest: digestOf(bytes) };
-}
-
-function digestOf(bytes: Buffer): string {
-  return createHash('sha256').update(bytes).digest('hex');
-}
-
 /**
  * Describes the files of a run. It does nothing if the postmaster has left its lock file, because then its
  * children may still be writing. Throws the file system's error.
  */
 export function keepCache(dataDir: string, programs: string, run: Omit<KeptCache, 'surroundings'>): void {
   if (existsSync(path.join(dataDir, 'postmaster.pid'))) return;
-  const kept: KeptCache = { ...run, surroundings: surroundingsOf(realpathSync(dataDir), programs) };
+  const kept: KeptCache = {
+    ...run,
+    surroundings: surroundingsOf(realpathSync(dataDir), CONTROL_FILE, programs),
+  };
   replaceFileNow(keptFileOf(dataDir), JSON.stringify(kept), { isDurable: false });
 }
 
-/** Checks all that needs no storage node. `current` is the link to the last run's data directory. */
-export function findCache(current: string, programs: string): FoundCache | ColdReason {
+/** Records what the next start needs if keepCache() is never called. Throws the file system's error. */
+export function recordRun(dataDir: string, programs: string, run: Omit<BegunRun, 'surroundings'>): void {
+  const begun: BegunRun = {
+    ...run,
+    surroundings: surroundingsOf(realpathSync(dataDir), VERSION_FILE, programs),
+  };
+  replaceFileNow(keptFileOf(dataDir), JSON.stringify(begun), { isDurable: false });
+}
+
+/**
+ * Checks all that needs no storage node. `current` is the link to the last run's data directory. Throws as
+ * readSuddenEnd().
+ */
+export async function findCache(current: string, programs: string): Promise<FoundCache | ColdReason> {
   if (!existsSync(current)) return 'no-cache';
+  const dataDir = realpathSync(current);
+  const file = keptFileOf(dataDir);
+  let kept: unknown;
   try {
-    const dataDir = realpathSync(current);
-    const file = keptFileOf(dataDir);
-    const kept: unknown = JSON.parse(readFileSync(file, 'utf8'));
-    if (!isKeptCache(kept)) return 'upgrade';
-    const doubt = doubtAboutFiles(kept.surroundings, surroundingsOf(dataDir, programs));
-    return doubt ?? { dataDir, kept, keptAtMs: statSync(file).ctimeMs };
+    kept = JSON.parse(readFileSync(file, 'utf8'));
   } catch (err) {
-    return isAbsent(err) || err instanceof SyntaxError ? 'unclean-stop' : 'unreadable';
+    if (isAbsent(err) || err instanceof SyntaxError) return 'unclean-stop';
+    throw err;
   }
+  if (isBegunRun(kept)) return afterSuddenEnd(dataDir, kept, programs);
+  if (!isKeptCache(kept)) return 'upgrade';
+  const doubt = doubtAboutFiles(kept.surroundings, surroundingsOf(dataDir, CONTROL_FILE, programs));
+  return (
+    doubt ?? { dataDir, kept, keptAtMs: statSync(file).ctimeMs, changes: new Changes(), hasFault: false }
+  );
+}
+
+async function afterSuddenEnd(
+  dataDir: string,
+  run: BegunRun,
+  programs: string,
+): Promise<FoundCache | ColdReason> {
+  const { surroundings, volume, isPrimary } = run;
+  const doubt = doubtAboutFiles(surroundings, surroundingsOf(dataDir, VERSION_FILE, programs));
+  if (doubt) return doubt;
+  const list = bufferListOf(dataDir);
+  await whileSessionsEnd(dataDir, () => existsSync(list));
+  if (!existsSync(list) || !(run.isReleased || (await helpersHaveEnded(dataDir)))) return 'unclean-stop';
+  const keptAtMs = Math.max(statSync(list).ctimeMs, statSync(keptFileOf(dataDir)).ctimeMs);
+  if (statSync(path.join(dataDir, CONTROL_FILE)).ctimeMs > keptAtMs) return 'moved';
+  const end = await readSuddenEnd(dataDir, run);
+  if (typeof end === 'string') return end;
+  const { extent, changes, hasFault } = end;
+  return { dataDir, kept: { ...extent, surroundings, volume, isPrimary }, keptAtMs, changes, hasFault };
+}
+
+function isBegunRun(value: unknown): value is BegunRun {
+  const { walFrom, segmentSize, history, surroundings, volume } = (value ?? {}) as Partial<BegunRun>;
+  const hasNumbers = Number.isSafeInteger(walFrom) && Number.isSafeInteger(segmentSize);
+  return hasNumbers && Array.isArray(history) && Boolean(surroundings && volume);
 }
 
 function isKeptCache(value: unknown): value is KeptCache {
@@ -94,19 +138,21 @@ function isKeptCache(value: unknown): value is KeptCache {
   return numbers.every((number) => Number.isSafeInteger(number)) && Boolean(surroundings && volume);
 }
 
-/** Returns the blocks in which the cache may differ from the volume. Throws as `start`'s reads, WAL_*. */
+/** Adds the blocks in which the cache may differ from the volume to `changes`. Throws as `start`'s reads, WAL_*. */
 export async function compareWithVolume(
   kept: KeptCache,
   start: StartingVolume,
+  changes = new Changes(),
 ): Promise<Changes | ColdReason> {
   const span = spanToRead(kept, start);
   if (typeof span === 'string') return span;
-  const changes = changesIn(span, start, start.read);
-  changes.catch(() => undefined); // another history need not have a record there, which is reported below
+  const isListed = addChangesIn(changes, span, start, start.read);
+  isListed.catch(() => undefined); // another history need not have a record there, which is reported below
   const [history, bytes] = await Promise.all([
     start.history(kept.endLsn),
     start.read(kept.sample.begin, kept.sample.end),
   ]);
-  if (!isSameHistory(kept, { history, digest: digestOf(bytes) })) return 'other-history';
-  return (await changes) ?? 'changed';
+  const { digest } = sampleOf(kept.sample.begin, bytes);
+  if (!isSameHistory(kept, { history, digest })) return 'other-history';
+  return (await isListed) ? changes : 'changed';
 }

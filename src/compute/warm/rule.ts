@@ -2,12 +2,15 @@
  * The rule for adopting the cache that an earlier run has left, as pure functions.
  * docs/architecture/compute.md has the argument, in "Warm starts".
  */
-import type { Lsn } from '../../engine/lsn.js';
+import { createHash } from 'node:crypto';
+import { lsn, type Lsn } from '../../engine/lsn.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import type { EpochEntry, EpochHistory } from '../../engine/quorum/types.js';
 
 /**
  * Why a start was cold. off: keepCache is false; no-cache: there was no earlier run, or its directory is gone;
- * unclean-stop: that run crashed, was killed, or was of an older release; reboot; remount: the file system
+ * unclean-stop: all processes of that run were killed at once, one is still there, or it was the second in a row to end
+ * with a fault such as SIGSEGV; reboot; remount: the file system
  * was mounted again, or the container restarted; moved: the directory was moved, copied or changed; upgrade:
  * another OpenAurora, PostgreSQL or account; other-volume: a restore or reset; other-history: the volume's
  * WAL is not the one that the run saw; changed: too much has been written since; unreadable: that WAL, or the
@@ -61,11 +64,26 @@ export interface Extent {
   readonly sample: WalSample;
 }
 
-/** What a run records about its files once no process can change them any more. */
-export interface KeptCache extends Extent {
+interface Run {
   readonly surroundings: HostIdentity;
   readonly volume: VolumeIdentity;
   readonly isPrimary: boolean;
+}
+
+/** What is known about a run's files once no process can change them any more. */
+export interface KeptCache extends Run, Extent {}
+
+/** What a run records while it lasts, in case it ends suddenly. */
+export interface BegunRun extends Run, OfMajorVersion {
+  readonly segmentSize: number;
+  /** Its pg_wal has the volume's bytes from here on. */
+  readonly walFrom: Lsn;
+  /** The last epochs of the WAL that it has seen. */
+  readonly history: EpochHistory;
+  /** It has adopted the files of a run that ended with a fault. */
+  readonly followsFault: boolean;
+  /** Its daemon has ended the sweeper and the prewarmer. */
+  readonly isReleased: boolean;
 }
 
 /** What a start finds in storage. */
@@ -75,8 +93,15 @@ export interface Evidence {
   readonly digest: string;
 }
 
-/** The most WAL that a start reads for the sake of its cache. Most of it must be messages; see changes.ts. */
+/** The most WAL that a start reads for the sake of its cache. Clients wait meanwhile. */
 export const SPAN_BYTES_MAX = 64 * 1024 * 1024;
+/** Enough for the header of a record, with its checksum. */
+export const SAMPLE_BYTES = 512;
+
+/** `bytes` is the WAL from `begin` on. */
+export function sampleOf(begin: Lsn, bytes: Buffer): WalSample {
+  return { begin, end: lsn(begin + bytes.length), digest: createHash('sha256').update(bytes).digest('hex') };
+}
 
 /** Returns why the files themselves cannot be trusted; null if they can. */
 export function doubtAboutFiles(then: HostIdentity, now: HostIdentity): ColdReason | null {

@@ -16,14 +16,13 @@ export function programsOf({ bindir, version, runAs }: PgInstall): string {
   return [ownRelease(), version, program, size, ctimeMs, runAs?.uid ?? process.getuid?.()].join(' ');
 }
 
-/** `dataDir` is a real path, and no PostgreSQL runs in it. */
-export function surroundingsOf(dataDir: string, programs: string): HostIdentity {
+/** `dataDir` is a real path. It is identified by its file `witness`, whose ctime no copy can set. */
+export function surroundingsOf(dataDir: string, witness: string, programs: string): HostIdentity {
   return {
     boot: orNull(() => readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()),
     mount: orNull(() => superblockOf(dataDir)) ?? orNull(() => mountOf(dataDir)),
     directory: orNull(() => {
-      // No copy can set a ctime, and any server that runs in the directory writes this file.
-      const { ino, ctimeNs } = statSync(path.join(dataDir, 'global/pg_control'), { bigint: true });
+      const { ino, ctimeNs } = statSync(path.join(dataDir, witness), { bigint: true });
       return `${dataDir} ${ino} ${ctimeNs}`;
     }),
     programs,

@@ -21,6 +21,7 @@ import {
 } from '../../engine/page/header.js';
 import { heapFlagNames, heapTuple } from '../../engine/page/heap.js';
 import { itemCount, itemId, LP_NORMAL } from '../../engine/page/itemid.js';
+import { kindOfPage } from '../../engine/page/kind.js';
 import { VM_HEAPBLOCKS_PER_PAGE, vmBitsOf } from '../../engine/page/vm.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { indexDecoders, type IndexPageJson } from './index-pages.js';
@@ -130,7 +131,6 @@ const BTREE_FLAGS = [
   'incomplete-split',
   'has-fullxid',
 ];
-const SEQUENCE_MAGIC = 0x1717;
 
 export interface PageContext {
   fork: number;
@@ -169,15 +169,7 @@ function pageType(page: Buffer, { fork, kind }: PageContext): PageType {
   if (isNewPage(page)) return 'new';
   if (fork === ForkNumber.vm) return 'vm';
   if (fork === ForkNumber.fsm) return 'fsm';
-  if (kind !== null) return KINDS[kind] ?? 'unknown';
-  const special = pdSpecial(page);
-  const mark = page.readUInt16LE(BLCKSZ - 2);
-  if (special === BLCKSZ) return 'heap';
-  if (special === BLCKSZ - 16) return mark === 0xff80 ? 'hash' : mark === 0xff81 ? 'gist' : 'btree';
-  if (special !== BLCKSZ - 8) return 'unknown';
-  if (mark === 0xff82) return 'spgist';
-  if (mark >= 0xf091 && mark <= 0xf093) return 'brin';
-  return page.readUInt32LE(special) === SEQUENCE_MAGIC ? 'sequence' : 'gin';
+  return kind === null ? kindOfPage(page) : (KINDS[kind] ?? 'unknown');
 }
 
 const KINDS: Readonly<Record<string, PageType>> = {

@@ -1,6 +1,7 @@
 /**
- * The mode in which tests compare with storage every page from the pool, and every write that a compute drops. Daemons
- * append differences to the file that AURORA_POOL_CHECK names, and what they have compared to one beside it.
+ * The mode in which tests compare with storage every page from the pool, every write that a compute drops, and every
+ * block that a warm start adopts. Daemons append differences to the file that AURORA_POOL_CHECK names, and what they
+ * have compared to one beside it.
  */
 import { appendFileSync, readFileSync } from 'node:fs';
 import { unlessAbsentNow } from '../../absent-files.js';
@@ -9,13 +10,14 @@ import { unlessAbsentNow } from '../../absent-files.js';
 export interface Compared {
   hits: number;
   droppedWrites: number;
+  adoptedBlocks: number;
 }
 
 const countsOf = (file: string): string => `${file}.counts`;
 
 export class PoolCheck {
-  private readonly counted: Compared = { hits: 0, droppedWrites: 0 };
-  private readonly written: Compared = { hits: 0, droppedWrites: 0 };
+  private readonly counted: Compared = { hits: 0, droppedWrites: 0, adoptedBlocks: 0 };
+  private readonly written: Compared = { hits: 0, droppedWrites: 0, adoptedBlocks: 0 };
 
   constructor(private readonly file: string) {}
 
@@ -39,14 +41,20 @@ export class PoolCheck {
   }
 }
 
-/** Returns how much has been compared, at least. Throws if anything has differed, or there has been no hit. */
-export function assertPoolChecked(file: string): Compared {
+/** Returns how much has been compared, at least. Throws if anything has differed. */
+export function comparedBy(file: string): Compared {
   const read = (name: string): string => unlessAbsentNow(() => readFileSync(name, 'utf8'), '');
   const differences = read(file);
-  if (differences !== '') throw new Error(`the pool has differed from storage (${file}):\n${differences}`);
-  const compared: Compared = { hits: 0, droppedWrites: 0 };
-  for (const [, kind, count] of read(countsOf(file)).matchAll(/^(hits|droppedWrites) (\d+)$/gm))
+  if (differences !== '') throw new Error(`pages have differed from storage (${file}):\n${differences}`);
+  const compared: Compared = { hits: 0, droppedWrites: 0, adoptedBlocks: 0 };
+  for (const [, kind, count] of read(countsOf(file)).matchAll(/^(hits|droppedWrites|adoptedBlocks) (\d+)$/gm))
     compared[kind as keyof Compared] += Number(count);
+  return compared;
+}
+
+/** As comparedBy(), but also throws if there has been no hit. */
+export function assertPoolChecked(file: string): Compared {
+  const compared = comparedBy(file);
   if (compared.hits === 0)
     throw new Error('the pool was to be checked, but no compute had a hit in it; is AURORA_POOL_SIZE set?');
   return compared;

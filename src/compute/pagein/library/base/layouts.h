@@ -80,6 +80,14 @@ enum { SENDER_STOPPING = 4 };
 #define PG_BACKUP_START 2172
 #define DEFAULT_TABLESPACE 1663u
 #define GLOBAL_TABLESPACE 1664u
+/* relpath.h; the bits of a buffer's state, buf_internals.h */
+#define MAIN_FORK 0
+#define BUFFER_PINS 0x3ffffu
+#define BUFFER_LOCKED 0x400000u
+#define BUFFER_DIRTY 0x800000u
+#define BUFFER_VALID 0x1000000u
+#define BUFFER_HAS_TAG 0x2000000u
+#define BUFFER_PERMANENT 0x80000000u
 /* lockdefs.h */
 #define ACCESS_SHARE_LOCK 1
 #define EXCLUSIVE_LOCK 7
@@ -266,13 +274,27 @@ struct message {
 /* DecodedXLogRecord and XLogReaderState, xlogreader.h */
 struct decoded_record {
     uint64_t generic[7];
-    uint8_t info, padding[15];
+    uint8_t info, manager, padding[14];
     char *main_data;
 };
 
 struct wal_reader {
-    uint64_t generic[13];
+    uint64_t generic[6], end, padding[6];
     struct decoded_record *record;
+};
+
+/* BufferTag and BufferDescPadded, buf_internals.h */
+struct buffer_tag {
+    uint32_t tablespace, database, relation;
+    int fork;
+    uint32_t block;
+};
+
+struct buffer_descriptor {
+    struct buffer_tag tag;
+    int id;
+    uint32_t state;
+    uint8_t padding[36];
 };
 
 /* RmgrData, xlog_internal.h */

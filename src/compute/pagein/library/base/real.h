@@ -43,6 +43,7 @@ struct real_calls {
     ssize_t (*recv)(int, void *, size_t, int);
     int (*epoll_ctl)(int, int, int, struct epoll_event *);
     int (*epoll_wait)(int, struct epoll_event *, int, int);
+    pid_t (*waitpid)(pid_t, int *, int);
     char *(*strerror_r)(int, char *, size_t);
 };
 

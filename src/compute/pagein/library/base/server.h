@@ -36,6 +36,8 @@ struct server {
     bool *am_walsender, *am_db_walsender;
     int *TransactionTimeout;
     char **BufferBlocks;
+    const struct buffer_descriptor **BufferDescriptors;
+    const int *NBuffers;
     bool **wal_consistency_checking;
     authentication_hook *ClientAuthentication_hook;
     char **application_name;
@@ -86,6 +88,8 @@ struct server {
     void (*systable_endscan)(void *scan);
     bool (*ConditionalLockRelationOid)(uint32_t oid, int lock);
     bool (*superuser)(void);
+    char *(*GetDatabasePath)(uint32_t database, uint32_t tablespace);
+    void (*on_shmem_exit)(void (*callback)(int code, uintptr_t arg), uintptr_t arg);
     void (*MarkBufferDirty)(int buffer);
     void *(*index_form_tuple)(void *columns, const uint64_t *values, const bool *nulls);
     void *(*_bt_mkscankey)(void *index, void *tuple);

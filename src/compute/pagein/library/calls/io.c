@@ -26,6 +26,7 @@
 #include "../files/maps.h"
 #include "../files/written.h"
 #include "../wal/bulk-load-limit.h"
+#include "../wal/early-commits.h"
 #include "../wal/senders.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
@@ -241,6 +242,7 @@ static ssize_t write_blocks(struct tracked *t, int fd, const struct iovec *iov, 
 static ssize_t write_reported(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     ssize_t n = write_blocks(t, fd, iov, count, offset);
+    early_commits_written(t->rel, blocks_of(t, offset, total_size(iov, count)));
     /* A write that was dropped has left its block absent. */
     if (trace_is_on() && n > 0 && all_present(t, blocks_of(t, offset, (size_t) n)))
         trace_write(t->rel, offset, n);

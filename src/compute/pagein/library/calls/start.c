@@ -33,11 +33,14 @@
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
 #include "defaults.h"
+#include "last-buffers.h"
 #include "logins.h"
 #include "prewarm.h"
 #include "refusals.h"
 #include "tablespaces.h"
 #include "zero-pages.h"
+
+static bool keeps_cache;
 
 /*
  * Asks the kernel to stop this process when the daemon dies. A fork clears this, so backends are left to the
@@ -85,6 +88,7 @@ __attribute__((constructor)) static void start(void)
     const char *prewarm = getenv("AURORA_PAGEIN_PREWARM");
     if (prewarm) _exit(prewarm_main(prewarm));
     if (pool_configure(maps)) hints_configure(); /* not for the prewarmer, which is to fill the disk */
+    keeps_cache = getenv("AURORA_PAGEIN_KEEP") != NULL;
     const char *gate = getenv("AURORA_PAGEIN_WALGATE"), *keeper = getenv("AURORA_PARENT_PID");
     if (gate && walgate_configure(gate, keeper ? (pid_t) atol(keeper) : 0) < 0) {
         complain("%s: cannot be used: %s", gate, strerror(errno));
@@ -132,6 +136,7 @@ static void join(void)
     logins_join();
     session_state_join();
     copies_join();
+    if (keeps_cache) last_buffers_join();
 }
 
 int listen(int fd, int backlog)

@@ -18,6 +18,7 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <unistd.h>
@@ -25,6 +26,7 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../base/trace.h"
+#include "early-commits.h"
 
 #define NOTHING_ASKED (-1)
 #define ADMIN_SHUTDOWN "57P01"
@@ -93,7 +95,10 @@ static void begin_commit(void)
 {
     hold_signals();
     int level = *server.synchronous_commit;
-    if (!needs_quorum(level)) return;
+    if (!needs_quorum(level)) {
+        if (level <= COMMIT_LOCAL_FLUSH) early_commit_begins();
+        return;
+    }
     /*
      * A subscription worker keeps the raised level: it finishes prepared transactions without a statement,
      * where no hook could raise it.
@@ -128,6 +133,7 @@ static void end_commit(bool has_failed)
     bool ends_statement = *server.ActivePortal == NULL;
     bool has_changed = is_forced || server.GetTopTransactionIdIfAny() != 0;
     if (ends_statement || has_failed) is_forced = false;
+    early_commit_ends();
     if (!held) return;
     if (asked != NOTHING_ASKED) commit_with(asked);
     asked = NOTHING_ASKED;
@@ -226,7 +232,7 @@ int commits_epoll_wait(int epoll, struct epoll_event *events, int max, int timeo
      * The postmaster's pipe has closed. PostgreSQL would end the wait and make the commit visible to the
      * remaining sessions.
      */
-    if (is_commit && n > 0 && (events[0].events & EPOLLHUP)) _exit(1);
+    if (is_commit && n > 0 && (events[0].events & EPOLLHUP)) quick_exit(1);
     return n;
 }
 

@@ -1,0 +1,251 @@
+#define _GNU_SOURCE
+#include "last-buffers.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "../base/pages.h"
+#include "../base/paths.h"
+#include "../base/real.h"
+#include "../base/server.h"
+#include "../files/blocks.h"
+#include "../wal/early-commits.h"
+#include "../wal/walgate.h"
+
+#define LIST_MAGIC 0x4250414fu
+/* The next start waits meanwhile, so the buffers that are left after this long are only listed. */
+#define WRITING_MS 300
+/* The process is killed if it hangs, for instance on a lock that the prewarmer holds while storage is away.
+ */
+#define HANG_SECONDS 3
+
+struct list_head {
+    uint32_t magic, has_fault;
+    uint64_t complete, end, flushed;
+    uint32_t places, blocks;
+};
+
+struct buffer {
+    struct buffer_tag tag;
+    /* -1 if its page may be half changed. */
+    int id;
+};
+
+static struct {
+    /* The ends of the last record that was replayed completely, and of the last one that was begun. */
+    uint64_t replayed, replaying;
+    /* A process has died of a signal that may mean damaged memory. */
+    bool has_fault;
+    bool is_claimed;
+} *shared;
+
+static pid_t postmaster;
+/* Each process of the server holds the writing end, until it ends or has finished with the files. */
+static int alive[2] = {-1, -1};
+static void (*real_redo[RM_LOGICALMSG + 1])(struct wal_reader *reader);
+
+/* PostgreSQL has both LSNs, but behind a spinlock that a killed process may hold. */
+static void redo_noted(struct wal_reader *reader)
+{
+    __atomic_store_n(&shared->replaying, reader->end, __ATOMIC_RELAXED);
+    real_redo[reader->record->manager](reader);
+    __atomic_store_n(&shared->replayed, reader->end, __ATOMIC_RELAXED);
+}
+
+pid_t waitpid(pid_t pid, int *status, int options)
+{
+    ready();
+    pid_t ended = real.waitpid(pid, status, options);
+    if (ended > 0 && status && shared && WIFSIGNALED(*status) && WTERMSIG(*status) != SIGKILL &&
+        getpid() == postmaster)
+        shared->has_fault = true;
+    return ended;
+}
+
+/* ---- the buffers ---- */
+
+static int by_file_and_block(const void *one, const void *other)
+{
+    const struct buffer_tag *a = one, *b = other;
+    int order = memcmp(a, b, offsetof(struct buffer_tag, fork));
+    return order != 0 ? order : (a->block > b->block) - (a->block < b->block);
+}
+
+/*
+ * Finds the buffers of main forks that are dirty or pinned. An update in place is logged before its buffer is
+ * marked dirty, but not before it is pinned. Returns their number; -1 if the descriptors are damaged.
+ */
+static int find_buffers(struct buffer *found)
+{
+    int count = 0;
+    for (int id = 0; id < *server.NBuffers; id++) {
+        const struct buffer_descriptor *descriptor = &(*server.BufferDescriptors)[id];
+        uint32_t state = descriptor->state;
+        bool is_in_use = (state & (BUFFER_PINS | BUFFER_LOCKED)) != 0;
+        if (descriptor->id != id) return -1;
+        if ((state & BUFFER_HAS_TAG) && (state & BUFFER_PERMANENT) && descriptor->tag.fork == MAIN_FORK &&
+            (is_in_use || (state & BUFFER_DIRTY)))
+            found[count++] = (struct buffer){descriptor->tag, is_in_use || !(state & BUFFER_VALID) ? -1 : id};
+    }
+    return count;
+}
+
+static bool is_same_segment(const struct buffer_tag *a, const struct buffer_tag *b)
+{
+    return memcmp(a, b, offsetof(struct buffer_tag, fork)) == 0 &&
+           a->block / SEGMENT_BLOCKS == b->block / SEGMENT_BLOCKS;
+}
+
+/* Returns -1 unless the file exists and has a map. It is not created, since that may need the daemon. */
+static int open_segment(const struct buffer_tag *tag)
+{
+    char rel[PATH_MAX], *directory = server.GetDatabasePath(tag->database, tag->tablespace);
+    uint32_t segment = tag->block / SEGMENT_BLOCKS;
+    int length = snprintf(rel, sizeof rel, "%s/%u", directory, tag->relation);
+    if (segment > 0) snprintf(rel + length, sizeof rel - (size_t) length, ".%u", segment);
+    server.pfree(directory);
+    int fd = real.open(rel, O_RDWR | O_CLOEXEC);
+    if (fd < 0 || (track(fd, rel, O_RDWR) == 0 && tracked(fd))) return fd;
+    close(fd);
+    return -1;
+}
+
+/* Returns whether the file needs no entry in the list for this block. An absent block stays absent. */
+static bool write_buffer(int fd, const struct buffer *buffer, uint64_t end)
+{
+    uint32_t block = buffer->tag.block % SEGMENT_BLOCKS;
+    if (fd < 0 || buffer->id < 0 || block >= tracked(fd)->nblocks) return false;
+    if (!is_present(tracked(fd), block)) return true;
+    const uint8_t *page = (const uint8_t *) *server.BufferBlocks + (size_t) buffer->id * BLOCK_SIZE;
+    return page_lsn(page) <= end && pwrite(fd, page, BLOCK_SIZE, (off_t) block * BLOCK_SIZE) == BLOCK_SIZE;
+}
+
+static int64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t) now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Writes the pages that have no change after `end`. Returns the number of the others, which it moves to the
+ * front. */
+static int write_buffers(struct buffer *buffers, int count, uint64_t end)
+{
+    int64_t deadline_ms = now_ms() + WRITING_MS;
+    struct buffer_tag opened = {0};
+    int fd = -1, left = 0;
+    for (int i = 0; i < count; i++) {
+        bool has_time = now_ms() < deadline_ms;
+        if (has_time && !is_same_segment(&opened, &buffers[i].tag)) {
+            if (fd >= 0) close(fd);
+            opened = buffers[i].tag;
+            fd = open_segment(&opened);
+        }
+        if (!has_time || !write_buffer(fd, &buffers[i], end)) buffers[left++] = buffers[i];
+    }
+    if (fd >= 0) close(fd);
+    return left;
+}
+
+/* ---- the list ---- */
+
+static bool write_list(struct list_head head, const struct buffer *buffers)
+{
+    char path[PATH_MAX], fresh[PATH_MAX];
+    if (map_path(path, "last-buffers") < 0 || map_path(fresh, "last-buffers.new") < 0) return false;
+    FILE *list = real.fopen(fresh, "we");
+    if (!list) return false;
+    /* Reading the table would allocate all of it. */
+    uint32_t places = early_commits_before(head.end) ? 0 : WRITE_PLACES;
+    for (uint32_t place = 0; place < places; place++) head.places += early_commits_marked(place, head.end);
+    fwrite(&head, sizeof head, 1, list);
+    for (uint32_t place = 0; place < places; place++)
+        if (early_commits_marked(place, head.end)) fwrite(&place, sizeof place, 1, list);
+    for (uint32_t i = 0; i < head.blocks; i++) fwrite(&buffers[i].tag, sizeof buffers[i].tag, 1, list);
+    bool is_written = !ferror(list);
+    return fclose(list) == 0 && is_written && real.rename(fresh, path) == 0;
+}
+
+static void settle_buffers(void)
+{
+    struct list_head head = {LIST_MAGIC, shared->has_fault, shared->replayed, shared->replaying, 0, 0, 0};
+    if (walgate_active()) {
+        head.complete = head.end = walgate_durable();
+        head.flushed = server.GetFlushRecPtr(NULL);
+    }
+    struct buffer *buffers = malloc((size_t) *server.NBuffers * sizeof *buffers);
+    int count = buffers ? find_buffers(buffers) : -1;
+    if (count < 0) {
+        complain("could not keep the cache: %s", buffers ? "shared memory is damaged" : "out of memory");
+    } else {
+        qsort(buffers, (size_t) count, sizeof *buffers, by_file_and_block);
+        if (!head.has_fault && early_commits_before(head.end))
+            count = write_buffers(buffers, count, head.end);
+        head.blocks = (uint32_t) count;
+        /* The directory may have been removed. */
+        if (!write_list(head, buffers) && errno != ENOENT)
+            complain("could not keep the cache: %s", strerror(errno));
+    }
+    free(buffers);
+}
+
+/* ---- the last process ---- */
+
+static void settle_if_last(void)
+{
+    if (alive[1] < 0) return;
+    real.close(alive[1]);
+    alive[1] = -1;
+    struct pollfd others = {alive[0], POLLIN, 0};
+    if (poll(&others, 1, 0) != 1 || !(others.revents & POLLHUP)) return;
+    if (__atomic_exchange_n(&shared->is_claimed, true, __ATOMIC_SEQ_CST)) return;
+    sigset_t blocked, before;
+    sigfillset(&blocked);
+    sigdelset(&blocked, SIGALRM);
+    signal(SIGALRM, SIG_DFL);
+    alarm(HANG_SECONDS);
+    sigprocmask(SIG_SETMASK, &blocked, &before);
+    settle_buffers();
+    alarm(0);
+    sigprocmask(SIG_SETMASK, &before, NULL);
+}
+
+/* The postmaster has waited for its children, and is about to unmap the shared memory. */
+static void on_postmaster_exit(int code, uintptr_t arg)
+{
+    (void) code, (void) arg;
+    settle_if_last();
+}
+
+/* The children of a killed postmaster end one after the other. */
+__attribute__((destructor)) static void on_child_exit(void)
+{
+    if (postmaster != 0 && getpid() != postmaster && getppid() != postmaster) settle_if_last();
+}
+
+void last_buffers_join(void)
+{
+    void *mapped = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (mapped == MAP_FAILED || (walgate_active() && !early_commits_join()) || pipe2(alive, O_CLOEXEC) < 0) {
+        complain("the cache will not survive a crash: %s", strerror(errno));
+        return;
+    }
+    shared = mapped;
+    postmaster = getpid();
+    for (int manager = 0; manager <= RM_LOGICALMSG; manager++) {
+        real_redo[manager] = server.RmgrTable[manager].redo;
+        server.RmgrTable[manager].redo = redo_noted;
+    }
+    server.on_shmem_exit(on_postmaster_exit, 0);
+    at_quick_exit(on_child_exit);
+}

@@ -1,0 +1,244 @@
+/**
+ * Kills primaries and replicas at random moments under load, also while their WAL reaches no quorum. Each start must be
+ * warm, and compares every block that it adopts with storage's page. ROUNDS adds random rounds, by SEED.
+ */
+import { strict as assert } from 'node:assert';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
+import { promote } from '../../src/cluster/computes/promote.js';
+import { comparedBy } from '../../src/engine/pages/pool/check.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
+import { Random } from '../chaos/random.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { caughtUp, Computes } from '../helpers/computes.js';
+
+const SEED = Number(process.env['SEED'] ?? 1);
+const ROWS = 20_000;
+/** Few buffers, so that pages reach the files all the time. */
+const SETTINGS = { shared_buffers: '2MB', log_min_error_statement: 'panic' };
+
+const SCHEMA = `create table account (id int primary key, balance int, filler char(100)) with (fillfactor = 80);
+  insert into account select g, 0, '' from generate_series(1, ${ROWS}) g;
+  create table event (id int, tags int[], place point, at int, note text);
+  create index on event (id); create index on event using hash (id); create index on event using gin (tags);
+  create index on event using gist (place); create index on event using spgist (place); create index on event using brin (at);
+  create table scratch (id int, filler char(500))`;
+const ID = `\\set id random(1, ${ROWS - 1000})\n`;
+/** pgbench's scripts, with their weights. The reads set hint bits, and mark index entries as dead. */
+const SCRIPTS: Readonly<Record<string, readonly [number, string]>> = {
+  transfer: [
+    40,
+    `${ID}update account set balance = balance + (id - :id - 500) where id in (:id, :id + 1000);`,
+  ],
+  event: [
+    20,
+    `${ID}insert into event select g % 300, array[g % 50], point(g, :id), :id, repeat('x', 100) from generate_series(:id, :id + 5) g;
+    delete from event where id = :id % 300;`,
+  ],
+  read: [
+    20,
+    `${ID}select sum(balance) from account where id between :id and :id + 1000;
+    set enable_seqscan = off; set enable_bitmapscan = off; select count(note) from event where id = (:id + 1) % 300;`,
+  ],
+  shrink: [
+    1,
+    `insert into scratch select g, '' from generate_series(1, 300) g;\ndelete from scratch;\nvacuum (skip_locked) scratch, event;`,
+  ],
+  create: [1, `create table t:client_id as select * from account limit 200;\ndrop table t:client_id;`],
+};
+const ANSWERS = `select sum(balance)::int as total, count(*)::int as accounts, md5(string_agg(balance::text, ',' order by id)) as digest,
+  (select count(*)::int from event) as events from account`;
+const BY_INDEX = [
+  'id between 0 and 299',
+  "tags <> '{}' and tags <@ array(select generate_series(0, 49))",
+  'at > 0',
+];
+
+const DEATHS = ['backend', 'segfault', 'postmaster', 'daemon', 'immediate', 'failover'] as const;
+
+interface Round {
+  readonly role: 'primary' | 'replica';
+  readonly death: (typeof DEATHS)[number];
+  /** How many of the three storage nodes die first. */
+  readonly lostNodes: number;
+  readonly commits: 'on' | 'off';
+}
+
+const FIXED: readonly Round[] = [
+  { role: 'primary', death: 'postmaster', lostNodes: 3, commits: 'off' },
+  { role: 'primary', death: 'daemon', lostNodes: 3, commits: 'on' },
+  { role: 'primary', death: 'failover', lostNodes: 0, commits: 'on' },
+  { role: 'replica', death: 'backend', lostNodes: 0, commits: 'on' },
+];
+
+function randomRound(random: Random): Round {
+  const role = random.chance(0.7) ? 'primary' : 'replica';
+  const death = random.pick(DEATHS.filter((one) => role === 'primary' || one !== 'failover'));
+  return { role, death, lostNodes: random.pick([0, 0, 2, 3]), commits: random.pick(['on', 'off']) };
+}
+
+describe(`the cache of a compute that is killed under load (seed ${SEED})`, function () {
+  this.timeout(PATIENCE_MS * 4);
+  this.bail(true);
+  const random = new Random(SEED);
+  const names = { primary: 'primary', replica: 'r1' };
+  const environment = { ...process.env };
+  /** The computes whose present run followed a fault. */
+  const afterFault = new Set<string>();
+  let cluster: TestCluster;
+  let computes: Computes;
+  let differences: string;
+
+  before(async () => {
+    cluster = await TestCluster.create({ settings: SETTINGS });
+    differences = path.join(cluster.root, 'differences');
+    Object.assign(process.env, { AURORA_WARM_START: 'on', AURORA_POOL_CHECK: differences });
+    await cluster.start();
+    computes = new Computes(cluster);
+    await cluster.sql(SCHEMA);
+    await computes.add(names.replica, { settings: SETTINGS });
+    for (const [name, [, sql]] of Object.entries(SCRIPTS)) writeFileSync(path.join(cluster.root, name), sql);
+  });
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(25));
+  });
+  after(async () => {
+    delete process.env['AURORA_POOL_CHECK'];
+    Object.assign(process.env, environment);
+    await computes?.close();
+    await cluster?.destroy();
+  });
+
+  async function ask(name: string, sql: string): Promise<Record<string, unknown>> {
+    const client = await computes.client(name);
+    const result = await client.query(sql).finally(() => client.end());
+    return ([result].flat().at(-1)!.rows[0] ?? {}) as Record<string, unknown>;
+  }
+
+  /** Returns once it has written something, with the function that ends it. */
+  async function startLoad(commits: string): Promise<() => Promise<unknown>> {
+    await ask(names.primary, 'drop table if exists t0, t1, t2');
+    const { digest } = await ask(names.primary, ANSWERS);
+    const server = [
+      '-h',
+      cluster.socketDir,
+      '-p',
+      String(computes.port(names.primary)),
+      '-U',
+      cluster.superuser,
+    ];
+    const scripts = Object.entries(SCRIPTS).map(([name, [weight]]) => `--file=${name}@${weight}`);
+    const child = spawn('pgbench', [...server, '-n', '-c3', '-T300', ...scripts, 'postgres'], {
+      cwd: cluster.root,
+      env: { ...process.env, PGOPTIONS: `-c synchronous_commit=${commits}` },
+      stdio: 'ignore',
+    });
+    const ended = once(child, 'exit');
+    const end = (): Promise<unknown> => (child.kill('SIGKILL'), ended);
+    await eventually(
+      'the load writes',
+      async () => (await ask(names.primary, ANSWERS))['digest'] !== digest,
+    ).catch(async (err: unknown) => {
+      await end();
+      throw err;
+    });
+    return end;
+  }
+
+  /** Returns the pids of a compute's processes, by the death that begins with each. */
+  async function victimsOf(name: string): Promise<Record<Round['death'], number>> {
+    const { pid, postgresPid } = await computes.report(name);
+    const sql = "select pid from pg_stat_activity where backend_type = 'background writer'";
+    const [backend, daemon] = [(await ask(name, sql))['pid'] as number, pid!];
+    return {
+      backend,
+      segfault: backend,
+      postmaster: postgresPid!,
+      daemon,
+      immediate: daemon,
+      failover: daemon,
+    };
+  }
+
+  async function play({ role, death, lostNodes, commits }: Round): Promise<void> {
+    const { root } = cluster.layout;
+    const name = names[role];
+    const victims = await victimsOf(name);
+    const lost = random.shuffle(cluster.storageNodes).slice(0, lostNodes);
+    const endLoad = await startLoad(commits);
+    try {
+      await sleep(random.between(100, 800));
+      await Promise.all(lost.map(({ id }) => cluster.killStorage(id)));
+      await sleep(random.between(0, 400));
+      if (death === 'immediate')
+        await stopComputeNamed({ root, name, mode: 'immediate', timeoutMs: PATIENCE_MS });
+      else process.kill(victims[death], death === 'segfault' ? 'SIGSEGV' : 'SIGKILL');
+      assert.ok(await gone(victims.postmaster, PATIENCE_MS));
+    } finally {
+      await endLoad();
+    }
+    await Promise.all(lost.map(({ id }) => cluster.startStorage(id)));
+    if (death === 'failover') {
+      await promote({ root, name: names.replica, force: true, timeoutMs: PATIENCE_MS });
+      [names.primary, names.replica] = [names.replica, names.primary];
+    }
+    if (victims[death] === victims.daemon)
+      await startComputeNamed({ root, name, timeoutMs: PATIENCE_MS, settings: SETTINGS });
+    await eventually(`${name} runs again`, async () => {
+      const { state, postgresPid } = await computes.report(name);
+      return state === 'running' && postgresPid !== victims.postmaster;
+    });
+
+    const isSecondFault = death === 'segfault' && afterFault.has(name);
+    if (death === 'segfault' && !isSecondFault) afterFault.add(name);
+    else afterFault.delete(name);
+    if (death === 'failover') afterFault.clear();
+    for (const started of death === 'failover' ? Object.values(names) : [name])
+      assert.equal(
+        (await computes.report(started)).cache!.coldReason,
+        isSecondFault ? 'unclean-stop' : null,
+        started,
+      );
+  }
+
+  async function checkAnswers(): Promise<void> {
+    await computes.is(names.replica, 'replica');
+    const primary = await computes.client(names.primary);
+    // The sessions of the load may outlive it, and their commits need not be flushed.
+    await primary.query(
+      "select pg_terminate_backend(pid, 60000) from pg_stat_activity where application_name = 'pgbench'",
+    );
+    await primary.query('drop table if exists t0; create table t0 ()');
+    await caughtUp(primary, await computes.client(names.replica));
+    await computes.close();
+    const answers = await ask(names.primary, ANSWERS);
+    assert.deepEqual([answers['total'], answers['accounts']], [0, ROWS]);
+    assert.deepEqual(await ask(names.replica, ANSWERS), answers);
+    for (const condition of BY_INDEX) {
+      const sql = `set enable_seqscan = off; select count(*)::int as events from event where ${condition}`;
+      assert.deepEqual(await ask(names.primary, sql), { events: answers['events'] }, condition);
+    }
+  }
+
+  const rounds = Array.from({ length: Number(process.env['ROUNDS'] ?? 0) }, () => randomRound(random));
+  for (const round of [...FIXED, ...rounds])
+    it(`is adopted, and right: ${Object.entries(round).flat().join(' ')}`, async () => {
+      await play(round);
+      await checkAnswers();
+      assert.ok(comparedBy(differences).adoptedBlocks > 0);
+    });
+
+  it('leaves tables and indexes that amcheck accepts', async () => {
+    await computes.is(names.primary, 'primary');
+    if (names.primary !== 'primary')
+      await promote({ root: cluster.layout.root, name: 'primary', force: false, timeoutMs: PATIENCE_MS });
+    await cluster.amcheck();
+    const { adoptedBlocks } = comparedBy(differences);
+    assert.ok(adoptedBlocks > (FIXED.length * ROWS) / 100, `only ${adoptedBlocks} blocks were adopted`);
+    if (rounds.length > 0) console.log(`      at least ${adoptedBlocks} adopted blocks were right`);
+  });
+});
