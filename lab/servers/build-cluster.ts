@@ -20,6 +20,7 @@ import { until, untilIdle } from './waiting.js';
 const run = promisify(execFile);
 const TIMEOUT_MS = 300_000;
 const WAIT = ['--timeout', String(TIMEOUT_MS / 1000)];
+const BEHIND = { failure: 'storage nodes are behind', timeoutMs: TIMEOUT_MS };
 /** Of one processor, for each node. That of three is below the tenth that a single node allows its background work. */
 const IDLE_SHARE = 0.02;
 /** The list of the blocks that a compute fetches first, in the socket directory. */
@@ -109,6 +110,11 @@ export class BuildCluster {
     return { host: this.host, user: this.user, port: this.replica!.port };
   }
 
+  /** The address of a branch that was created with this port. */
+  async branchAddress(name: string, port: number): Promise<{ host: string; user: string; port: number }> {
+    return { host: (await this.status(`--branch=${name}`)).socketDir, user: this.user, port };
+  }
+
   replicaClient(): Promise<pg.Client> {
     return this.sessions.connect(this.replicaAddress);
   }
@@ -129,6 +135,16 @@ export class BuildCluster {
     return (await this.reportOf(this.primary)).pages?.blocksServed ?? NaN;
   }
 
+  /** How the primary's cache began. */
+  async cacheStatus(): Promise<ComputeReport['cache']> {
+    return (await this.reportOf(this.primary)).cache;
+  }
+
+  /** Waits until the nodes have applied all WAL. Their background work may continue. */
+  async catchUp(): Promise<void> {
+    await until(() => this.hasApplied(), { ...BEHIND, signal: this.signal });
+  }
+
   /** Waits until the nodes have applied all WAL, and have then been idle for `forMs`. */
   async rest(forMs = 500): Promise<void> {
     const { signal, say } = this;
@@ -137,10 +153,9 @@ export class BuildCluster {
       async () => {
         // This comes first because it costs the nodes nothing, as asking for their status does.
         await untilIdle(() => useOf(this.nodePids).ms, signal, say, { share, forMs });
-        const { storage, volume } = await this.status();
-        return storage.every(({ applied }) => applied === volume.commitLsn);
+        return this.hasApplied();
       },
-      { failure: 'storage nodes are behind', timeoutMs: TIMEOUT_MS, signal },
+      { ...BEHIND, signal },
     );
   }
 
@@ -201,6 +216,11 @@ export class BuildCluster {
     // It starts at the last checkpoint that the nodes have applied, and would replay all WAL since.
     await sql(this, 'checkpoint');
     await this.rest();
+    await this.addReplica();
+  }
+
+  /** Adds a replica at once. The cluster must have none. */
+  async addReplica(): Promise<void> {
     const replica = { name: `r${++this.made}`, port: await freePort() };
     await this.aurora('replica', 'add', replica.name, `--port=${replica.port}`, ...WAIT);
     this.replica = replica;
@@ -222,22 +242,60 @@ export class BuildCluster {
 
   /**
    * Kills the primary. Returns the milliseconds until the replica has taken over and committed `statement`. The
-   * cluster then has no replica.
+   * cluster then has no replica. `before` ends just before the kill, and `after` begins just after that commit.
    */
-  async failOver(statement: string): Promise<number> {
+  async failOver(
+    statement: string,
+    { before, after }: Partial<Record<'before' | 'after', () => Promise<unknown>>> = {},
+  ): Promise<number> {
     await this.sessions.end();
     const { pid, postgresPid } = await this.reportOf(this.primary);
     const pids = [pid!, postgresPid!];
+    await before?.();
     const begun = performance.now();
     for (const one of pids) signalTo(one, 'SIGKILL');
     [this.primary, this.replica] = [this.replica!, this.primary];
+    await this.untilCommit(statement, 'the replica did not take over');
+    const ms = performance.now() - begun;
+    await after?.();
+    for (const one of pids)
+      if (!(await gone(one, TIMEOUT_MS)))
+        throw new DbError('LAB_NODE', `process ${one} of the primary does not end`);
+    await this.removeReplica();
+    return ms;
+  }
+
+  /**
+   * Kills a process of the primary's PostgreSQL, which ends all others. Returns the milliseconds until it has started
+   * again and committed `statement`.
+   */
+  async crashPostgres(statement: string): Promise<number> {
+    const session = await this.client();
+    const { rows } = await session.query<{ pid: number }>(
+      `select pid from pg_stat_activity where backend_type = 'background writer'`,
+    );
+    let hasEnded = false;
+    session.once('end', () => (hasEnded = true));
+    const begun = performance.now();
+    signalTo(rows[0]!.pid, 'SIGKILL');
+    // Until the postmaster has noticed, a commit still succeeds.
+    await until(() => hasEnded, {
+      failure: 'PostgreSQL has not crashed',
+      timeoutMs: TIMEOUT_MS,
+      signal: this.signal,
+    });
+    await this.untilCommit(statement, 'PostgreSQL did not start again');
+    return performance.now() - begun;
+  }
+
+  private async untilCommit(statement: string, failure: string): Promise<void> {
     let refusal: unknown;
     const commits = async (): Promise<boolean> => {
       try {
         await (await this.client()).query(statement);
         return true;
       } catch (err) {
-        refusal = err; // it is still a replica, or between its two roles
+        refusal = err; // it is starting, still a replica, or between its two roles
         return false;
       } finally {
         await this.sessions.end();
@@ -245,15 +303,9 @@ export class BuildCluster {
     };
     await until(commits, { failure: 'no commit', timeoutMs: TIMEOUT_MS, signal: this.signal }).catch(
       (cause: unknown) => {
-        throw new DbError('LAB_NOT_SETTLED', `the replica did not take over: ${String(refusal)}`, { cause });
+        throw new DbError('LAB_NOT_SETTLED', `${failure}: ${String(refusal)}`, { cause });
       },
     );
-    const ms = performance.now() - begun;
-    for (const one of pids)
-      if (!(await gone(one, TIMEOUT_MS)))
-        throw new DbError('LAB_NODE', `process ${one} of the primary does not end`);
-    await this.removeReplica();
-    return ms;
   }
 
   async close(): Promise<void> {
@@ -264,8 +316,13 @@ export class BuildCluster {
     await this.command(['stop', '--mode=immediate', ...WAIT]);
   }
 
-  private async status(): Promise<ClusterReport> {
-    return JSON.parse(await this.aurora('status', '--json')) as ClusterReport;
+  private async hasApplied(): Promise<boolean> {
+    const { storage, volume } = await this.status();
+    return storage.every(({ applied }) => applied === volume.commitLsn);
+  }
+
+  private async status(...flags: string[]): Promise<ClusterReport> {
+    return JSON.parse(await this.aurora('status', '--json', ...flags)) as ClusterReport;
   }
 
   private async reportOf({ name }: Compute): Promise<ComputeReport> {

@@ -26,6 +26,7 @@ import {
   newInstance,
   SHARED_SETTINGS,
   standbyOf,
+  standbyOverTcp,
   TMPFS,
   type Instance,
 } from './postgres-instance.js';
@@ -147,6 +148,18 @@ export class PlainPostgres implements Server, Inspected {
   startReader(query: string): Promise<AddedReader> {
     const name = `s${++this.made}`;
     return timedStandby(name, query, () => this.addStandby(name));
+  }
+
+  /** Like `startReader`, but pg_basebackup makes the copy. */
+  startBaseBackup(query: string): Promise<AddedReader> {
+    const name = `s${++this.made}`;
+    return timedStandby(name, query, async () => {
+      const { host, port } = this;
+      const standby = await standbyOverTcp({ host, port, password: '' }, host, name, PORT + this.made);
+      this.standbys.add(standby);
+      await standby.start(this.standbySettings(name, this));
+      return standby;
+    });
   }
 
   async removeReader(name: string): Promise<void> {

@@ -9,11 +9,19 @@ import {
   OURS,
   readResults,
   STANDBYS,
+  type LargeResults,
   type Results,
 } from '../../lab/benchmarks/headline/results.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
+const row = (table: string, title: string): string[] =>
+  table
+    .split('\n')
+    .find((line) => line.includes(title))!
+    .split('|')
+    .slice(2, -1)
+    .map((cell) => cell.trim());
 
 describe('the headline benchmark', function () {
   this.timeout(60_000);
@@ -47,13 +55,6 @@ describe('the headline benchmark', function () {
       'load: copy 3': { [OURS]: [3100] },
     };
     const { summary, elapsed, processors } = blocksOf({ ...committed, figures });
-    const row = (table: string, title: string): string[] =>
-      table
-        .split('\n')
-        .find((line) => line.includes(title))!
-        .split('|')
-        .slice(2, -1)
-        .map((cell) => cell.trim());
     assert.deepEqual(row(summary, 'bulk load'), ['8.0 s', '4.0 s', '2.0 s']);
     assert.deepEqual(row(elapsed, 'write-only'), [
       '2,000 tps (1,000–2,500)',
@@ -69,6 +70,47 @@ describe('the headline benchmark', function () {
       '0.70, 0.60',
       '1.10',
     ]);
+  });
+
+  describe('at its second size', () => {
+    const large: LargeResults = {
+      ...committed,
+      size: { rows: 1000, seconds: 10, clients: 4, parentRate: 100 },
+      bytes: 3.2e9,
+      settings: { max_wal_size: '4GB' },
+      figures: {
+        load: { [OURS]: [200], [STANDBYS]: [100] },
+        updates: { [OURS]: [800, 900, 700], [STANDBYS]: [750, 600, 700] },
+        wal: { [OURS]: [400, 410, 390], [STANDBYS]: [12_000, 13_000, 11_000] },
+        'branch reads': { [OURS]: [500, 400, 600], [STANDBYS]: [2000, 2000, 2000] },
+        'before failover': { [OURS]: [1000, 500, 800] },
+        'after failover': { [OURS]: [900, 400, 200] },
+      },
+      starts: { failover: ['warm', 'warm', 'changed'], crash: [] },
+    };
+    const blocks = blocksOf({ ...committed, large });
+
+    it('names the system that is ahead, unless the rounds overlap', () => {
+      const shown = (title: string): string[] => row(blocks.largeSummary, title);
+      assert.deepEqual(shown('bytes of WAL'), ['400', '12,000', 'OpenAurora, 30 times']);
+      assert.deepEqual(shown('random reads'), ['500', '2,000', 'PostgreSQL, 4.0 times']);
+      assert.deepEqual(shown('loading'), ['200 s', '100 s', 'PostgreSQL, 2.0 times']);
+      assert.deepEqual(shown('random updates'), ['800', '700', 'neither']);
+    });
+
+    it('relates the rate after a fault to that of the same round, and tells cold starts', () => {
+      assert.deepEqual(row(blocks.large, 'after a failover'), ['0.80 (0.25–0.90)', '', '']);
+      assert.match(blocks.large, /after a failover: warm, warm, cold \(changed\)/);
+    });
+
+    it('states its conditions beside the table', () => {
+      assert.match(blocks.largeSummary, /3\.2 GB.*`max_wal_size` 4GB/s);
+    });
+
+    it('shows no figure before a run is published, and is no part of the nightly check', () => {
+      assert.doesNotMatch(blocksOf({ ...committed, large: undefined }).largeSummary, /\d/);
+      assert.deepEqual(fallenRatios({ ...committed, large }, { ...committed, large: undefined }), []);
+    });
   });
 
   describe('checked against a published run', () => {

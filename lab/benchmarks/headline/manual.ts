@@ -7,6 +7,7 @@ import path from 'node:path';
 import { table } from '../../markdown.js';
 import { drawChart } from '../../report/draw.js';
 import type { Spread } from '../../report/spread.js';
+import { largeBlocks } from './large-table.js';
 import {
   ALONE,
   OTHERS,
@@ -22,16 +23,16 @@ import {
   type Results,
   type Workload,
 } from './results.js';
+import { count, digits, machineText } from './text.js';
 
-type Block = 'summary' | 'run' | 'elapsed' | 'processors';
+type Block = 'summary' | 'run' | 'elapsed' | 'processors' | keyof ReturnType<typeof largeBlocks>;
 
 const PAGES: Readonly<Record<string, readonly Block[]>> = {
-  'README.md': ['summary'],
-  'docs/PERFORMANCE.md': ['run', 'elapsed', 'processors'],
+  'README.md': ['summary', 'largeSummary'],
+  'docs/PERFORMANCE.md': ['run', 'elapsed', 'processors', 'large'],
 };
 const CHART = 'docs/performance.svg';
 const SYSTEMS = [OURS, ...OTHERS];
-const GIB = 1024 ** 3;
 const ROWS_PER_SCALE = 100_000;
 
 const TITLES: Readonly<Record<Workload, string>> = {
@@ -59,12 +60,6 @@ const IN_SUMMARY: readonly Workload[] = [
   'wake',
   'failover',
 ];
-
-/** Two significant digits, or three from 100 on: rounds differ by more. */
-function digits(value: number): string {
-  const count = value >= 100 ? 3 : 2;
-  return value.toLocaleString('en-US', { minimumSignificantDigits: count, maximumSignificantDigits: count });
-}
 
 const isForTransaction = (workload: Workload): boolean => TRANSACTIONS.some((one) => one === workload);
 
@@ -131,11 +126,9 @@ function runText({
   sharedBuffers,
   tookSeconds,
 }: Results): string {
-  const count = (value: number): string => value.toLocaleString('en-US');
   return [
     `- **Run:** ${date}, OpenAurora ${release}, PostgreSQL ${postgres}, Node.js ${machine.node}, ${sysbench}; ${Math.ceil(tookSeconds / 60)} minutes.`,
-    `- **Machine:** ${machine.processors} processors (${machine.processor}), ${Math.round(machine.memoryBytes / GIB)} GiB, ${machine.fileSystem}, on which a sync takes ${digits(machine.syncMs)} ms. ` +
-      `The load average at the start was ${machine.load.toFixed(1)}.`,
+    `- **Machine:** ${machineText(machine)}`,
     `- **Size:** sysbench has ${count(size.rows)} rows and ${clients} clients, for ${size.seconds} s at a time. The bulk table has ${count(size.scale * ROWS_PER_SCALE)} rows. ` +
       `Shared buffers are ${sharedBuffers}. Rounds: ${size.rounds}.`,
   ].join('\n');
@@ -156,6 +149,7 @@ export const blocksOf = (results: Results): Record<Block, string> => ({
   run: runText(results),
   elapsed: elapsedTable(results),
   processors: processorTable(results),
+  ...largeBlocks(results.large),
 });
 
 function chart(results: Results): string {

@@ -34,6 +34,46 @@ export interface Size {
   readonly rounds: number;
 }
 
+/** Each has its unit in large-table.ts. The rates after a fault are those of its first seconds. */
+export type LargeFigure =
+  | 'load'
+  | 'updates'
+  | 'wal'
+  | 'branch'
+  | 'branch reads'
+  | 'replica'
+  | 'replica scan'
+  | 'background'
+  | Fault
+  | `${'before' | 'after'} ${Fault}`;
+export const FAULTS = ['failover', 'crash'] as const;
+export type Fault = (typeof FAULTS)[number];
+
+export interface LargeSize {
+  readonly rows: number;
+  /** Of each load. */
+  readonly seconds: number;
+  readonly clients: number;
+  /** Updates a second of a branch's parent. */
+  readonly parentRate: number;
+}
+
+/** The run at the second size. */
+export interface LargeResults extends Pick<
+  Results,
+  'date' | 'release' | 'postgres' | 'machine' | 'tookSeconds'
+> {
+  readonly size: LargeSize;
+  /** Of the database after the load. */
+  readonly bytes: number;
+  /** PostgreSQL's, on both systems. */
+  readonly settings: Readonly<Record<string, string>>;
+  /** The values of each round, by system. */
+  readonly figures: Readonly<Partial<Record<LargeFigure, Readonly<Record<string, readonly number[]>>>>>;
+  /** In each round: `warm`, or the reason for a cold start. */
+  readonly starts: Readonly<Record<Fault, readonly string[]>>;
+}
+
 export interface Results {
   readonly date: string;
   readonly release: string;
@@ -46,6 +86,8 @@ export interface Results {
   readonly tookSeconds: number;
   /** The milliseconds of each round, by `figureName` and by system. */
   readonly figures: Readonly<Record<string, Readonly<Record<string, readonly number[]>>>>;
+  /** It has a command of its own, and may be of another day and release. */
+  readonly large?: LargeResults | undefined;
 }
 
 export const readResults = (root: string): Results =>

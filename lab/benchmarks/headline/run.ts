@@ -1,7 +1,7 @@
 /**
  * npm run bench: the figures of the README and of docs/PERFORMANCE.md, beside PostgreSQL with two synchronous
  * standbys and alone. It writes the results' file, and those pages from it. ROWS (500000; of sysbench's table),
- * SECONDS_EACH (5), SCALE (10; of pgbench), ROUNDS (3; the median counts).
+ * SECONDS_EACH (5), SCALE (10; of pgbench), ROUNDS (3; the median counts). large.ts has the second size.
  *
  * With --check it writes nothing: it runs at the size of the published run, and fails if a ratio has clearly fallen.
  */
@@ -81,7 +81,7 @@ if (published) {
   const fallen = fallenRatios(published, results).map((text) => [text, false] as const);
   print(run, elapsed, processors, judge([['no ratio has clearly fallen', fallen.length === 0], ...fallen]));
 } else {
-  writeFileSync(path.join(root, RESULTS_FILE), resultsText(results));
+  writeFileSync(path.join(root, RESULTS_FILE), resultsText({ ...results, large: readResults(root).large }));
   // From the file, whose figures are rounded.
   const { run, elapsed, processors } = blocksOf(readResults(root));
   print(run, elapsed, processors, `Wrote ${[RESULTS_FILE, ...publish(root)].join(', ')}.`);

@@ -1,6 +1,5 @@
 /** What the headline benchmark measures. docs/METHODS.md describes it. */
 import { freePort } from '../../../src/cluster/ports.js';
-import type { ClusterReport } from '../../../src/cluster/status/status.js';
 import type { Figures } from '../../../src/experiment/index.js';
 import type { LabBench } from '../../servers/bench.js';
 import { BuildCluster } from '../../servers/build-cluster.js';
@@ -134,10 +133,7 @@ async function answerMs(target: PgbenchTarget, database?: string): Promise<numbe
 async function branchMs(cluster: BuildCluster): Promise<number> {
   const port = await freePort();
   const createMs = await timed(() => cluster.aurora('branch', 'create', 'copied', `--port=${port}`));
-  const { socketDir } = JSON.parse(
-    await cluster.aurora('status', '--json', '--branch=copied'),
-  ) as ClusterReport;
-  const ms = createMs + (await answerMs({ host: socketDir, port, user: cluster.user }));
+  const ms = createMs + (await answerMs(await cluster.branchAddress('copied', port)));
   await cluster.aurora('branch', 'delete', 'copied');
   return ms;
 }
