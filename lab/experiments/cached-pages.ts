@@ -32,7 +32,7 @@ const WARMING_READS = 1.5 * NODES * CACHE_PAGES;
  * A new compute reads these tables first, or the time of JavaScript that is not compiled yet would be measured. They
  * are so small that no block is fetched with its neighbours.
  */
-const PRACTICE = { tables: 4, blocks: 460 };
+const PRACTICE = { tables: 8, blocks: 460 };
 const WITH_CACHES = {
   storageNodes: NODES,
   copies: COPIES,
@@ -42,6 +42,8 @@ const WITH_CACHES = {
 const WITH_POOL = { storageNodes: 1, storage: { pool: { bytes: 2 ** 30 }, fabric: { provider: 'tcp' } } };
 /** A compute asks for the names of a table's pages at its second miss. */
 const NAMING_READS = 2;
+/** A compute reads backwards and skips blocks, so that nothing is read ahead. */
+const STEP = 2;
 const TIMEOUT_MS = 60_000;
 const SILENT = daemonLogger('lab', 'silent', {}, { write: () => undefined });
 
@@ -66,7 +68,7 @@ export interface Prober {
   readonly metricsPort: number;
   readonly roundTripUs: number;
   readonly prefersHolders: boolean;
-  /** It has this block and those after it. It reads backwards, so that nothing is read ahead. */
+  /** The block that it read last. It has none before that. */
   firstLocal: number;
 }
 
@@ -94,7 +96,7 @@ export class CachedPages {
   static async make(bench: Bench, isPooled: boolean): Promise<CachedPages> {
     const shape = isPooled ? WITH_POOL : WITH_CACHES;
     const server = await bench.cluster(shape);
-    const blocks = Math.max(DEPTH_MAX, SETS * bench.plan.rounds + NAMING_READS + 1);
+    const blocks = Math.max(DEPTH_MAX, STEP * (SETS * bench.plan.rounds + NAMING_READS) + 1);
     const client = await server.client();
     await client.query(TIMED_READS);
     // One row in each block.
@@ -157,7 +159,7 @@ export class CachedPages {
     const session = await replica.client();
     await session.query(
       `select pg_prewarm('practice' || t, 'read', 'main', b, b)
-       from generate_series(0, ${PRACTICE.tables - 1}) t, generate_series(${PRACTICE.blocks - 1}, 0, -1) b`,
+       from generate_series(0, ${PRACTICE.tables - 1}) t, generate_series(${PRACTICE.blocks - 1}, 0, -${STEP}) b`,
     );
     const prober = { session, metricsPort, roundTripUs, prefersHolders, firstLocal: this.blocks - 1 };
     await this.readLocal(prober);
@@ -176,7 +178,7 @@ export class CachedPages {
 
   /** Times reads of absent blocks that belong to a working set of `depth` blocks of each table. */
   async readRemote(prober: Prober, depth: number): Promise<RemoteReads> {
-    prober.firstLocal--;
+    prober.firstLocal -= STEP;
     await this.warm(prober, depth);
     const counter = this.isPooled ? 'pagesServed' : 'pageCacheHits';
     const before = await this.total(counter);
@@ -204,7 +206,7 @@ export class CachedPages {
       signal: this.signal,
     });
     for (let i = 0; i < NAMING_READS; i++) {
-      prober.firstLocal--;
+      prober.firstLocal -= STEP;
       await this.readLocal(prober);
     }
   }

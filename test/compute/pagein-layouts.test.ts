@@ -186,6 +186,38 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ],
 ];
 
+/** What only PostgreSQL 18 and later have. */
+const AIO = {
+  since: 18,
+  constants: {
+    B_IO_WORKER: 'B_IO_WORKER',
+    AIO_SUBMITTED: 'PGAIO_HS_SUBMITTED',
+    AIO_TARGET_RELATION: 'PGAIO_TID_SMGR',
+    AIO_READ: 'PGAIO_OP_READV',
+  },
+  structs: [
+    [
+      'struct aio_handle',
+      'PgAioHandle',
+      `state target op generation tablespace:target_data.smgr.rlocator.spcOid database:target_data.smgr.rlocator.dbOid
+       relation:target_data.smgr.rlocator.relNumber first:target_data.smgr.blockNum count:target_data.smgr.nblocks`,
+    ],
+    ['struct aio_backend', 'PgAioBackend', 'first_handle:io_handle_off in_flight:in_flight_ios.count'],
+    [
+      'struct aio_control',
+      'PgAioCtl',
+      'backends:backend_state handle_count:io_handle_count handles:io_handles',
+    ],
+  ],
+  sizes: [
+    'sizeof(struct our_aio_handle) == sizeof(PgAioHandle)',
+    'sizeof(struct our_aio_backend) == sizeof(PgAioBackend)',
+    'sizeof(*pgaio_ctl) == sizeof(struct our_aio_control)',
+  ],
+} as const;
+const ALL_CONSTANTS = { ...CONSTANTS, ...AIO.constants };
+const ALL_STRUCTS = [...STRUCTS, ...AIO.structs];
+
 /** The numbers in a row of `majors`, after the version, and PostgreSQL's expressions for them. */
 const BY_MAJOR = {
   autovacuum_worker: 'B_AUTOVAC_WORKER',
@@ -207,7 +239,7 @@ const check = (condition: string): string => `_Static_assert(${condition}, "${co
 /** Prefixes the library's constants and structs, since some have the same names as PostgreSQL's. */
 function prefixed(code: string): string {
   return code
-    .replaceAll(/\b[A-Z][A-Z_]+\b/g, (name) => (name in CONSTANTS ? `OUR_${name}` : name))
+    .replaceAll(/\b[A-Z][A-Z_]+\b/g, (name) => (name in ALL_CONSTANTS ? `OUR_${name}` : name))
     .replaceAll(/\bstruct (?=\w)/g, 'struct our_');
 }
 
@@ -221,9 +253,12 @@ function majorChecks(layouts: string, major: number): string[] {
   ];
 }
 
-function layoutChecks(): string[] {
-  const constants = Object.entries(CONSTANTS).map(([name, value]) => `(int) OUR_${name} == (int) (${value})`);
-  const members = STRUCTS.flatMap(([struct, type, pairs]) =>
+function layoutChecks(major: number): string[] {
+  const hasAio = major >= AIO.since;
+  const constants = Object.entries(hasAio ? ALL_CONSTANTS : CONSTANTS).map(
+    ([name, value]) => `(int) OUR_${name} == (int) (${value})`,
+  );
+  const members = (hasAio ? ALL_STRUCTS : STRUCTS).flatMap(([struct, type, pairs]) =>
     pairs.split(/\s+/).flatMap((pair) => {
       const [ours, theirs = ours] = pair.split(':');
       const size = `sizeof(((${prefixed(struct)} *) 0)->${ours}) == sizeof(((${type} *) 0)->${theirs})`;
@@ -238,7 +273,7 @@ function layoutChecks(): string[] {
     'sizeof(struct our_option *) == sizeof(ListCell)',
     'sizeof(struct our_message) == SizeOfLogicalMessage',
   ];
-  return [...constants, ...members, ...sizes].map(check);
+  return [...constants, ...members, ...sizes, ...(hasAio ? AIO.sizes : [])].map(check);
 }
 
 /** Checks the size of each variable of `struct server`, and each function's arity and size of result. */
@@ -267,9 +302,9 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
 
   it('are all known to this test', () => {
     const constants = matches(layouts, /\b([A-Z][A-Z_]+)(?= =|(?<=#define \w+) \S)/g);
-    assert.deepEqual(constants.sort(), Object.keys(CONSTANTS).sort());
+    assert.deepEqual(constants.sort(), Object.keys(ALL_CONSTANTS).sort());
     const unchecked = [...layouts.matchAll(/^(struct \w+) \{([^]*?)^\}/gm)].flatMap(([, struct, body]) => {
-      const rows = STRUCTS.filter(([ours]) => new RegExp(`${struct}\\b`).test(ours));
+      const rows = ALL_STRUCTS.filter(([ours]) => new RegExp(`${struct}\\b`).test(ours));
       const known = [
         ...FILLERS,
         ...(struct === 'struct major' ? ['version', ...Object.keys(BY_MAJOR), 'apply_messages'] : []),
@@ -288,7 +323,8 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
 
       /** Returns the compiler's error messages. */
       function compile(ours: string, checks: readonly string[]): string {
-        const includes = HEADERS.map((name) => `#include "${name}.h"`);
+        const headers = major.postgresMajor >= AIO.since ? [...HEADERS, 'storage/aio_internal'] : HEADERS;
+        const includes = headers.map((name) => `#include "${name}.h"`);
         const { status, stderr } = spawnSync(
           'cc',
           [
@@ -333,7 +369,7 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
         assert.equal(
           compile(layouts + server, [
             ...majorChecks(layouts, major.postgresMajor),
-            ...layoutChecks(),
+            ...layoutChecks(major.postgresMajor),
             ...symbolChecks(server),
           ]),
           '',
@@ -342,7 +378,10 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
 
       it('are rejected when a member has moved or a constant has changed', () => {
         const wrong = layouts.replace('generic[18]', 'generic[17]').replaceAll(/(\{\d+), \d+,/g, '$1, 99,');
-        const errors = compile(wrong, [...majorChecks(wrong, major.postgresMajor), ...layoutChecks()]);
+        const errors = compile(wrong, [
+          ...majorChecks(wrong, major.postgresMajor),
+          ...layoutChecks(major.postgresMajor),
+        ]);
         assert.match(errors, /config_int/);
         assert.match(errors, /B_AUTOVAC_WORKER/);
       });

@@ -12,6 +12,7 @@ class Network {
   nowMs = 0;
   /** The most blocks under way at once, since it was last reset. */
   mostBlocks = 0;
+  fetches = 0;
   readonly ahead = new ReadAhead(
     (_path, first, count) => this.fetch(first, count),
     {
@@ -40,6 +41,11 @@ class Network {
     }
   }
 
+  /** Reads single blocks at every `step`, from `last` down to `first`. */
+  async backwards(path: string, last: number, first: number, step = 1): Promise<void> {
+    for (let at = last; at >= first; at -= step) await this.scan(path, at, at + 1, 1);
+  }
+
   async run(...readers: Promise<void>[]): Promise<void> {
     const all = Promise.all(readers).then(() => true);
     while (!(await Promise.race([all, turn(false)]))) {
@@ -52,6 +58,7 @@ class Network {
 
   private fetch(first: number, count: number): Promise<Buffer> {
     return new Promise((resolve) => {
+      this.fetches++;
       this.freeMs = Math.max(this.freeMs, this.nowMs) + count * this.msPerBlock;
       const arrive = (): void => resolve(PAGES.subarray(first * BLOCK, (first + count) * BLOCK));
       this.flying.push({ dueMs: this.freeMs + this.roundTripMs, count, arrive });
@@ -132,5 +139,64 @@ describe('read-ahead', () => {
     const before = net.ahead.counters.blocksFetched;
     await net.run(net.scan('a', 4000, 6000));
     assert.equal(net.ahead.counters.blocksFetched - before, 16);
+  });
+
+  it('follows a backward scan to the first block, and fetches each block once', async () => {
+    const short = new Network(5);
+    await short.run(short.backwards('a', 399, 0));
+    assert.ok(short.fetches <= 25, `${short.fetches} fetches`);
+    const { blocksFetched, blocksPrefetched } = short.ahead.counters;
+    assert.equal(blocksFetched + blocksPrefetched, 400);
+    const long = new Network(5);
+    await long.run(long.backwards('a', FILE_BLOCKS - 1, 0));
+    assert.ok(long.nowMs / 5 < FILE_BLOCKS / 300, `${long.nowMs / 5} round trips`);
+  });
+
+  it('follows a backward scan that has begun to take neighbours', async () => {
+    const net = new Network(5);
+    const scan = async (): Promise<void> => {
+      await net.backwards('a', 4063, 4000);
+      for (let at = 4000 - 32; at >= 0; at -= 32) assert.ok(await net.ahead.readGroup('a', at, 32));
+    };
+    await net.run(scan());
+    assert.equal(net.ahead.counters.blocksFetched, 2);
+  });
+
+  it('shares its memory among scans in both directions', async () => {
+    const net = new Network(5);
+    const both = (i: number): Promise<void>[] => [
+      net.scan(`f${i}`, 0, 4000, 1),
+      net.backwards(`b${i}`, 3999, 0),
+    ];
+    await net.run(...[0, 1, 2, 3, 4, 5].flatMap(both));
+    assert.equal(net.ahead.counters.prefetchDropped, 0);
+  });
+
+  it("takes neither backward strides nor the prewarmer's runs for a scan", async () => {
+    const net = new Network(5);
+    const prewarm = async (): Promise<void> => {
+      for (let at = 6400; at >= 0; at -= 64) await net.scan('b', at, at + 64, 64);
+    };
+    await net.run(net.backwards('a', 1000, 0, 2), prewarm());
+    assert.equal(net.ahead.counters.blocksPrefetched, 0);
+  });
+
+  it('joins hints for consecutive blocks, and fetches just the blocks of scattered ones', async () => {
+    const net = new Network(5);
+    for (let at = 0; at < 400; at++) net.ahead.prefetch('a', at, 1);
+    await net.run(net.scan('a', 0, 400, 400));
+    assert.ok(net.fetches <= 25, `${net.fetches} fetches`);
+    assert.deepEqual([net.ahead.counters.blocksFetched, net.ahead.counters.blocksPrefetched], [0, 416]);
+    for (let at = 0; at < 100; at += 2) net.ahead.prefetch('b', at, 1);
+    assert.equal(net.ahead.counters.blocksPrefetched, 416 + 50);
+  });
+
+  it('limits the fetches for a flood of hints, and serves a reader before the rest', async () => {
+    const net = new Network(5);
+    for (let at = 0; at < FILE_BLOCKS; at += 2) net.ahead.prefetch('a', at, 1);
+    assert.equal(net.fetches, 128);
+    assert.ok(net.ahead.size <= 4096);
+    await net.run(net.scan('a', FILE_BLOCKS - 2, FILE_BLOCKS - 1, 1));
+    assert.equal(net.nowMs, 10);
   });
 });

@@ -54,7 +54,7 @@ describe('remote memory', function () {
     );
   }
 
-  /** Reads one more block that the compute lacks, backwards so that nothing is read ahead. */
+  /** Reads one more block that the compute lacks, in strides so that nothing is read ahead. */
   async function readBlock(): Promise<void> {
     if (nextBlock === 0) await restartPrimary();
     const block = (nextBlock -= STRIDE);

@@ -17,6 +17,9 @@ export class FakePageSource implements PageSource {
   /** Set: putFile fails with it. */
   putFailure: Error | null = null;
   fetches = 0;
+  /** The most fetches that were in their delay at once. */
+  mostDelayed = 0;
+  private delayed = 0;
 
   constructor(private readonly originalDir: string) {}
 
@@ -26,8 +29,10 @@ export class FakePageSource implements PageSource {
       const key = `${relPath}:${b}`;
       this.asked.set(key, (this.asked.get(key) ?? 0) + 1);
     }
+    this.mostDelayed = Math.max(this.mostDelayed, ++this.delayed);
     // The timer must not keep the test run alive when the request was abandoned.
     if (this.delayMs > 0) await sleep(this.delayMs, undefined, { ref: false });
+    this.delayed--;
     if (this.failure) throw this.failure;
     const handle = await fs.open(path.join(this.originalDir, relPath));
     try {

@@ -72,7 +72,7 @@ function conditions({ size, settings, starts }: LargeResults): string {
   const named = Object.entries(settings).map(([name, value]) => `\`${name}\` ${value}`);
   return [
     `One table of ${count(size.rows)} rows, ${size.clients} clients, and all servers on one machine; ${named.join(', ')}.`,
-    `Medians of ${starts.failover.length} rounds, after one load; "neither" means that the rounds overlap. PostgreSQL's updates come soon after a checkpoint, when it writes the most WAL.`,
+    `Each figure is the median of the rounds (${starts.failover.length}), which share one load; "neither" means that the rounds overlap. PostgreSQL's updates come soon after a checkpoint, when it writes the most WAL.`,
     `The branch's parent takes ${size.parentRate} updates a second, as does PostgreSQL's primary, which serves its reads. The replica that takes over has read the table.`,
   ].join('\n');
 }

@@ -40,6 +40,7 @@ interface Chunk extends ScanFetch {
   readonly first: number;
   /** Null: the fetch failed. */
   readonly pages: Promise<Buffer | null>;
+  readonly queue: ScanFetches;
   unserved: number;
 }
 
@@ -50,6 +51,8 @@ interface Piece extends BlockRange {
 
 /** The longest fetch for a hint. */
 const HINT_BLOCKS_MAX = 128;
+/** As many as a replica's replay announces. pg_prewarm announces a whole table without waiting. */
+const HINTS_AT_ONCE = 128;
 const ANSWERED_PER_FILE = 128;
 const ANSWERED_FILES = 1024;
 const NO_PIECES: readonly Piece[] = [];
@@ -84,6 +87,7 @@ export class ReadAhead {
    */
   private readonly answered = new Map<string, { readonly ranges: BlockRange[]; requests: number }>();
   private readonly fetches: ScanFetches;
+  private readonly hintFetches: ScanFetches;
   /** By file. They are sorted, and do not overlap. */
   private readonly pieces = new Map<string, Piece[]>();
   /** Oldest first. */
@@ -109,6 +113,7 @@ export class ReadAhead {
     this.policy = policy;
     this.scans = new Scans({ windowMax: WINDOW_BLOCKS, windowsMax: cacheBlocks / 2 });
     this.fetches = new ScanFetches(now);
+    this.hintFetches = new ScanFetches(now, HINTS_AT_ONCE);
   }
 
   /**
@@ -210,7 +215,7 @@ export class ReadAhead {
 
   private async take(chunk: Chunk, first: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     const beginMs = timing ? performance.now() : 0;
-    this.fetches.hurry(chunk);
+    chunk.queue.hurry(chunk);
     const pages = await chunk.pages;
     // The error of a fetch ahead is not this reader's answer.
     if (!pages) return this.demand(chunk.path, first, count, timing);
@@ -222,17 +227,18 @@ export class ReadAhead {
   private fetchRemote(path: string, range: BlockRange, fetchBlocks: number, isScan: boolean): void {
     const stripe = this.stripeBlocks();
     try {
-      for (let at = range.first; at < range.end;) {
-        const run = this.maps!.remoteRun(path, at, range.end - at);
-        if (!run) return;
-        at = run.first + run.count;
-        for (const { first, end } of this.unasked(path, run.first, at))
-          for (let block = first; block < end;) {
-            const count = Math.min(fetchBlocks, end - block, stripe - (block % stripe));
+      // The map comes second, because it costs system calls, and many hints name blocks that are held.
+      for (const { first, end } of this.unasked(path, range.first, range.end))
+        for (let at = first; at < end;) {
+          const run = this.maps!.remoteRun(path, at, end - at);
+          if (!run) break;
+          at = run.first + run.count;
+          for (let block = run.first; block < at;) {
+            const count = Math.min(fetchBlocks, at - block, stripe - (block % stripe));
             this.add(path, block, count, isScan);
             block += count;
           }
-      }
+        }
     } catch {
       this.counters.prefetchErrors++; // an unreadable map; the library complains about it where it matters
     }
@@ -256,7 +262,7 @@ export class ReadAhead {
     return gaps;
   }
 
-  /** Adds a chunk of blocks that are not held. A scan's chunk waits for its turn. */
+  /** Adds a chunk of blocks that are not held. It waits for its turn. */
   private add(path: string, first: number, count: number, isScan: boolean): void {
     let settle: (pages: Buffer | null) => void;
     const begin = async (): Promise<boolean> => {
@@ -273,14 +279,14 @@ export class ReadAhead {
       }
     };
     const pages = new Promise<Buffer | null>((resolve) => (settle = resolve));
-    const chunk: Chunk = { path, first, count, pages, unserved: count, begin };
+    const queue = isScan ? this.fetches : this.hintFetches;
+    const chunk: Chunk = { path, first, count, pages, queue, unserved: count, begin };
     const pieces = this.pieces.get(path) ?? [];
     pieces.splice(indexAfter(pieces, first), 0, { first, end: first + count, chunk });
     this.pieces.set(path, pieces);
     this.chunks.add(chunk);
     this.held += count;
-    if (isScan) this.fetches.add(chunk);
-    else void begin();
+    queue.add(chunk);
     for (const oldest of this.chunks) {
       if (this.held <= this.cacheBlocks) break;
       this.discard(oldest);
@@ -288,7 +294,7 @@ export class ReadAhead {
   }
 
   private discard(chunk: Chunk): void {
-    if (!this.fetches.cancel(chunk)) this.counters.prefetchDropped += chunk.unserved;
+    if (!chunk.queue.cancel(chunk)) this.counters.prefetchDropped += chunk.unserved;
     while (chunk.unserved > 0) {
       const pieces = this.pieces.get(chunk.path)!;
       let index = indexAfter(pieces, chunk.first);

@@ -1,6 +1,6 @@
 /**
- * Limits the fetches that are under way for scans. Reads of single pages and the answers to heartbeats wait
- * behind them, at the nodes and on the network. So their number is fixed, and their size follows their speed.
+ * Limits the fetches that are under way for scans, or for hints. Reads of single pages and the answers to heartbeats
+ * wait behind them, at the nodes and on the network. So their number is fixed, and their size follows their speed.
  */
 
 /** Two for each of three nodes: one is being built while the other travels. */
@@ -25,7 +25,10 @@ export class ScanFetches {
   private readonly urgent = new Set<ScanFetch>();
   private readonly waiting = new Set<ScanFetch>();
 
-  constructor(private readonly now: () => number) {}
+  constructor(
+    private readonly now: () => number,
+    private readonly atOnce = AT_ONCE,
+  ) {}
 
   /** The most blocks that a new fetch should have. */
   get blocksMax(): number {
@@ -48,7 +51,7 @@ export class ScanFetches {
   }
 
   private beginNext(): void {
-    if (this.running === AT_ONCE) return;
+    if (this.running === this.atOnce) return;
     const queue = this.urgent.size > 0 ? this.urgent : this.waiting;
     const fetch = queue.values().next().value;
     if (!fetch) return;

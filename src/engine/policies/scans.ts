@@ -45,7 +45,8 @@ const IDLE_MS = 1000;
 const FETCHES_PER_WINDOW = 4;
 const FETCH_BLOCKS_MIN = 32;
 const SCANS_PER_FILE = 16;
-const FILES_MAX = 1024;
+/** A file counts once for each direction. */
+const FILES_MAX = 2048;
 
 export class Scans {
   /** Most recently used last. */

@@ -29,7 +29,7 @@ export type Prefetch = readonly (Omit<Blocks, 'file'> & { readonly file?: string
 export interface ReadAheadPolicy {
   /** A process waits for these blocks. */
   onRead(request: BlockRequest): Prefetch;
-  /** PostgreSQL has announced that it will read these blocks. Default: nothing is fetched. */
+  /** PostgreSQL has announced that it will read these blocks, perhaps not for the first time. Default: nothing is fetched. */
   onHint?(request: BlockRequest): Prefetch;
   /**
    * A process needs one block in a region that has been read densely, and offers to fetch these neighbours with it.

@@ -327,4 +327,30 @@ struct builtin {
     sql_function function;
 };
 
+/* Asynchronous I/O, from PostgreSQL 18 on: miscadmin.h, aio.h and aio_internal.h */
+enum { B_IO_WORKER = 12, AIO_SUBMITTED = 4, AIO_TARGET_RELATION = 1, AIO_READ = 1 };
+
+/* PgAioHandle, whole */
+struct aio_handle {
+    uint8_t state, target, op, padding[61];
+    uint64_t generation, generic[6];
+    uint32_t tablespace, database, relation, first, count;
+};
+
+/* PgAioBackend, whole */
+struct aio_backend {
+    uint32_t first_handle;
+    uint64_t generic[39];
+    uint32_t in_flight;
+};
+
+/* PgAioCtl */
+struct aio_control {
+    int padding;
+    const volatile struct aio_backend *backends;
+    uint64_t generic[3];
+    uint32_t handle_count;
+    const volatile struct aio_handle *handles;
+};
+
 #endif

@@ -13,13 +13,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../agent/agent.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/trace.h"
 #include "../cache/marks.h"
 #include "../sleep/postmaster.h"
-#include "../pool/pool.h"
 #include "../files/blocks.h"
 #include "../files/copies.h"
 #include "../files/late.h"
@@ -30,6 +28,7 @@
 #include "../wal/senders.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
+#include "announced.h"
 
 static bool is_missing(const char *path)
 {
@@ -171,6 +170,7 @@ static ssize_t read_blocks(struct tracked *t, int fd, const struct iovec *iov, i
                                : real.preadv(fd, iov, count, offset);
         if (!swept_since(before)) return n;
     }
+    announce_queued(t, blocks_of(t, offset, total_size(iov, count)));
     return read_absent(t, fd, iov, count, offset);
 }
 
@@ -346,12 +346,8 @@ int posix_fadvise(int fd, off_t offset, off_t size, int advice)
 {
     ready();
     struct tracked *t = tracked(fd);
-    if (t && advice == POSIX_FADV_WILLNEED) {
-        struct range run =
-            remote_run(t, blocks_of(t, offset, size > 0 ? (size_t) size : (size_t) RUN_MAX * BLOCK_SIZE));
-        if (run.first < run.end && !pool_has(t->rel, run.first, run.end - run.first))
-            agent_hint(t->rel, run.first, run.end - run.first);
-    }
+    if (t && advice == POSIX_FADV_WILLNEED)
+        announce(t, blocks_of(t, offset, size > 0 ? (size_t) size : (size_t) RUN_MAX * BLOCK_SIZE));
     return real.posix_fadvise(fd, offset, size, advice);
 }
 

@@ -1,0 +1,82 @@
+#define _GNU_SOURCE
+#include "announced.h"
+
+#include <dlfcn.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "../agent/agent.h"
+#include "../base/server.h"
+#include "../pool/pool.h"
+
+/* Reads of this length are most likely a sequential scan's, which the agent is far ahead of. */
+#define SCAN_BLOCKS 8
+#define REMEMBERED_HANDLES 1024
+
+struct segment {
+    unsigned database, relation, number;
+};
+
+void announce(const struct tracked *t, struct range r)
+{
+    if (r.end - r.first > RUN_MAX) r.end = r.first + RUN_MAX;
+    for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
+        if (!pool_has(t->rel, run.first, run.end - run.first))
+            agent_hint(t->rel, run.first, run.end - run.first);
+        r.first = run.end;
+    }
+}
+
+/* NULL unless this process is an I/O worker. Before PostgreSQL 18, that number is another kind's. */
+static const struct aio_control *worker_control(void)
+{
+    static const struct aio_control **control;
+    if (!server_joined || server_major->version < 18 || *server.MyBackendType != B_IO_WORKER) return NULL;
+    if (!control) control = dlsym(RTLD_DEFAULT, "pgaio_ctl");
+    return control ? *control : NULL;
+}
+
+/* False unless the path ends in DATABASE/RELATION or DATABASE/RELATION.SEGMENT: a file of a main fork. */
+static bool parse_segment(const char *rel, struct segment *segment)
+{
+    const char *name = strrchr(rel, '/');
+    const char *directory = name ? memrchr(rel, '/', (size_t) (name - rel)) : NULL;
+    segment->number = 0;
+    return directory && !strchr(name, '_') &&
+           sscanf(directory, "/%u/%u.%u", &segment->database, &segment->relation, &segment->number) >= 2;
+}
+
+/* Whether this process sees the handle's current read for the first time. A collision costs one more hint. */
+static bool is_new(uint32_t index, uint64_t generation)
+{
+    static uint64_t seen[REMEMBERED_HANDLES];
+    uint64_t id = generation << 32 | index, *slot = &seen[index % REMEMBERED_HANDLES];
+    if (*slot == id) return false;
+    *slot = id;
+    return true;
+}
+
+/* The handles are read without a lock. One that changes meanwhile causes at worst a needless hint. */
+void announce_queued(const struct tracked *t, struct range own)
+{
+    const struct aio_control *control = worker_control();
+    struct segment file;
+    if (!control || own.end - own.first >= SCAN_BLOCKS || !parse_segment(t->rel, &file)) return;
+    /* Each process has the same number of handles. PostgreSQL leaves its own count of processes at 0. */
+    uint32_t each = control->backends[1].first_handle;
+    for (uint32_t b = 0; each > 0 && b < control->handle_count / each; b++) {
+        if (control->backends[b].in_flight == 0) continue;
+        uint32_t from = control->backends[b].first_handle;
+        for (uint32_t i = from; i < from + each && i < control->handle_count; i++) {
+            const volatile struct aio_handle *io = &control->handles[i];
+            if (io->state != AIO_SUBMITTED || io->op != AIO_READ || io->target != AIO_TARGET_RELATION)
+                continue;
+            uint32_t block = io->first, count = io->count, first = block % SEGMENT_BLOCKS;
+            if (io->database != file.database || io->relation != file.relation ||
+                block / SEGMENT_BLOCKS != file.number || count >= SCAN_BLOCKS)
+                continue;
+            if (is_new(i, io->generation) && first != own.first)
+                announce(t, blocks_of(t, (off_t) first * BLOCK_SIZE, (size_t) count * BLOCK_SIZE));
+        }
+    }
+}
