@@ -166,7 +166,10 @@ export const BENCHMARKS = {
   ...Object.fromEntries(
     `bandwidth beside branch branch-cost cache cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput tracing upgrade`
       .split(' ')
-      .map((name) => [name, { program: `lab/benchmarks/${name}.ts`, needsSysbench: name === 'pool' }]),
+      .map((name) => [
+        name,
+        { program: `lab/benchmarks/${name}.ts`, needsSysbench: ['pool', 'releases'].includes(name) },
+      ]),
   ),
 };
 

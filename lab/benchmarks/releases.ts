@@ -2,7 +2,8 @@
  * npm run bench -- releases: a short check that this code is no worse than an earlier one at commits, replication,
  * failover, starts and memory. Both run, and take turns. EARLIER (a directory with a build, or a commit; without
  * it this code is measured alone), SCALE (10), SECONDS_EACH (4), CLIENTS ("1,8"), BULK_ROWS (700000), ROUNDS (3;
- * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,crash,wake,branch"). Prints Markdown.
+ * the median counts), ROWS (200000; of sysbench's table), STEPS
+ * ("tpcb,sysbench,beside,memory,lag,failover,start,crash,wake,branch"). Prints Markdown.
  */
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
@@ -11,6 +12,7 @@ import { SHARED_SETTINGS } from '../servers/postgres-instance.js';
 import { procField } from '../servers/processor-time.js';
 import { sql } from '../servers/sessions.js';
 import { median, quantile } from '../statistics.js';
+import { sysbench } from '../workloads/sysbench.js';
 import {
   describeMachine,
   namesSetting,
@@ -26,6 +28,7 @@ import { runSteps, type Step } from './runner.js';
 
 const chosen = namesSetting('STEPS', [
   'tpcb',
+  'sysbench',
   'beside',
   'memory',
   'lag',
@@ -39,6 +42,7 @@ const scale = numberSetting('SCALE', 10);
 const seconds = numberSetting('SECONDS_EACH', 4);
 const clients = numbersSetting('CLIENTS', '1,8');
 const bulkRows = numberSetting('BULK_ROWS', 700_000);
+const rows = numberSetting('ROWS', 200_000);
 const rounds = numberSetting('ROUNDS', 3);
 /** Transactions a second, while the lag is measured. */
 const RATE = 400;
@@ -58,6 +62,12 @@ const untilAnswer = (cluster: BuildCluster, start?: () => Promise<void>): Promis
     await sql(cluster, FIRST_QUERY);
   });
 
+async function sysbenchMs(bench: LabBench, cluster: BuildCluster): Promise<number> {
+  const args = ['--threads=8', `--time=${seconds}`, 'oltp_read_write', 'run'];
+  const ran = await sysbench(cluster, rows, args, bench.signal);
+  return (ran.seconds * 1000) / ran.events;
+}
+
 /** The steps that empty a cache come last. */
 const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildCluster>> => ({
   tpcb: {
@@ -70,6 +80,16 @@ const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildClu
         ).tps;
       return figures;
     },
+  },
+  sysbench: {
+    async prepare(cluster) {
+      await sysbench(cluster, rows, ['oltp_read_write', 'prepare'], bench.signal);
+      await sql(cluster, 'vacuum analyze sbtest1');
+      await sysbenchMs(bench, cluster); // warms up
+    },
+    measure: async (cluster) => ({
+      'sysbench read-write, ms for each transaction': await sysbenchMs(bench, cluster),
+    }),
   },
   beside: besideBulkLoad(bench, { bulkRows, seconds }),
   memory: {
