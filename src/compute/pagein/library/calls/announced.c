@@ -2,8 +2,10 @@
 #include "announced.h"
 
 #include <dlfcn.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "../agent/agent.h"
 #include "../base/server.h"
@@ -17,6 +19,10 @@ struct segment {
     unsigned database, relation, number;
 };
 
+static const struct aio_control **aio;
+/* Shared by all workers. NULL if there can be none. */
+static uint64_t *seen;
+
 void announce(const struct tracked *t, struct range r)
 {
     if (r.end - r.first > RUN_MAX) r.end = r.first + RUN_MAX;
@@ -27,13 +33,14 @@ void announce(const struct tracked *t, struct range r)
     }
 }
 
-/* NULL unless this process is an I/O worker. Before PostgreSQL 18, that number is another kind's. */
-static const struct aio_control *worker_control(void)
+void announced_join(void)
 {
-    static const struct aio_control **control;
-    if (!server_joined || server_major->version < 18 || *server.MyBackendType != B_IO_WORKER) return NULL;
-    if (!control) control = dlsym(RTLD_DEFAULT, "pgaio_ctl");
-    return control ? *control : NULL;
+    aio = dlsym(RTLD_DEFAULT, "pgaio_ctl");
+    if (!aio) return; /* before PostgreSQL 18 */
+    void *shared = mmap(NULL, REMEMBERED_HANDLES * sizeof *seen, PROT_READ | PROT_WRITE,
+                        MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared != MAP_FAILED) seen = shared;
+    else complain("queued reads will not be announced: %s", strerror(errno));
 }
 
 /* False unless the path ends in DATABASE/RELATION or DATABASE/RELATION.SEGMENT: a file of a main fork. */
@@ -46,22 +53,20 @@ static bool parse_segment(const char *rel, struct segment *segment)
            sscanf(directory, "/%u/%u.%u", &segment->database, &segment->relation, &segment->number) >= 2;
 }
 
-/* Whether this process sees the handle's current read for the first time. A collision costs one more hint. */
+/* Whether no worker has seen the handle's current read yet. A collision costs one more hint. */
 static bool is_new(uint32_t index, uint64_t generation)
 {
-    static uint64_t seen[REMEMBERED_HANDLES];
-    uint64_t id = generation << 32 | index, *slot = &seen[index % REMEMBERED_HANDLES];
-    if (*slot == id) return false;
-    *slot = id;
-    return true;
+    uint64_t id = generation << 32 | index;
+    return __atomic_exchange_n(&seen[index % REMEMBERED_HANDLES], id, __ATOMIC_RELAXED) != id;
 }
 
 /* The handles are read without a lock. One that changes meanwhile causes at worst a needless hint. */
 void announce_queued(const struct tracked *t, struct range own)
 {
-    const struct aio_control *control = worker_control();
+    if (!seen || *server.MyBackendType != B_IO_WORKER) return;
+    const struct aio_control *control = *aio;
     struct segment file;
-    if (!control || own.end - own.first >= SCAN_BLOCKS || !parse_segment(t->rel, &file)) return;
+    if (own.end - own.first >= SCAN_BLOCKS || !parse_segment(t->rel, &file)) return;
     /* Each process has the same number of handles. PostgreSQL leaves its own count of processes at 0. */
     uint32_t each = control->backends[1].first_handle;
     for (uint32_t b = 0; each > 0 && b < control->handle_count / each; b++) {

@@ -6,6 +6,9 @@
 
 #pragma GCC visibility push(hidden)
 
+/* Call it before the first fork. */
+void announced_join(void);
+
 /* Sends a hint for each run of REMOTE blocks among the first RUN_MAX of `r`, unless the pool has it. */
 void announce(const struct tracked *t, struct range r);
 

@@ -32,6 +32,7 @@
 #include "../wal/sequence-locks.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
+#include "announced.h"
 #include "defaults.h"
 #include "last-buffers.h"
 #include "logins.h"
@@ -137,6 +138,7 @@ static void join(void)
     session_state_join();
     copies_join();
     if (keeps_cache) last_buffers_join();
+    announced_join();
 }
 
 int listen(int fd, int backlog)
