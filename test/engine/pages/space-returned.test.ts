@@ -113,8 +113,12 @@ describe('a small page store whose pages keep changing', function () {
     log.create(rel);
     const collector = new GarbageCollector(store);
     const count = (property: string): number => Number(store.parts.db.property(`rocksdb.${property}`));
+    // Garbage counts once a compaction has found it, and the fourth table starts one. The import has made the first.
+    // A further round could come after the rewrite, and would then rightly stay until the next compaction.
+    const rounds = 3;
     // One page of each round stays, so no blob file becomes empty by itself.
-    for (let round = 0; round < 5; round++) {
+    for (let round = 0; round < rounds; round++) {
+      assert.equal(count('num-files-at-level0'), round + 1);
       for (let blkno = round; blkno < pages; blkno++) log.image(rel, 0, blkno, pageOf(round * pages + blkno));
       log.flush();
       collector.begin(store.appliedLsn);
@@ -123,11 +127,11 @@ describe('a small page store whose pages keep changing', function () {
     }
     await eventually('the rewrite', async () => {
       await store.flush();
-      return count('live-blob-file-size') < 2.5 * pages * BLCKSZ;
+      return count('live-blob-file-size') < 1.5 * pages * BLCKSZ;
     });
     for (let blkno = 0; blkno < pages; blkno++) {
       const page = store.getPage({ ...rel, fork: 0, blkno }, store.appliedLsn);
-      const written = pageOf(Math.min(blkno, 4) * pages + blkno);
+      const written = pageOf(Math.min(blkno, rounds - 1) * pages + blkno);
       assert.ok(written.subarray(HEADER_BYTES).equals(page.subarray(HEADER_BYTES)), `block ${blkno}`);
     }
   });
