@@ -13,6 +13,9 @@ export interface ReadResult {
   readonly finished: boolean;
 }
 
+/** Ends a read after the first row for whose key it returns true. */
+export type IsLastRow = (key: Buffer) => boolean;
+
 /** The suffix of a store's directory while its files are being removed. The next opening removes what is left. */
 export const REMOVED = '.removed';
 

@@ -1,6 +1,6 @@
 /** One column family in Harper's add-on: reads, and atomic writes. */
 import { copyBytes } from '../../page/bytes.js';
-import { AFTER_LAST_KEY, FIRST_KEY, type ReadMode, type ReadResult } from './binding.js';
+import { AFTER_LAST_KEY, FIRST_KEY, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
 import type { Addon, Database, Slice, Transaction } from './harper-addon.js';
 import type { RowMemory } from './row-memory.js';
 
@@ -49,6 +49,7 @@ export class Family {
     bytes: number,
     mode: ReadMode,
     memory?: RowMemory,
+    isLast?: IsLastRow,
   ): ReadResult {
     const rows: Buffer[] = [];
     if (gte.compare(lt) >= 0) return { rows, finished: true };
@@ -72,7 +73,9 @@ export class Family {
           if (hasValues) rows.push(copyOf(VALUE, LENGTHS[1]!, memory));
         } else if (typeof row === 'number') return { rows, finished: true };
         else rows.push(...(hasValues ? [row.key, row.value!] : [row.key]));
-        seen += rows.at(-1)!.length + (hasValues ? rows.at(-2)!.length : 0);
+        const key = rows[rows.length - (hasValues ? 2 : 1)]!;
+        if (isLast?.(key)) break;
+        seen += key.length + (hasValues ? rows[rows.length - 1]!.length : 0);
       }
       return { rows, finished: false };
     } finally {

@@ -6,7 +6,14 @@
  * in order with batches.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { AFTER_LAST_KEY, FIRST_KEY, UNLIMITED, type ReadMode, type ReadResult } from './binding.js';
+import {
+  AFTER_LAST_KEY,
+  FIRST_KEY,
+  UNLIMITED,
+  type IsLastRow,
+  type ReadMode,
+  type ReadResult,
+} from './binding.js';
 import type { Family } from './harper-family.js';
 import type { RowMemory } from './row-memory.js';
 
@@ -62,17 +69,18 @@ export class HiddenRanges {
     bytes: number,
     mode: ReadMode,
     memory?: RowMemory,
+    isLast?: IsLastRow,
   ): ReadResult {
     const rows: Buffer[] = [];
     for (let i = this.firstEndingAfter(gte), from = gte; ; from = this.ranges[i++]!.lt) {
       const range = this.ranges[i];
-      const isLast = !range || range.gte.compare(lt) >= 0;
-      const part = this.rows.read(from, isLast ? lt : range.gte, limit, bytes, mode, memory);
+      const isLastPart = !range || range.gte.compare(lt) >= 0;
+      const part = this.rows.read(from, isLastPart ? lt : range.gte, limit, bytes, mode, memory, isLast);
       for (const row of part.rows) {
         rows.push(row);
         bytes -= row.length;
       }
-      if (isLast || !part.finished) return { rows, finished: part.finished };
+      if (isLastPart || !part.finished) return { rows, finished: part.finished };
       limit -= mode === 'keys' ? part.rows.length : part.rows.length / 2;
     }
   }

@@ -10,7 +10,7 @@
 import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
-import { FIRST_KEY, REMOVED, UNLIMITED, type ReadMode, type ReadResult } from './binding.js';
+import { FIRST_KEY, REMOVED, UNLIMITED, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
 import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
@@ -144,9 +144,10 @@ class HarperStore {
     bytes: number,
     mode: ReadMode,
     memory?: RowMemory,
+    isLast?: IsLastRow,
   ): ReadResult {
     const { rows, hidden } = this.parts;
-    return (hidden.isEmpty ? rows : hidden).read(gte, lt, limit, bytes, mode, memory);
+    return (hidden.isEmpty ? rows : hidden).read(gte, lt, limit, bytes, mode, memory, isLast);
   }
 
   async flush(): Promise<void> {

@@ -13,6 +13,7 @@ import {
   FIRST_KEY,
   REMOVED,
   UNLIMITED,
+  type IsLastRow,
   type ReadMode,
   type ReadResult,
 } from '../rocksdb/binding.js';
@@ -302,8 +303,15 @@ export class Rocks {
   }
 
   /** Like range() with `bytes`, but the rows lie in `memory`. Also says whether they reach to `lt`. */
-  rangePart(gte: Buffer, lt: Buffer, bytes: number, fillsCache: boolean, memory: RowMemory): ReadResult {
-    return this.read(gte, lt, UNLIMITED, bytes, fillsCache ? 'rows' : 'check', memory);
+  rangePart(
+    gte: Buffer,
+    lt: Buffer,
+    bytes: number,
+    fillsCache: boolean,
+    memory: RowMemory,
+    isLast?: IsLastRow,
+  ): ReadResult {
+    return this.read(gte, lt, UNLIMITED, bytes, fillsCache ? 'rows' : 'check', memory, isLast);
   }
 
   /**
@@ -330,10 +338,11 @@ export class Rocks {
     bytes: number,
     mode: ReadMode,
     memory?: RowMemory,
+    isLast?: IsLastRow,
   ): ReadResult {
     const { db } = this;
     try {
-      return db.read(gte, lt, limit, bytes, mode, memory);
+      return db.read(gte, lt, limit, bytes, mode, memory, isLast);
     } catch (err) {
       this.failed(err);
     }

@@ -3,6 +3,7 @@
  * than building a page, so one read fetches the rows of many pages, with unneeded versions in between.
  */
 import type { Lsn } from '../../lsn.js';
+import { UNLIMITED } from '../rocksdb/binding.js';
 import type { RowMemory } from '../rocksdb/row-memory.js';
 import { FIRST_DELTA_KIND, versionKind, versionLsn, versionPageno, type VersionedKey } from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
@@ -19,6 +20,8 @@ const SCAN_PAGES = 8;
 /** Appended to a key: the first key after it. */
 const AFTER = Buffer.from([0]);
 
+const isBase = (key: Buffer): boolean => versionKind(key) < FIRST_DELTA_KIND;
+
 export class ChainReader {
   /** The reader of the same pages in the parent's store. */
   parent: ChainReader | null = null;
@@ -32,12 +35,12 @@ export class ChainReader {
 
   /** `end`: the first key after the `pages` pages that are going to be read. Other readers may share `memory`. */
   constructor(
-    private readonly db: Rocks,
+    private readonly db: Pick<Rocks, 'rangePart'>,
     private readonly memory: RowMemory,
     readonly end: Buffer,
     readonly pages: number,
   ) {
-    this.readBytes = pages === 1 ? READ_BYTES_MIN : Math.min(pages * SEEK_BYTES, READ_BYTES_MAX);
+    this.readBytes = pages === 1 ? UNLIMITED : Math.min(pages * SEEK_BYTES, READ_BYTES_MAX);
   }
 
   /**
@@ -89,7 +92,7 @@ export class ChainReader {
     for (let i = this.next; i < rows.length; i += 2) {
       const key = rows[i]!;
       if (versionPageno(key) !== pageno || versionLsn(key) < oldest) return i;
-      if (versionKind(key) < FIRST_DELTA_KIND) return i + 2;
+      if (isBase(key)) return i + 2;
     }
     return this.isFinished ? rows.length : -1;
   }
@@ -102,7 +105,10 @@ export class ChainReader {
   }
 
   private read(from: Buffer, bytes: number): Rows {
-    const { rows, finished } = this.db.rangePart(from, this.end, bytes, this.pages < SCAN_PAGES, this.memory);
+    const { end, pages, memory } = this;
+    // The rows after a single page's base version are only its history.
+    const isLast = pages === 1 ? isBase : undefined;
+    const { rows, finished } = this.db.rangePart(from, end, bytes, pages < SCAN_PAGES, memory, isLast);
     this.isFinished = finished || rows.length === 0;
     return rows;
   }
