@@ -119,6 +119,7 @@ const daemonsMade = await build({
     ['storage', 'storage'],
     ['compute', 'compute'],
     ['log-thread', 'storage/volume/log/thread'],
+    ['read-thread', 'storage/volume/pages/prefetch'],
   ].map(([out, directory]) => ({ in: path.join(ROOT, 'src', directory, 'main.ts'), out })),
   outdir: DAEMONS,
   outExtension: { '.js': '.cjs' },

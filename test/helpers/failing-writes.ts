@@ -332,6 +332,9 @@ function failingStore(store: NativeStore, dir: string): NativeStore {
     return now(verdict, rocksError, call);
   };
   return {
+    get shared() {
+      return store.shared;
+    },
     batch(): NativeBatch {
       const batch = nested(() => store.batch());
       return {

@@ -13,6 +13,7 @@ import type { StorageConfig } from '../config.js';
 import { NODE_PID_FILE } from '../directories.js';
 import type { Route } from '../volume/sessions.js';
 import { LogThread } from '../volume/log/thread/log-thread.js';
+import { ReadThreads } from '../volume/pages/prefetch/read-threads.js';
 import { giveStores, openStores, type VolumeStores } from '../volume/stores.js';
 import { Volume, type NodeServices } from '../volume/volume.js';
 import { walDirectoryOf } from '../wal-directory.js';
@@ -49,6 +50,7 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly disk: DiskGuard;
   readonly servedPool: ServedPool;
   readonly logThread: LogThread;
+  readonly readThreads: ReadThreads;
   readonly placement: KnownPlacement;
   readonly volumes: Volumes;
   readonly branches: Branches;
@@ -93,6 +95,7 @@ export class StorageNode implements NodeServices, ReportingNode {
       logger,
     );
     this.logThread = new LogThread({ hasTls: tls !== null, syncUs: config.switches.syncUs }, logger);
+    this.readThreads = new ReadThreads(logger);
     this.main = new MainBranch({
       volumeId: homeId,
       told: config.mainVolumeId,
@@ -274,7 +277,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     await balancerEnded;
     await this.mover.stopped();
     await this.lowering;
-    await Promise.all([this.server.closeAll(), this.logThread.stop()]);
+    await Promise.all([this.server.closeAll(), this.logThread.stop(), this.readThreads.stop()]);
     await this.home.close();
     await this.servedPool.stop();
     await this.pool.stop();

@@ -34,6 +34,8 @@ import { gossipStateOf } from './members/peer-status.js';
 import { Peers } from './members/peers.js';
 import { IngestLoop, makeIngester } from './pages/ingest-loop.js';
 import { BaseService, PageService } from './pages/page-service.js';
+import { Prefetcher } from './pages/prefetch/prefetcher.js';
+import type { ReadThreads } from './pages/prefetch/read-threads.js';
 import { StoreTrouble } from './pages/store-trouble.js';
 import { Questions } from './questions.js';
 import { CatchUp } from './repair/catch-up.js';
@@ -60,6 +62,7 @@ export interface NodeServices {
   /** Shared by all volumes: the node is in idle mode while nothing happens in any of them. */
   readonly pace: Pace;
   readonly logThread: LogThread;
+  readonly readThreads: ReadThreads;
   /** The newest placement that the node knows; null: every node holds every page. */
   readonly placement: { readonly current: Placement | null };
   /** host:port at which peers reach the node. */
@@ -95,6 +98,7 @@ export class Volume {
   readonly verifier: LiveVerifier | null;
   readonly trouble: StoreTrouble;
   readonly pageService: PageService;
+  readonly prefetcher: Prefetcher;
   private readonly base: BaseService;
 
   readonly membership: MembershipService;
@@ -155,8 +159,9 @@ export class Volume {
     const { logService, ingest } = this;
     const stop = this.stopping.signal;
     this.trouble = new StoreTrouble({ pages, ingest, disk, stop, logger, onDamage: this.onPagesDamaged });
-    this.pageService = new PageService(pages, ingest, config.readWaitMs);
-    this.base = new BaseService(pages, ingest, config.readWaitMs);
+    this.prefetcher = new Prefetcher(pages, node.readThreads);
+    this.pageService = new PageService(pages, ingest, config.readWaitMs, this.prefetcher);
+    this.base = new BaseService(pages, ingest, config.readWaitMs, this.prefetcher);
 
     // Members
     const join = config.join.map((address) => endpointOf(address)!);
@@ -296,6 +301,7 @@ export class Volume {
         pages,
         peers,
         holders,
+        prefetcher: this.prefetcher,
         memory: this.stores.identity.scrub,
         voters: () => membership.voters,
         ready: () => this.rebuild.status === null && pages.appliedLsn > 0,

@@ -10,6 +10,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 import { DbError, errorMessage } from '../../errors.js';
 import { packageRoot } from '../../package-root.js';
+import { closeAllGatesNow } from './gate.js';
 
 /** If a key or value has `start` and `end`, the add-on uses only that part. */
 export type Slice = Buffer & { start?: number; end?: number };
@@ -71,7 +72,10 @@ export interface Addon {
     options: { fillCache: boolean; asyncIO: boolean },
   ) => RowIterator;
   config(settings: { blockCacheSize?: number; occValidation?: 'serial' }): void;
+  /** Closes all stores. */
   shutdownOnExit(): boolean;
+  /** The stores that are open in this process. */
+  registryStatus(): readonly unknown[];
   constants: {
     ALWAYS_CREATE_NEW_BUFFER_FLAG: number;
     ITERATOR_INCLUDE_VALUES_FLAG: number;
@@ -80,7 +84,10 @@ export interface Addon {
 }
 
 const PACKAGE = `@harperfast/rocksdb-js-${process.platform}-${process.arch}-glibc`;
+/** How long an exit waits for other threads to let go of the stores. */
+const EXIT_MS = 2000;
 let loaded: Addon | null = null;
+let loadedFile = '';
 
 /** Throws INSTALL_NATIVE. */
 export function loadAddon(): Addon {
@@ -89,8 +96,29 @@ export function loadAddon(): Addon {
   // One thread writes, so the pool of locks for parallel commits would only take memory.
   addon.config({ occValidation: 'serial' });
   // process.exit() runs no cleanup hooks, and RocksDB's threads must end before its static objects do.
-  process.once('exit', () => addon.shutdownOnExit());
+  process.once('exit', () => {
+    closeAllGatesNow(EXIT_MS);
+    addon.shutdownOnExit();
+  });
   return (loaded = addon);
+}
+
+/** The file of the add-on, for joinAddon(). Throws INSTALL_NATIVE. */
+export function addonFile(): string {
+  loadAddon();
+  return loadedFile;
+}
+
+/**
+ * For another thread, while a store is open: returns the add-on that the main thread has loaded from `file`. An upgrade
+ * may have replaced that file, and a second copy would open the stores a second time.
+ */
+export function joinAddon(file: string): Addon {
+  const module = { exports: {} as Addon };
+  process.dlopen(module, file);
+  if (module.exports.registryStatus().length === 0)
+    throw new Error(`${file} knows none of this node's stores`);
+  return module.exports;
 }
 
 function requireAddon(): Addon {
@@ -98,7 +126,9 @@ function requireAddon(): Addon {
   const copy = path.join(packageRoot(), 'dist', 'rocksdb', 'rocksdb-js.node');
   const hasCopy = process.platform === 'linux' && process.arch === 'x64' && existsSync(copy);
   try {
-    return createRequire(import.meta.url)(hasCopy ? copy : PACKAGE) as Addon;
+    const require = createRequire(import.meta.url);
+    loadedFile = require.resolve(hasCopy ? copy : PACKAGE);
+    return require(loadedFile) as Addon;
   } catch (cause) {
     const reason = errorMessage(cause).trim().split('\n')[0];
     throw new DbError(

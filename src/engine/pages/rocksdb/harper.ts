@@ -11,6 +11,7 @@ import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync } from '
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { FIRST_KEY, REMOVED, UNLIMITED, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
+import { closeGate, closeGateNow, openGate, type SharedStore } from './gate.js';
 import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
@@ -37,6 +38,9 @@ const stuck = new Map<string, Database>();
 
 /** A memtable grows in blocks, and an idle store keeps one. */
 const ARENA_BLOCK_MAX = 1024 * 1024;
+/** How long this thread blocks until the others have let go of a store. */
+const LET_GO_MS = 5000;
+let openings = 0;
 const AT_ONCE = { allowWriteStall: true };
 
 interface StoreOptions {
@@ -108,6 +112,7 @@ interface Opened {
   readonly records: Family;
   readonly hidden: HiddenRanges;
   readonly rewriter: Rewriter;
+  readonly shared: SharedStore;
 }
 
 class HarperStore {
@@ -121,6 +126,10 @@ class HarperStore {
     // The add-on would share an open store, whereas RocksDB itself refuses to open it twice.
     if (openStores.has(dir)) throw new Error(`IO error: lock held by this process: ${dir}/LOCK`);
     this.openNow();
+  }
+
+  get shared(): SharedStore {
+    return this.parts.shared;
   }
 
   batch(): NativeBatch {
@@ -193,13 +202,15 @@ class HarperStore {
   }
 
   async close(): Promise<void> {
-    const { hidden, rewriter } = this.parts;
+    const { hidden, rewriter, shared } = this.parts;
     hidden.stop();
     rewriter.stop();
+    const letGo = closeGate(shared.gate);
     try {
       // Otherwise closing would flush on this thread.
       await this.flush();
     } finally {
+      await letGo;
       this.closeNow();
     }
   }
@@ -223,7 +234,14 @@ class HarperStore {
       const [rows, records] = families as [Family, Family];
       const onError = (err: unknown): void => options.onError(err);
       const hidden = new HiddenRanges(rows, records, onError);
-      this.opened = { rows, records, hidden, rewriter: new Rewriter(rows, records, dir, onError) };
+      const rewriter = new Rewriter(rows, records, dir, onError);
+      this.opened = {
+        rows,
+        records,
+        hidden,
+        rewriter,
+        shared: { dir, opening: ++openings, gate: openGate() },
+      };
     } catch (err) {
       this.release(families);
       throw err;
@@ -231,7 +249,9 @@ class HarperStore {
   }
 
   private closeNow(): void {
-    const { rows, records, hidden, rewriter } = this.parts;
+    const { rows, records, hidden, rewriter, shared } = this.parts;
+    if (!closeGateNow(shared.gate, LET_GO_MS))
+      throw new Error(`IO error: a read of ${this.dir} has not ended within ${LET_GO_MS} ms`);
     this.opened = null;
     hidden.stop();
     rewriter.stop();

@@ -17,6 +17,7 @@ import {
   type ReadMode,
   type ReadResult,
 } from '../rocksdb/binding.js';
+import type { SharedStore } from '../rocksdb/gate.js';
 import { binding, type NativeBatch, type NativeStore } from '../rocksdb/harper.js';
 import type { RowMemory } from '../rocksdb/row-memory.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
@@ -282,6 +283,16 @@ export class Rocks {
 
   private busy(): DbError {
     return new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} is being opened`);
+  }
+
+  /** For threads that read ahead of this one. Throws like a read. */
+  get shared(): SharedStore {
+    const { db } = this;
+    try {
+      return db.shared;
+    } catch (err) {
+      this.failed(err);
+    }
   }
 
   /** Exact match, or null. */

@@ -21,7 +21,7 @@ import { HeldSweep, ListedSweep, RowSweep, WholeSweep } from './sweeps.js';
 import type { KeyRange, Pass, Sweep, GcCounters } from './pass.js';
 
 /** Keys per step, which take a few milliseconds. */
-const STEP_KEYS = 64;
+export const STEP_KEYS = 64;
 
 export class GarbageCollector {
   readonly counters: GcCounters = {
@@ -40,7 +40,8 @@ export class GarbageCollector {
 
   constructor(
     private readonly store: PageStore,
-    private readonly stepKeys = STEP_KEYS,
+    /** May change between two slices. */
+    public stepKeys = STEP_KEYS,
   ) {}
 
   /** A pass is in progress. */
@@ -73,7 +74,7 @@ export class GarbageCollector {
       points: parts.points.before(this.store.horizon),
       batch: parts.db.batch(),
       counters: this.counters,
-      stepKeys: this.stepKeys,
+      stepKeys: () => this.stepKeys,
     };
     this.sweeps = [new RowSweep(pass, controlStates()), new ListedSweep(pass), new HeldSweep(pass)];
     if (unlistedLsn > 0 && unlistedLsn <= pass.horizon) this.sweeps.push(new WholeSweep(this.store, pass));

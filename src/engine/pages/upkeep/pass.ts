@@ -27,8 +27,8 @@ export interface Pass {
   readonly points: readonly Lsn[];
   readonly batch: RocksBatch;
   readonly counters: GcCounters;
-  /** Keys of one step. */
-  readonly stepKeys: number;
+  /** Keys of the next step. */
+  stepKeys(): number;
 }
 
 export interface Sweep {
@@ -69,7 +69,8 @@ export abstract class KeySweep implements Sweep {
   ) {}
 
   step(): boolean {
-    const { parts, stepKeys } = this.pass;
+    const { parts } = this.pass;
+    const stepKeys = this.pass.stepKeys();
     let more = true;
     this.images = 0;
     for (let spent = 0; spent < stepKeys && this.images < IMAGES_PER_STEP;) {

@@ -10,21 +10,13 @@
 import { lsn, type Lsn } from '../../lsn.js';
 import type { RedoContext } from '../../redo/types.js';
 import type { PageCache } from './cache.js';
-import { ChainReader } from './chain-reader.js';
+import { ChainReader, endsInBase } from './chain-reader.js';
 import { versionsInRow, type BuiltPage, type BulkRead, type Origin, type PageSource } from './origin.js';
 import { RowReplay } from './row-replay.js';
 import { RowMemory } from '../rocksdb/row-memory.js';
 import { goneError } from '../rows/header.js';
 import type { Holdings } from '../rows/holdings.js';
-import {
-  FIRST_DELTA_KIND,
-  KeySpace,
-  Kind,
-  REL_PREFIX,
-  versionKind,
-  versionLsn,
-  type VersionedKey,
-} from '../rows/keys.js';
+import { KeySpace, Kind, REL_PREFIX, versionKind, versionLsn, type VersionedKey } from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
 import { newestInRow, runEnd, ZERO_PAGE } from '../rows/values.js';
 import type { Counters, PageKey, VersionInfo } from '../types.js';
@@ -224,9 +216,4 @@ function resumeAfter(rows: Rows, newest: Lsn): Lsn {
   const value = rows[1];
   const goesOn = key && value && versionKind(key) === Kind.run && runEnd(key, value) > newest;
   return goesOn ? versionLsn(key) : lsn(newest + 1);
-}
-
-/** Whether rows, newest first, lead back to a base version. */
-function endsInBase(rows: Rows): boolean {
-  return rows.length > 0 && versionKind(rows[rows.length - 2]!) < FIRST_DELTA_KIND;
 }

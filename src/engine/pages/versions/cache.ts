@@ -53,6 +53,11 @@ export class PageCache {
     return entry;
   }
 
+  /** Whether a read as of `at` can begin with a cached page. */
+  has(name: string, at: Lsn): boolean {
+    return (this.entries.get(name)?.version ?? Infinity) <= at;
+  }
+
   set(name: string, entry: CachedPage): void {
     if (this.maxPages === 0) {
       this.giveBack(entry.page);

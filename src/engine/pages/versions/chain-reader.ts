@@ -22,6 +22,11 @@ const AFTER = Buffer.from([0]);
 
 const isBase = (key: Buffer): boolean => versionKind(key) < FIRST_DELTA_KIND;
 
+/** Whether rows, newest first, lead back to a base version. */
+export const endsInBase = (rows: Rows): boolean => rows.length > 0 && isBase(rows[rows.length - 2]!);
+
+export type RowSource = Pick<Rocks, 'rangePart'>;
+
 export class ChainReader {
   /** The reader of the same pages in the parent's store. */
   parent: ChainReader | null = null;
@@ -35,7 +40,7 @@ export class ChainReader {
 
   /** `end`: the first key after the `pages` pages that are going to be read. Other readers may share `memory`. */
   constructor(
-    private readonly db: Pick<Rocks, 'rangePart'>,
+    private readonly db: RowSource,
     private readonly memory: RowMemory,
     readonly end: Buffer,
     readonly pages: number,

@@ -16,6 +16,7 @@ import { recordTypeName } from '../../redo/index.js';
 import { decodeRecord } from '../../wal/decode.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import type { NameSource } from '../pool/names.js';
+import type { SharedStore } from '../rocksdb/gate.js';
 import type { Facts } from '../rows/facts.js';
 import type { Holdings } from '../rows/holdings.js';
 import {
@@ -91,9 +92,9 @@ interface Lender {
   readonly uncached: { readonly forChildren: PageSource };
   readonly holdings: Holdings;
   readonly cache: Pick<PageCache, 'repairs'>;
-  readonly db: Pick<Rocks, 'openings' | 'isWritable'>;
+  readonly db: Pick<Rocks, 'openings' | 'isWritable' | 'shared'>;
   readonly names: NameSource | null;
-  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent'>;
+  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent' | 'sharedStores'>;
 }
 
 const NEVER = Number.MAX_SAFE_INTEGER as Lsn;
@@ -178,6 +179,16 @@ export class Origin {
    */
   lends(oldest: Lsn): boolean {
     return this.point !== null && oldest <= this.point.upTo;
+  }
+
+  /**
+   * The ancestors' stores in which such a page may continue, the parent's first, each with the LSN to read it at. Throws
+   * PAGE_PARENT_GONE, NODE_STORE_BUSY.
+   */
+  sharedStores(oldest: Lsn): (SharedStore & { readonly at: Lsn })[] {
+    if (!this.lends(oldest)) return [];
+    const { lender, point } = this.kept();
+    return [{ ...lender.db.shared, at: point.lsn }, ...lender.origin.sharedStores(oldest)];
   }
 
   /** Whether the parent keeps its pages as of the point. */

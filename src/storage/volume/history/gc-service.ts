@@ -10,12 +10,13 @@ import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
-import { GarbageCollector } from '../../../engine/pages/upkeep/garbage-collector.js';
+import { GarbageCollector, STEP_KEYS } from '../../../engine/pages/upkeep/garbage-collector.js';
 import { modeOf } from '../../../engine/quorum/index.js';
 import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
 import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
+import { Rests, StepSize } from '../giving-way.js';
 import type { Memory } from '../../identity.js';
 import type { ConnectedPeer, Peer } from '../members/peers.js';
 import { Leases, type Lease } from './leases.js';
@@ -69,6 +70,9 @@ export class GcService {
   /** The last error of each kind of work, until it succeeds again. */
   private readonly errors: Record<Work, string | null> = { round: null, pass: null, times: null };
   private readonly vacuum: GarbageCollector;
+  private readonly rests = new Rests();
+  /** Reading a key reads its value too, so a few keys may be as many reads of the disk. */
+  private readonly stepKeys = new StepSize(STEP_KEYS / 16, STEP_KEYS);
   private readonly logRetention: LogRetention;
   private readonly time: RunningTime;
   private readonly stopping = new AbortController();
@@ -271,11 +275,14 @@ export class GcService {
         this.vacuum.begin(pages.horizon);
         this.begun = { atMs: now(), horizon: pages.horizon };
       }
+      this.vacuum.stepKeys = this.stepKeys.size;
       const sliceBegun = now();
       done = this.vacuum.slice(() => now() - sliceBegun >= this.config.sliceMs);
       const tookMs = now() - sliceBegun;
       this.busyMs += tookMs;
-      await sleep(tookMs * (100 / this.config.dutyPercent - 1), undefined, { signal }).catch(() => undefined);
+      this.stepKeys.took(tookMs - this.config.sliceMs);
+      const restMs = this.rests.lengthMs(tookMs * (100 / this.config.dutyPercent - 1));
+      await sleep(restMs, undefined, { signal }).catch(() => undefined);
     }
     if (signal.aborted) return;
     const { versionsRemoved, forksRemoved, imagesWritten, keysVisited } = this.vacuum.counters;

@@ -17,6 +17,7 @@ import type { WalRecord } from '../../../engine/wal/types.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { loadFileSecret } from '../../../net/secret.js';
 import type { StorageConfig } from '../../config.js';
+import { Rests } from '../giving-way.js';
 
 export interface IngestOptions {
   sliceMs: number;
@@ -96,6 +97,7 @@ export class IngestLoop {
   private running: Promise<void> | null = null;
   private linger: NodeJS.Timeout | undefined;
   private imagesTimer: NodeJS.Timeout | undefined;
+  private readonly imageRests = new Rests();
   /** When the first and the latest run of pages were requested, of those without a pause between them. */
   private scanBegunMs = -Infinity;
   private scannedMs = -Infinity;
@@ -286,7 +288,7 @@ export class IngestLoop {
       if (left >= due) return;
       while (left > 0 && performance.now() - begun < this.options.sliceMs)
         left = this.ingester.coalesce(IMAGES_AT_ONCE);
-      pauseMs = (performance.now() - begun) * (100 / IMAGES_DUTY - 1);
+      pauseMs = this.imageRests.lengthMs((performance.now() - begun) * (100 / IMAGES_DUTY - 1));
     }
     clearTimeout(this.imagesTimer);
     this.imagesTimer = setTimeout(() => this.start(), Math.max(IMAGES_PAUSE_MS_MIN, pauseMs));

@@ -7,6 +7,7 @@ import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { PooledPages } from '../../../engine/pages/pooled-pages.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageRun } from '../../../net/storage-client.js';
+import { JOB_PAGES, type Prefetcher } from './prefetch/prefetcher.js';
 import type { ReadCost } from './read-cost.js';
 
 /** Time spent on queued runs before other work gets its turn. */
@@ -26,6 +27,8 @@ interface Queued {
   readonly makesImages: boolean;
   readonly use: UsePages;
   readonly cost: ReadCost | undefined;
+  /** The most pages of one read. After a prefetch, the same range reads are made as in its jobs. */
+  readonly stepPages: number;
   /** Null until the first pages are built. */
   bytes: Buffer | null;
   done: number;
@@ -48,6 +51,7 @@ export class PageRuns {
   constructor(
     private readonly pages: PageStore,
     private readonly pooled: PooledPages | null = null,
+    private readonly prefetcher: Prefetcher | null = null,
   ) {}
 
   /**
@@ -55,10 +59,24 @@ export class PageRuns {
    * the page store throws.
    */
   build(run: PageRun, makesImages: boolean, use: UsePages, cost?: ReadCost): Promise<void> | void {
+    const fetched = this.prefetcher?.fetch(run, run.count > SHORT_PAGES, makesImages);
+    if (!fetched) return this.begin(run, run.count, makesImages, use, cost);
+    return (cost?.fetching(fetched) ?? fetched).then(() =>
+      this.begin(run, JOB_PAGES, makesImages, use, cost),
+    );
+  }
+
+  private begin(
+    run: PageRun,
+    stepPages: number,
+    makesImages: boolean,
+    use: UsePages,
+    cost?: ReadCost,
+  ): Promise<void> | void {
     if (run.count > SHORT_PAGES)
       return new Promise((resolve, reject) => {
         if (this.queue.length === 0) setImmediate(() => this.takeTurn());
-        this.queue.push({ run, makesImages, use, cost, bytes: null, done: 0, resolve, reject });
+        this.queue.push({ run, makesImages, use, cost, stepPages, bytes: null, done: 0, resolve, reject });
       });
     const bytes = SHORT_RUNS[run.count]!;
     this.read(run, 0, makesImages, bytes, null, cost);
@@ -86,9 +104,11 @@ export class PageRuns {
 
   /** Builds pages until the turn ends. Returns true if the run is complete, and has been handed over. */
   private advance(queued: Queued): boolean {
-    const { run, makesImages, done, cost } = queued;
+    const { run, makesImages, done, cost, stepPages } = queued;
     const bytes = (queued.bytes ??= this.bufferFor(run.count));
-    queued.done += this.read(run, done, makesImages, bytes.subarray(done * BLCKSZ), this.isTimeUp, cost);
+    const count = Math.min(run.count, done - (done % stepPages) + stepPages) - done;
+    const out = bytes.subarray(done * BLCKSZ, (done + count) * BLCKSZ);
+    queued.done += this.read(run, done, makesImages, out, this.isTimeUp, cost);
     if (queued.done < run.count) return false;
     queued.use(bytes);
     return true;
@@ -101,7 +121,7 @@ export class PageRuns {
     return this.shared.subarray(0, length);
   }
 
-  /** Writes the run's pages from index `from` on to `out`, and returns their number. */
+  /** Fills `out` with the run's pages from index `from` on, or until the time is up. Returns their number. */
   private read(
     run: PageRun,
     from: number,
@@ -110,11 +130,12 @@ export class PageRuns {
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
     cost?: ReadCost,
   ): number {
-    const { pages, pooled } = this;
+    const { pages, pooled, prefetcher } = this;
     if (cost) return cost.building(pages, () => this.read(run, from, makesImages, out, isTimeUp));
     const read = (source: PageStore | PooledPages): number =>
-      source.readPages(run, run.fork, run.blkno + from, run.count - from, run.lsn, out, isTimeUp);
+      source.readPages(run, run.fork, run.blkno + from, out.length / BLCKSZ, run.lsn, out, isTimeUp);
     // A tool is to see what this node's store has.
-    return makesImages ? read(pooled ?? pages) : pages.unnoticed(() => read(pages));
+    const build = (): number => (makesImages ? read(pooled ?? pages) : pages.unnoticed(() => read(pages)));
+    return prefetcher ? prefetcher.watch(build) : build();
   }
 }

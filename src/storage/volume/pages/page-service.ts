@@ -2,7 +2,7 @@
  * Serves a volume's pages, relation sizes and manifests as of an LSN: to computes and tools, and to peers
  * that are rebuilt.
  */
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
@@ -23,13 +23,17 @@ import {
   type VersionSource,
 } from '../../../engine/pages/versions/count.js';
 import { PAGES_MAX } from '../../../net/messages.js';
+import { clientReads, Rests } from '../giving-way.js';
 import { takeSteps } from '../take-steps.js';
 import type { IngestLoop } from './ingest-loop.js';
 import { PageRuns, SHORT_PAGES, TURN_MS, type UsePages } from './page-runs.js';
+import type { Prefetcher } from './prefetch/prefetcher.js';
 import type { ReadCost } from './read-cost.js';
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
+/** A timer takes at least a millisecond, so short steps share a rest. */
+const REST_MS_MIN = 2;
 
 interface ForkAt {
   spcOid: number;
@@ -52,10 +56,11 @@ export class PageService {
     private readonly pages: PageStore,
     private readonly ingest: IngestLoop,
     private readonly waitMs: number,
+    prefetcher: Prefetcher | null = null,
   ) {
     const { names } = pages.parts;
     this.pooled = names && new PooledPages(pages, names);
-    this.runs = new PageRuns(pages, this.pooled);
+    this.runs = new PageRuns(pages, this.pooled, prefetcher);
   }
 
   /**
@@ -69,6 +74,7 @@ export class PageService {
     cost?: ReadCost,
   ): Promise<void> | void {
     checkRange(run.blkno, run.count);
+    if (makesImages) clientReads.note();
     const build = (): Promise<void> | void => {
       this.pagesServed += run.count;
       if (run.count > SHORT_PAGES) this.ingest.scanned();
@@ -201,10 +207,15 @@ interface Run {
  * applied that far. Throws NODE_BEHIND, INGEST_STOPPED, PAGE_GONE_BY_GC.
  */
 export class BaseService {
+  private readonly rests = new Rests();
+  /** The time for which this service is yet to give way. */
+  private owedMs = 0;
+
   constructor(
     private readonly pages: PageStore,
     private readonly ingest: IngestLoop,
     private readonly waitMs: number,
+    private readonly prefetcher: Prefetcher | null = null,
   ) {}
 
   async rows(at: Lsn): Promise<BaseRow[]> {
@@ -217,20 +228,41 @@ export class BaseService {
     run: Run & { spcOid: number; dbOid: number; relNumber: number; fork: number },
     known: readonly Lsn[] = [],
   ): Promise<BaseImage[]> {
-    return this.inTurns(run, (first, count) =>
-      basePages(this.pages, run, run.fork, first, count, run.lsn, known.slice(first - run.blkno)),
-    );
+    const { pages, prefetcher } = this;
+    return this.inTurns(run, (blkno, count) => {
+      const build = (): BaseImage[] =>
+        this.timed(() =>
+          basePages(pages, run, run.fork, blkno, count, run.lsn, known.slice(blkno - run.blkno)),
+        );
+      return prefetcher ? prefetcher.inBackground({ ...run, blkno, count }, build) : build();
+    });
   }
 
   slru(run: Run & { slru: SlruName }, known: readonly Lsn[] = []): Promise<BaseImage[]> {
     return this.inTurns(run, (first, count) =>
-      baseSlruPages(this.pages, run.slru, first, count, run.lsn, known.slice(first - run.blkno)),
+      this.timed(() =>
+        baseSlruPages(this.pages, run.slru, first, count, run.lsn, known.slice(first - run.blkno)),
+      ),
     );
+  }
+
+  /** While clients read, copies rest for as long as they work. That is less than other work: they restore redundancy. */
+  private timed(build: () => BaseImage[]): BaseImage[] {
+    const begunMs = performance.now();
+    const images = build();
+    this.owedMs += this.rests.extraMs(performance.now() - begunMs);
+    return images;
+  }
+
+  private rest(): Promise<void> {
+    const { owedMs } = this;
+    this.owedMs = 0;
+    return sleep(owedMs);
   }
 
   private async inTurns(
     run: Run,
-    build: (first: number, count: number) => BaseImage[],
+    build: (first: number, count: number) => BaseImage[] | Promise<BaseImage[]>,
   ): Promise<BaseImage[]> {
     if (run.count < 1 || run.count > PAGES_MAX)
       throw new DbError(
@@ -240,8 +272,9 @@ export class BaseService {
     await this.ingest.waitApplied(run.lsn, this.waitMs);
     const images: BaseImage[] = [];
     for (let done = 0; done < run.count; done += PAGES_PER_TURN) {
-      if (done > 0) await turn();
-      images.push(...build(run.blkno + done, Math.min(PAGES_PER_TURN, run.count - done)));
+      if (this.owedMs >= REST_MS_MIN) await this.rest();
+      else if (done > 0) await turn();
+      images.push(...(await build(run.blkno + done, Math.min(PAGES_PER_TURN, run.count - done))));
     }
     return images;
   }

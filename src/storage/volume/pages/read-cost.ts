@@ -17,6 +17,13 @@ export class ReadCost {
     this.walMs = performance.now() - this.begunMs;
   }
 
+  /** Counts the time until a read thread has read the pages' rows. */
+  async fetching(fetched: Promise<unknown>): Promise<void> {
+    const begunMs = performance.now();
+    await fetched;
+    this.buildMs += performance.now() - begunMs;
+  }
+
   /** Runs one step of building the pages. */
   building<T>({ parts: { counters } }: PageStore, build: () => T): T {
     const [begunMs, deltas] = [performance.now(), counters.deltasApplied];

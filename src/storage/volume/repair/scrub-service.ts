@@ -16,6 +16,8 @@ import {
 } from '../../../engine/pages/upkeep/scrub.js';
 import type { ScrubFinding, ScrubStatus } from '../../../net/node-status.js';
 import { ScrubScope, type Comparison, type ReadyPeer, type ScrubScopeParts } from './scrub-scope.js';
+import { Rests, StepSize } from '../giving-way.js';
+import type { Prefetcher } from '../pages/prefetch/prefetcher.js';
 import { takeSteps } from '../take-steps.js';
 import type { ScrubConfig } from '../../config.js';
 import type { LastScrub, Memory } from '../../identity.js';
@@ -23,6 +25,7 @@ import { pause } from '../../../engine/timers.js';
 
 export interface ScrubParts extends ScrubScopeParts {
   readonly memory: Memory<LastScrub, never>;
+  readonly prefetcher?: Prefetcher;
   /** Whether the pages are intact and may be read. */
   ready(): boolean;
   /** Takes a lease of our own on history. */
@@ -35,7 +38,8 @@ export interface ScrubParts extends ScrubScopeParts {
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
-const VERIFY_BYTES = 512 * 1024;
+const VERIFY_BYTES_MIN = 16 * 1024;
+const VERIFY_BYTES_MAX = 512 * 1024;
 const VERIFY_FROM = Buffer.from([0]);
 const VERIFY_TO = Buffer.from([0xff]);
 const FINDINGS_MAX = 20;
@@ -72,13 +76,14 @@ export class ScrubService {
   };
   private readonly scrub: PageScrub;
   private readonly scope: ScrubScope;
+  private readonly rests = new Rests();
   private readonly stopping = new AbortController();
   private running: Promise<void> = Promise.resolve();
   private passing: Promise<void> | null = null;
   private last: LastScrub;
   private isComparing = false;
   private leasedAtMs = -Infinity;
-  /** Time spent on the node's thread, for peers too. */
+  /** Time spent on the node's thread and waiting for its disk, for peers too. */
   private busyMs = 0;
   private readonly leaseName: string;
 
@@ -125,9 +130,18 @@ export class ScrubService {
     for (let done = 0; done < run.count; done += PAGES_PER_TURN) {
       if (done > 0) await turn();
       const count = Math.min(PAGES_PER_TURN, run.count - done);
-      const begun = performance.now();
-      const part = this.scrub.digest({ ...run, first: run.first + done, count }, at);
-      this.busyMs += performance.now() - begun;
+      const first = run.first + done;
+      const build = (fetchedMs: number): RunDigest => {
+        const begun = performance.now();
+        const digest = this.scrub.digest({ ...run, first, count }, at);
+        this.busyMs += fetchedMs + performance.now() - begun;
+        return digest;
+      };
+      const { prefetcher } = this.parts;
+      const part =
+        prefetcher && run.kind === 'pages'
+          ? await prefetcher.inBackground({ ...run.rel, fork: run.fork, blkno: first, count, lsn: at }, build)
+          : build(0);
       crcs.set(part.crcs, done);
       for (const blkno of part.unreadable) unreadable.add(blkno);
     }
@@ -259,17 +273,20 @@ export class ScrubService {
 
   /** Reads the whole store, so that RocksDB checks each block. The store reports damage itself. */
   private async verifyStore(): Promise<void> {
+    const step = new StepSize(VERIFY_BYTES_MIN, VERIFY_BYTES_MAX);
     let from: Buffer | null = VERIFY_FROM;
     while (from && !this.stopping.signal.aborted) {
       const begun = performance.now();
       const { next, bytes }: { next: Buffer | null; bytes: number } = this.parts.pages.parts.db.verify(
         from,
         VERIFY_TO,
-        VERIFY_BYTES,
+        step.size,
       );
       this.status.bytesVerified += bytes;
       from = next;
-      await this.rest(performance.now() - begun);
+      const tookMs = performance.now() - begun;
+      step.took(tookMs);
+      await this.rest(tookMs);
     }
   }
 
@@ -444,7 +461,7 @@ export class ScrubService {
   }
 
   private async rest(workedMs: number): Promise<void> {
-    await this.pause(workedMs * (100 / this.config.dutyPercent - 1));
+    await this.pause(this.rests.lengthMs(workedMs * (100 / this.config.dutyPercent - 1)));
   }
 
   /** False when the node is stopping. */

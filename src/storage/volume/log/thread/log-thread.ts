@@ -3,16 +3,11 @@
  * their sockets over. storage/volume/log/README.md explains the design.
  */
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import type { Socket } from 'node:net';
-import path from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../../engine/errors.js';
 import type { LoanState } from '../../../../engine/log/loan.js';
-import { packageRoot } from '../../../../engine/package-root.js';
 import {
   TICKET_ID_BYTES,
   TICKET_KEY_BYTES,
@@ -21,6 +16,7 @@ import {
 } from '../../../../net/append-channel.js';
 import type { AppendRequest } from '../../../../net/request-client.js';
 import { DetachedSocket } from '../../../../net/socket-handle.js';
+import { threadSource } from '../../thread-source.js';
 import type { Order, Report } from './orders.js';
 
 /** The session that an append channel belongs to. */
@@ -48,8 +44,7 @@ interface Entry {
 }
 
 export class LogThread {
-  /** Read at startup, because an upgrade replaces the files under a running node. */
-  private readonly source = threadSource();
+  private readonly source = threadSource('log-thread', import.meta.url);
   /** Started with the first channel, which only a busy writer asks for. */
   private worker: Worker | null = null;
   private readonly invited = new Map<string, Entry>();
@@ -141,20 +136,4 @@ export class LogThread {
     this.unreleased = [...this.unreleased, entry.socket!].filter((socket) => !socket.release());
     entry.owner?.onClosed();
   }
-}
-
-/**
- * Returns the thread's program: its bundle (bin/bundle.js), or a loader for its sources if the daemons run
- * from source.
- */
-function threadSource(): string {
-  const quoted = (text: string): string => JSON.stringify(text);
-  if (import.meta.url.endsWith('.ts') && process.env['AURORA_COMPILED_DAEMONS'] !== '1') {
-    const loader = pathToFileURL(createRequire(import.meta.url).resolve('tsx/esm/api')).href;
-    const here = quoted(import.meta.url);
-    return `import(${quoted(loader)}).then(({ tsImport }) => tsImport('./main.ts', ${here}))`;
-  }
-  const bundle = path.join(packageRoot(), 'dist', 'daemons', 'log-thread.cjs');
-  const name = quoted(bundle);
-  return `((require, __filename) => {${readFileSync(bundle, 'utf8')}\n})(require('node:module').createRequire(${name}), ${name})`;
 }
