@@ -16,6 +16,9 @@ import type { Build } from './builds.js';
 import type { Comparison } from './comparison.js';
 import { runSteps, type Step, type System } from './runner.js';
 
+// This is about the nodes' work, which the page pool would spare them when pages are read again.
+process.env['AURORA_POOL_SIZE'] ??= '0';
+
 const rows = numberSetting('ROWS', 200_000);
 const rounds = numberSetting('ROUNDS', 6);
 const peers = namesSetting('PEERS', ['uncollected', 'standby']);

@@ -13,6 +13,9 @@ import type { Build } from './builds.js';
 import type { Comparison } from './comparison.js';
 import { runSteps, type Step } from './runner.js';
 
+// This is about the nodes' work, which the page pool would spare them when pages are read again.
+process.env['AURORA_POOL_SIZE'] ??= '0';
+
 const reads = numberSetting('PAGE_READS', 2000);
 const ROUNDS = 3;
 /** A pass reads one block in this many: too few for the compute to fetch their neighbours, or to see a scan. */

@@ -45,6 +45,9 @@ import {
 } from './scale-moves.js';
 import { ScaleTable } from './scale-table.js';
 
+// This is about the nodes' work, which the page pool would spare them when pages are read again.
+process.env['AURORA_POOL_SIZE'] ??= '0';
+
 const MIB = 1024 * 1024;
 const scale = numberSetting('SCALE', 30);
 const tableBytes = scale * 15e6;
