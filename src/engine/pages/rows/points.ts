@@ -67,22 +67,22 @@ export class Points {
     return this.sorted.filter((at) => at < horizon);
   }
 
-  /** Writes `batch` with the point, durably. */
-  add(batch: RocksBatch, { name, lsn: at }: Point): void {
+  /** Writes `batch` with the point. `isSynced`: durably. */
+  add(batch: RocksBatch, { name, lsn: at }: Point, isSynced = true): void {
     const value = Buffer.alloc(LSN_BYTES);
     writeLsn(value, at, 0);
     batch.put(this.key(name), value);
-    batch.write(true);
+    batch.write(isSynced);
     this.byName.set(name, at);
     this.sort();
   }
 
-  /** Durable on return. */
-  remove(name: string): void {
+  /** `isSynced`: durable on return. */
+  remove(name: string, isSynced = true): void {
     if (!this.byName.has(name)) return;
     const batch = this.db.batch();
     batch.delete(this.key(name));
-    batch.write(true);
+    batch.write(isSynced);
     this.byName.delete(name);
     this.removals++;
     this.sort();

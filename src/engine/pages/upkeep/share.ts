@@ -41,8 +41,16 @@ export type { Point } from '../rows/points.js';
  * advances. Durable on return; safe to repeat. `control`: the control state as of `at`, which the store
  * itself has at the ends of batches only. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_POINT_TAKEN,
  * PAGE_BAD_IMPORT.
+ *
+ * A synced write flushes the memtable on this thread. Without `isSynced` the caller awaits PageStore.flush() instead.
  */
-export function retainPoint(store: PageStore, name: string, at: Lsn, control: ControlState): void {
+export function retainPoint(
+  store: PageStore,
+  name: string,
+  at: Lsn,
+  control: ControlState,
+  isSynced = true,
+): void {
   const { points } = store.parts;
   store.assertWritable(); // or the points in memory may not be those that are stored
   const known = points.find(name);
@@ -63,16 +71,16 @@ export function retainPoint(store: PageStore, name: string, at: Lsn, control: Co
   putSharedFormat(db, batch);
   if (store.controlSnapshot(at)?.lsn !== at)
     facts.put(batch, FactClass.control, EMPTY_ID, at, Buffer.from(JSON.stringify(control)));
-  points.add(batch, { name, lsn: at });
+  points.add(batch, { name, lsn: at }, isSynced);
 }
 
 /**
  * Releases a point that is no longer read. Garbage collection removes the versions that stayed only for it.
- * Durable on return.
+ * `isSynced`: see retainPoint().
  */
-export function releasePoint(store: PageStore, name: string): void {
+export function releasePoint(store: PageStore, name: string, isSynced = true): void {
   store.assertWritable(); // a write that failed may have created it
-  store.parts.points.remove(name);
+  store.parts.points.remove(name, isSynced);
 }
 
 export function retainedPoints(store: PageStore): Point[] {

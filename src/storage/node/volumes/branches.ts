@@ -381,8 +381,8 @@ export class Branches {
     await this.removeFiles(volumeId);
     if (branch.row.shares && volumes.has(parentId))
       await volumes.with(parentId, async ({ pages }) => {
+        releasePoint(pages, volumeId, false);
         await pages.flush();
-        releasePoint(pages, volumeId);
       });
     this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined });
     this.logger.info({ branch: volumeId }, 'branch dropped');

@@ -44,14 +44,15 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
   const { dir, nodeDir, nodeId, volumeId } = birth;
   assertWalPresent({ dir: nodeDir, nodeId });
   const apart = walApart(dir, nodeDir);
-  await parent.pages.flush();
   const control = await parent.logReader.controlState(at);
   if (at < (control.consistentFrom ?? 0))
     throw new DbError(
       'MOMENT_TOO_OLD',
       `there is no history of ${formatLsn(at)}: it begins at ${formatLsn(control.consistentFrom!)}`,
     );
-  retainPoint(parent.pages, volumeId, at, control);
+  // Each flush adds a file, and every few files start a compaction. So one flush takes the point and all before it.
+  retainPoint(parent.pages, volumeId, at, control, false);
+  await parent.pages.flush();
   // A compute that starts at `at` continues in the middle of the segment of the last record.
   const last = Math.min(control.lastRecordLsn || at, at);
   const begin = lsn(last - (last % control.segmentSize));
