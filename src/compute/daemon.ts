@@ -34,6 +34,8 @@ import { assertDemotable, assertPromotable, changeMode, type PromotionTerms } fr
 import { checkPromotion } from './follow/promotion-checks.js';
 import { FollowingRun } from './follow/run.js';
 import { readSource, writeSource } from './replication/source.js';
+import { pageinOf } from './run/start-paging.js';
+import { hotRuns } from './warm/prewarm.js';
 import { PrimaryDuties } from './primary/duties.js';
 import { removeLastPrimary, writeLastPrimary } from './failover/last-primary.js';
 import { exchangeReleases } from './failover/releases.js';
@@ -161,6 +163,11 @@ export class ComputeDaemon {
           unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
           traces: async () => new (await import('./trace/trace-service.js')).TraceService(context),
           logSequences: async (ms) => daemon.primary?.logSequences(ms),
+          hotBlocks: async (ms) => {
+            const dirs = daemon.primary?.parts.dirs;
+            const signal = AbortSignal.timeout(ms);
+            return dirs ? hotRuns({ install: context.install, pagein: pageinOf(context, dirs), signal }) : [];
+          },
           inventory: async (major, icuLocales) => {
             const { postgresMajor } = requestedMajor(major);
             const programs = { ...config, postgresMajor, pgBindir: bindirFor(config, postgresMajor) };

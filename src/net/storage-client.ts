@@ -489,6 +489,11 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetBranchUpdate, {}, m.BranchUpdate, timeoutMs)).branches;
   }
 
+  /** Resolves before the pages are built. */
+  async fillPool(body: m.BodyOf<typeof m.FillPool>, timeoutMs?: number): Promise<void> {
+    await this.request(m.FillPool, body, m.Done, timeoutMs);
+  }
+
   /** Tells the node to open a branch that it has closed, and to serve it for a few minutes. */
   async openBranch(volumeId: string, timeoutMs?: number): Promise<void> {
     await this.request(m.OpenBranch, { volumeId }, m.Done, timeoutMs);

@@ -4,6 +4,9 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { statusText } from '../../src/cli/output/status-text.js';
+import { controlRequest } from '../../src/cluster/daemons/control-client.js';
+import { controlSocketPath } from '../../src/compute/control/status.js';
+import type { BlockRun } from '../../src/engine/pages/pooled-pages.js';
 import { assertPoolChecked } from '../../src/engine/pages/pool/check.js';
 import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
 import { aurora, type CliResult } from '../commands/cli.js';
@@ -71,6 +74,31 @@ describe('e2e: the page pool', function () {
     await cluster.eraseCompute();
     await cluster.start();
   }
+
+  it('has the pages that a parent is using before its first branch asks for them', async () => {
+    let branch = cluster;
+    let count = 0;
+    const usedBytes = async (): Promise<number> => (await cluster.status()).storage[0]!.pool!.usedBytes;
+    const socket = controlSocketPath(cluster.socketDir, 'primary');
+    const { runs } = await controlRequest<{ runs: BlockRun[] }>(
+      socket,
+      'GET',
+      '/hot-blocks?ms=60000',
+      70_000,
+    );
+    assert.ok(runs.reduce((sum, run) => sum + run.count, 0) > blocks);
+    // On a very slow machine, the primary may not list its blocks in time for a branch.
+    await eventually('the table is in the pool', async () => {
+      if (count < 3 && (await usedBytes()) < 2 ** 19) {
+        if (count > 0) await branch.stop();
+        branch = await cluster.branch(`early${count++}`, null, { isAwaited: true });
+      }
+      return (await usedBytes()) > blocks * 8192;
+    });
+    assert.equal(await digest(branch), await digest(cluster));
+    await mostAreHits(branch);
+    await branch.stop();
+  });
 
   it('gives a branch the pages that another has read, although the parent has changed between them', async () => {
     const first = await cluster.branch('first');
@@ -180,6 +208,38 @@ describe('e2e: the page pool', function () {
       assert.deepEqual(poolFiles(), []);
       await cluster.start();
     }
+  });
+
+  it('leaves no shared memory when its node is killed', async () => {
+    await cluster.stop();
+    await startCold();
+    await digest(cluster);
+    assert.equal(poolFiles().length, 1);
+    process.kill((await cluster.withNode('1', (client) => client.status())).pid, 'SIGKILL');
+    await eventually('the file is removed', () => poolFiles().length === 0);
+    await cluster.stop('immediate');
+    await cluster.start();
+  });
+
+  it('says in the status why it cannot be used, and shows what the environment overrides', async () => {
+    const directory = path.join(scratch, 'listable');
+    fs.mkdirSync(directory);
+    fs.chmodSync(directory, 0o755);
+    const expected = await digest(cluster);
+    await cluster.stop();
+    await withEnvironment({ AURORA_POOL_DIR: directory }, startCold);
+    assert.equal(await digest(cluster), expected);
+    assert.match(
+      statusText(await cluster.status()),
+      /^page pool of storage 1 is not in use:\n.*listable must be .* mode 0711/m,
+    );
+    await cluster.stop();
+    await cluster.start();
+    const { stdout, stderr } = await aurora(['storage', 'pool', '-D', cluster.layout.root], {
+      env: { AURORA_POOL_SIZE: '0' },
+    });
+    assert.match(stdout, /^page pool: off$/m);
+    assert.match(stderr, /AURORA_POOL_SIZE overrides/);
   });
 
   // Its databases fill the pool, so it follows the tests that count hits in this one.

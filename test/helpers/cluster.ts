@@ -146,10 +146,17 @@ export class TestCluster extends ClusterDriver {
   }
 
   /** Makes and starts a branch, which can be used like a cluster. It is destroyed with this cluster. */
-  async branch(name: string, moment: Moment | null = null): Promise<TestCluster> {
+  async branch(name: string, moment: Moment | null = null, { isAwaited = false } = {}): Promise<TestCluster> {
     const from = { name: MAIN, moment };
     const home = this.layout.root;
-    const made = await createBranch({ root: home, name, from, expiresAt: null, progress: () => undefined });
+    const made = await createBranch({
+      root: home,
+      name,
+      from,
+      expiresAt: null,
+      isAwaited,
+      progress: () => undefined,
+    });
     const branch = new TestCluster(this.root, this.options, made.root);
     branch.port = made.port;
     branch.poll();

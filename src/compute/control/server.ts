@@ -5,6 +5,7 @@ import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
+import type { BlockRun } from '../../engine/pages/pooled-pages.js';
 import { HOSTS_FEATURE } from '../../net/features.js';
 import { listenOn } from '../../net/listen.js';
 import type { StorageClient } from '../../net/storage-client.js';
@@ -40,6 +41,8 @@ export interface Controlled {
   unlogged?(limit: number, ms: number): Promise<UnloggedReport>;
   /** Has a primary log the exact values of its sequences within `ms`. Absent from point-in-time computes. */
   logSequences?(ms: number): Promise<void>;
+  /** Lists the blocks that a primary has in use, for `ms` at most. Absent from point-in-time computes. */
+  hotBlocks?(ms: number): Promise<BlockRun[]>;
   /** Describes this host's programs of a major version. Absent from point-in-time computes. */
   inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
   /** Loads the code of traces, and is called once. */
@@ -79,7 +82,7 @@ const CONNECTIONS_MAX = 64;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
- * GET /status, /activity, /source, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
+ * GET /status, /activity, /source, /unlogged?limit=&ms=, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /forget?name=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
@@ -224,6 +227,8 @@ export class ControlServer {
       await this.daemon.logSequences(Number(new URLSearchParams(query).get('ms')));
       return json(200, {});
     }
+    if (control && route === 'GET /hot-blocks' && this.daemon.hotBlocks)
+      return json(200, { runs: await this.daemon.hotBlocks(Number(new URLSearchParams(query).get('ms'))) });
     if (control && route === 'GET /inventory' && this.daemon.inventory) {
       const asked = new URLSearchParams(query);
       return json(200, await this.daemon.inventory(asked.get('major') ?? '', asked.getAll('locale')));

@@ -11,7 +11,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
+import { isPoolable, type BlockRun } from '../../engine/pages/pooled-pages.js';
 import { pageinEnvironment, type PageinEnvironment } from '../pagein/build.js';
+import { parseDataPath } from '../pagein/page-path.js';
 import { credentials, type PgInstall } from '../postgres/install.js';
 
 /** A file of a main fork, the first block, and the number of blocks. */
@@ -20,6 +22,10 @@ const LINE = /^(?:global|base\/\d+|pg_tblspc\/\d+\/PG_\w+\/\d+)\/\d+(?:\.\d+)? \
 const YIELD_FACTOR = 10;
 const YIELD_MS_MIN = 20;
 const YIELD_MS_MAX = 1000;
+
+/** The most that storage nodes build for a new branch before it asks: some seconds of a processor. The runs fit in one answer. */
+const SHARED_BYTES = 512 * 1024 ** 2;
+const SHARED_RUNS = 8192;
 
 export interface Prewarmer {
   readonly install: PgInstall;
@@ -52,6 +58,34 @@ export async function listHotBlocks(prewarmer: Prewarmer, file: string, bytes: n
     await output.close();
   }
   await fs.rename(fresh, file);
+}
+
+/**
+ * The blocks of users' relations that a running server has in use, for a new branch of it. Small relations come
+ * first, since each block of an index serves more queries than one of its table. After the signal it returns what it
+ * has. Throws COMPUTE_PREWARM.
+ */
+export async function hotRuns(prewarmer: Prewarmer): Promise<BlockRun[]> {
+  const { child, ended } = start(prewarmer, `list ${SHARED_BYTES / BLCKSZ}`, ['ignore', 'pipe', 'pipe']);
+  const chunks: Buffer[] = [];
+  child.stdout!.on('data', (chunk: Buffer) => chunks.push(chunk));
+  await ended.catch((err: unknown) => {
+    if (!prewarmer.signal.aborted) throw err;
+  });
+  const lines = Buffer.concat(chunks)
+    .toString('latin1')
+    .split('\n', SHARED_RUNS + 1);
+  // The last one is empty, or may be cut off.
+  const runs = lines.slice(0, -1).flatMap((line) => {
+    if (!LINE.test(line)) return [];
+    const [file, first, count] = line.split(' ') as [string, string, string];
+    const contents = parseDataPath(file);
+    if (contents.kind !== 'relation' || !isPoolable(contents.rel, contents.fork)) return [];
+    return [{ ...contents.rel, first: contents.firstBlock + Number(first), count: Number(count) }];
+  });
+  const blocks = new Map<number, number>();
+  for (const { relNumber, count } of runs) blocks.set(relNumber, (blocks.get(relNumber) ?? 0) + count);
+  return runs.sort((a, b) => blocks.get(a.relNumber)! - blocks.get(b.relNumber)!);
 }
 
 /** Fetches the listed blocks that are absent, one request at a time. Throws COMPUTE_PREWARM. */

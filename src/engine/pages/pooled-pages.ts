@@ -27,8 +27,8 @@ const PREPARE_MS = 2000;
 const SHARED_MAX = 256;
 const SHARED_MS = 3_600_000;
 const FIRST_USER_RELATION = 16384;
-/** Holds one page at a time, never across steps. */
-const scratch = Buffer.alloc(BLCKSZ);
+/** Holds no page across steps. */
+const scratch = Buffer.allocUnsafeSlow(TURN_PAGES * BLCKSZ);
 
 interface Read {
   readonly rel: RelFileLocator;
@@ -51,6 +51,12 @@ interface SharedRelation {
 }
 
 const sharedByParent = new WeakMap<object, Map<string, SharedRelation>>();
+
+/** Consecutive blocks of a main fork. */
+export interface BlockRun extends RelFileLocator {
+  readonly first: number;
+  readonly count: number;
+}
 
 /** What a node tells a compute about a region of a main fork. */
 export interface RegionNames {
@@ -96,6 +102,7 @@ export class PooledPages {
     store.partsAsOf(at, null);
     const file = isPoolable(rel, fork) ? pool.file() : null;
     if (file === null) return store.readPages(rel, fork, first, wanted, at, out, isTimeUp);
+    this.names.readAtMs = performance.now();
     const key = `${rel.dbOid}/${rel.relNumber}`;
     const asked = pool.takesAll ? null : (this.asked ??= new LatelyAsked(file.pages));
     const takesOwn = asked?.observe(key, first, 1) ?? true;
@@ -208,6 +215,49 @@ export class PooledPages {
     }
   }
 
+  /**
+   * For a new branch: builds those of the blocks that it has inherited, unless the pool has them. A step ends soon after
+   * `isTimeUp` returns true. Throws what the store throws.
+   */
+  *fillInSteps(runs: readonly BlockRun[], isTimeUp: () => boolean): Generator<void, void> {
+    const at = this.store.sharedFrom?.lsn;
+    if (at === undefined) return;
+    for (const run of runs)
+      for (
+        let first = run.first, end = first + run.count;
+        first < end && isPoolable(run, ForkNumber.main);
+        yield
+      ) {
+        const file = this.pool.file();
+        if (file === null || !this.pool.hasRoom) return;
+        const count = Math.min(end - first, TURN_PAGES);
+        first += this.fill(file, { rel: run, first, count, at, takesOwn: false }, isTimeUp);
+      }
+  }
+
+  /** Builds the first stretch of the run that is lacking. Returns the number of blocks up to its end. */
+  private fill(file: PoolFile, read: Read, isTimeUp: () => boolean): number {
+    const { rel, first, count, at } = read;
+    const { holdings } = this.store;
+    this.store.partsAsOf(at, null);
+    // A block that does not exist is not inherited.
+    const names = this.names.of(rel, first, count, at);
+    const presence = this.attempt(() => file.probe({ rel, first, names }, true));
+    const lacks = (i: number): boolean =>
+      names[i]!.depth > 0 &&
+      presence![i] !== 'present' &&
+      holdings.holds(rel.relNumber, ForkNumber.main, first + i);
+    if (presence === null) return count;
+    let begin = 0;
+    while (begin < count && !lacks(begin)) begin++;
+    let end = begin;
+    while (end < count && lacks(end)) end++;
+    if (begin === end) return count;
+    // Rows that were read ahead would be read again.
+    const stops = (wastesRows: boolean): boolean => !wastesRows && isTimeUp();
+    return begin + this.readRun(file, { ...read, first: first + begin, count: end - begin }, scratch, stops);
+  }
+
   /** See PoolFile.probe(). */
   private survey(rel: RelFileLocator, first: number, at: Lsn, prolongs = false): Survey | null {
     this.store.partsAsOf(at, null);
@@ -236,10 +286,11 @@ export class PooledPages {
     const stale = presence.flatMap((is, i) => (is === 'stale' && names[i]!.depth > 0 ? [first + i] : []));
     for (const [i, blkno] of stale.entries()) {
       if (i % REFRESHED_PER_STEP === 0) yield;
-      if (performance.now() > endMs || !this.pool.hasRoom) break;
+      const file = this.pool.file();
+      if (file === null || performance.now() > endMs || !this.pool.hasRoom) break;
       try {
         if (store.holdings.holds(rel.relNumber, ForkNumber.main, blkno))
-          this.readPages(rel, ForkNumber.main, blkno, 1, at, scratch, null);
+          this.readRun(file, { rel, first: blkno, count: 1, at, takesOwn: false }, scratch, null);
       } catch (err) {
         if (isDbError(err)) break; // a compute that needs the page gets this error itself
         throw err;

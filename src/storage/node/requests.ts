@@ -2,9 +2,11 @@
  * The requests that concern the node as a whole: status, branches, invitations and the placement. Every volume's sessions
  * accept them.
  */
-import { DbError } from '../../engine/errors.js';
+import type { Logger } from 'pino';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { groupBlocksInSteps } from '../../engine/pages/upkeep/group-sizes.js';
 import * as m from '../../net/messages.js';
+import { wrongVolume } from '../../net/server.js';
 import { announced } from '../branch-row.js';
 import { ALL_ROLES, COMPUTES, PEERS, PEERS_AND_TOOLS, route, TOOLS, type Route } from '../volume/sessions.js';
 import { takeSteps } from '../volume/take-steps.js';
@@ -14,6 +16,7 @@ import type { Invitations } from './invitations.js';
 import type { Inventory } from './placement/inventory.js';
 import type { KnownPlacement } from './placement/known-placement.js';
 import type { Branches } from './volumes/branches.js';
+import { fillPool } from './volumes/fill-pool.js';
 import type { Volumes } from './volumes/volumes.js';
 
 export interface NodeParts {
@@ -22,12 +25,13 @@ export interface NodeParts {
   readonly invitations: Invitations;
   readonly placement: KnownPlacement;
   readonly inventory: Inventory;
+  readonly logger: Logger;
 }
 
 /** `volume`: the volume of the connection. */
 export function nodeRoutes(
   volume: Volume,
-  { volumes, branches, invitations, placement, inventory }: NodeParts,
+  { volumes, branches, invitations, placement, inventory, logger }: NodeParts,
 ): Route[] {
   return [
     route(m.GetStatus, ALL_ROLES, (_, reply) => reply.send(m.Status, { status: volume.status() })),
@@ -54,6 +58,21 @@ export function nodeRoutes(
     route(m.OpenBranch, PEERS_AND_TOOLS, async ({ volumeId }, reply) => {
       await volumes.open(volumeId);
       reply.send(m.Done, {});
+    }),
+    route(m.FillPool, TOOLS, ({ volumeId, runs, ...share }, reply) => {
+      if (share.index >= share.count)
+        throw new DbError('USAGE_BRANCH', `there is no share ${share.index} of ${share.count}`);
+      if (!volumes.has(volumeId)) throw wrongVolume(volumeId);
+      reply.send(m.Done, {});
+      volumes
+        .with(volumeId, (branch) => branch)
+        .then((branch) => fillPool(branch, runs, share))
+        .catch((err: unknown) =>
+          logger[isDbError(err) ? 'info' : 'error'](
+            { err, branch: volumeId },
+            'could not fill the page pool',
+          ),
+        );
     }),
     route(m.GetPlacement, ALL_ROLES, (_, reply) =>
       reply.send(m.PlacementOf, { placement: placement.current }),

@@ -17,6 +17,7 @@ import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
 import { retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { ForkNumber } from '../../../src/engine/wal/types.js';
 import { HostPool } from '../../../src/storage/node/host-pool.js';
+import { fillPool } from '../../../src/storage/node/volumes/fill-pool.js';
 import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
@@ -147,6 +148,80 @@ describe('the page pool', () => {
     assert.notDeepEqual(stored(parent), page);
   });
 
+  /** A pool that behaves like the default one, but is in the test's directory. */
+  const choosyPool = (): HostPool =>
+    Object.assign(startPool('one', '1', { bytes: 16 << 20 }), { takesAll: false });
+
+  it("takes a volume's own page only at its second read", async () => {
+    const pool = choosyPool();
+    const store = await storeWith('a', pool, unmarkDeadEntries(leaf(1)));
+    const pooled = new PooledPages(store, store.parts.names!);
+    const found = [0, 1].map(() => {
+      const out = Buffer.alloc(BLCKSZ);
+      pooled.readPages(rel, ForkNumber.main, 0, 1, store.appliedLsn, out, null);
+      assert.deepEqual(out, stored(store));
+      return fs.readFileSync(pool.path).includes(out);
+    });
+    assert.deepEqual(found, [false, true]);
+  });
+
+  it("is filled with a new branch's pages as of its point, up to half of its size", async () => {
+    const pool = choosyPool();
+    const parent = await directory.store('parent', {}, null, { pool, volumeId: 'volume' });
+    importNothing(parent);
+    const log = new WrittenLog(new Ingester(parent, { secret: null }));
+    log.create(rel);
+    const page = (key: number): Buffer => unmarkDeadEntries(leaf(key));
+    for (let block = 0; block < 100; block++) log.image(rel, ForkNumber.main, block, page(block));
+    log.flush();
+    const at = parent.appliedLsn;
+    retainPoint(parent, 'branch', at, parent.controlSnapshot(at)!.state);
+    const store = await directory.store('branch', {}, parent, { pool, volumeId: 'branch' });
+    finish(shareFrom(store, parent, 'branch', at));
+    const expected = parent.getPages(rel, ForkNumber.main, 0, 50, at);
+    log.image(rel, ForkNumber.main, 7, page(1000));
+    log.flush();
+    const runs = [
+      { ...rel, first: 40, count: 10 },
+      { ...rel, relNumber: rel.relNumber + 1, first: 0, count: 3 },
+      { ...rel, first: 100, count: 950 },
+      { ...rel, first: 0, count: 40 },
+      { ...rel, first: 50, count: 50 },
+    ];
+    const { counters } = store.parts;
+    await fillPool({ pages: store, isStopping: true }, runs, { index: 0, count: 1 });
+    assert.equal(counters.pagesRead, 0);
+    // Its pauses do not keep a process alive.
+    const alive = setInterval(() => undefined, 1000);
+    try {
+      for (const index of [1, 0])
+        await fillPool({ pages: store, isStopping: false }, runs, { index, count: 2 });
+    } finally {
+      clearInterval(alive);
+    }
+    assert.equal(counters.pagesRead, 50);
+    const out = Buffer.alloc(50 * BLCKSZ);
+    new PooledPages(store, store.parts.names!).readPages(rel, ForkNumber.main, 0, 50, at, out, null);
+    assert.ok(out.equals(expected));
+    assert.equal(counters.pagesRead, 50, 'pages that were built');
+  });
+
+  it('is given up after ten minutes without a compute, and made again', () => {
+    const pool = choosyPool();
+    pool.file();
+    const exists = ([isUsed, minutes]: readonly [boolean, number]): boolean => {
+      pool.noteUse(isUsed, performance.now() + minutes * 60_000);
+      return fs.existsSync(pool.path);
+    };
+    const times = [
+      [true, 20],
+      [false, 29],
+      [false, 31],
+    ] as const;
+    assert.deepEqual(times.map(exists), [true, true, false]);
+    assert.ok(pool.file());
+  });
+
   it('leaves no file behind when it is moved or turned off, and spares other clusters', async () => {
     const other = startPool('other', '1');
     other.file();
@@ -184,6 +259,8 @@ describe('the page pool', () => {
     const open = path.join(directory.root, 'pool');
     fs.mkdirSync(open);
     fs.chmodSync(open, 0o755);
-    assert.equal(startPool('one', '1').file(), null);
+    const pool = startPool('one', '1');
+    assert.equal(pool.file(), null);
+    assert.match(pool.problem!, /with mode 0711/);
   });
 });

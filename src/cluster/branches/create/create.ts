@@ -30,7 +30,8 @@ import { discardBranch, removeExpired, removeRemains } from '../delete/delete.js
 import { firstVoters, moveVotes } from './first-voters.js';
 import { inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
-import { logSequencesOf } from './sequences.js';
+import { fillPools, poolFillers } from './hot-blocks.js';
+import { ParentPrimary } from './parent-primary.js';
 import { changeBranches, syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch, type Lasting } from '../registry/registry.js';
 
@@ -111,7 +112,10 @@ export async function makeFrom(
     // A node may have passed a vote on, with a command on another host.
     if (isSpread)
       Cluster.use(parent, ({ layout, manifest }) => takeOverMembers(layout, manifest.served, statuses));
-    if (from.moment === null) await logSequencesOf(parent, nodes, options.progress);
+    const primary = from.moment === null ? await ParentPrimary.find(parent, nodes, options.progress) : null;
+    await primary?.logSequences();
+    const fillers = isAwaited ? poolFillers(nodes, statuses) : [];
+    const hotBlocks = fillers.length > 0 ? primary?.hotBlocks() : undefined;
     const lease = `branch ${volumeId}`;
     const { lsn, committedAt, clockWarning } = await momentOf(nodes, from.moment, lease);
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);
@@ -173,6 +177,12 @@ export async function makeFrom(
         // Without it the server opens the branch, a moment later.
         if (isAwaited) client.openBranch(volumeId, ASK_TIMEOUT_MS).catch(() => undefined);
       });
+      const runs = (await hotBlocks) ?? [];
+      await fillPools(
+        nodes,
+        { volumeId, runs, fillers: fillers.filter((id) => have.includes(id)) },
+        options.progress,
+      );
       if (options.leaveUnfinished) {
         await options.leaveUnfinished(root);
         return { branch, root, port: taken, clockWarning };

@@ -20,6 +20,8 @@ interface NamedParts {
 }
 
 export class PageNames implements NameSource {
+  /** When a compute last asked the node for a page that the pool could have had. */
+  readAtMs = -Infinity;
   private readonly key = new PageVersionKey();
 
   constructor(

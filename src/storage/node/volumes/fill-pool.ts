@@ -1,0 +1,70 @@
+/**
+ * Builds the pages that a new branch's parent is using into the pool, before the branch asks for them. In a run a page
+ * costs a small part of what a request for it would. But many branches are deleted after a few queries, so the node
+ * works slowly unless this one is missing pages.
+ */
+import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
+import { isDbError } from '../../../engine/errors.js';
+import { PooledPages, type BlockRun } from '../../../engine/pages/pooled-pages.js';
+import type { Volume } from '../../volume/volume.js';
+
+/** Other requests wait for a slice. */
+const SLICE_MS = 3;
+/** It goes on without pauses for so long after the branch's compute has asked for a page. */
+const HURRY_MS = 1000;
+/** Otherwise each slice is followed by a pause of this many times its duration. */
+const PAUSE_FACTOR = 4;
+const PAUSE_MS_MAX = 1000;
+
+/** This node's number among those that fill the same pool. */
+export interface Share {
+  readonly index: number;
+  readonly count: number;
+}
+
+const filling = new WeakSet<object>();
+
+/** `runs`: the most wanted first. It ends when the branch is closed. Rejects only for a bug. */
+export async function fillPool(
+  volume: Pick<Volume, 'pages' | 'isStopping'>,
+  runs: readonly BlockRun[],
+  share: Share,
+): Promise<void> {
+  const { names } = volume.pages.parts;
+  if (!names || filling.has(volume)) return;
+  filling.add(volume);
+  const pooled = new PooledPages(volume.pages, names);
+  let begunMs = performance.now();
+  const isTimeUp = (): boolean => performance.now() - begunMs >= SLICE_MS;
+  try {
+    const steps = pooled.fillInSteps(
+      ownFirst(within(runs, (names.options.pool.file()?.pages ?? 0) / 2), share),
+      isTimeUp,
+    );
+    while (!volume.isStopping && !steps.next().done) {
+      if (!isTimeUp()) continue;
+      const nowMs = performance.now();
+      const pauseMs = Math.min((nowMs - begunMs) * PAUSE_FACTOR, PAUSE_MS_MAX);
+      await (nowMs - names.readAtMs < HURRY_MS ? turn() : sleep(pauseMs, undefined, { ref: false }));
+      begunMs = performance.now();
+    }
+  } catch (err) {
+    if (!isDbError(err)) throw err; // a compute that needs the pages gets this error itself
+  } finally {
+    filling.delete(volume);
+  }
+}
+
+/** The first runs, with at most so many blocks. More would push each other out of the pool. */
+function within(runs: readonly BlockRun[], blocks: number): BlockRun[] {
+  let left = blocks;
+  return runs.filter(({ count }) => (left -= count) >= 0);
+}
+
+/** The others' shares follow, from their ends, in case those nodes are slower or do not hold the pages. */
+function ownFirst(runs: readonly BlockRun[], { index, count }: Share): BlockRun[] {
+  return [
+    ...runs.filter((_, i) => i % count === index),
+    ...runs.filter((_, i) => i % count !== index).reverse(),
+  ];
+}
