@@ -1,7 +1,6 @@
 /** Cold reads of a real PostgreSQL that are no forward scan: they overlap, or share fetches. */
 import assert from 'node:assert/strict';
 import { ColdPostgres } from '../helpers/cold-postgres.js';
-import { TEST_MAJOR } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
 /** With one row each. */
@@ -36,14 +35,13 @@ describe('cold reads that are no forward scan', function () {
     cold = undefined;
   });
 
-  /** PostgreSQL 17 has no io_method, and reads as with `sync`. */
-  async function start(method?: string): Promise<ColdPostgres> {
+  async function start(method = 'worker'): Promise<ColdPostgres> {
     const settings = {
       effective_io_concurrency: '16',
       maintenance_io_concurrency: '16',
       enable_seqscan: 'off',
       enable_sort: 'off',
-      ...(method && TEST_MAJOR.postgresMajor >= 18 && { io_method: method }),
+      io_method: method,
     };
     cold = await ColdPostgres.create(plain.install, plain.dataDir, { settings });
     await cold.start();
