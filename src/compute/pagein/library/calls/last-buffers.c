@@ -227,10 +227,17 @@ static void on_postmaster_exit(int code, uintptr_t arg)
     settle_if_last();
 }
 
-/* The children of a killed postmaster end one after the other. */
+/*
+ * The children of a killed postmaster end one after the other. The library ends them with quick_exit(), since
+ * _exit() would not lead here.
+ */
 __attribute__((destructor)) static void on_child_exit(void)
 {
-    if (postmaster != 0 && getpid() != postmaster && getppid() != postmaster) settle_if_last();
+    if (postmaster == 0 || !server_is_orphan()) return;
+    /* They notice its death while the kernel is still closing its files, among them its end of our pipe. */
+    for (int tries = 0; getppid() == postmaster && tries < 1000; tries++)
+        nanosleep(&(struct timespec){0, 1000000}, NULL);
+    settle_if_last();
 }
 
 void last_buffers_join(void)

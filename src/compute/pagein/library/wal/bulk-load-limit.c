@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/time.h>
@@ -97,7 +98,7 @@ static bool pause_in_wait(uint64_t since)
     static uint32_t event;
     if (*server.InterruptPending) return false;
     uint64_t ns = (now_ns() - since) / 8;
-    if (ns >= PAUSE_NS_MAX && server_is_orphan()) _exit(1); /* the WAL will never be durable */
+    if (ns >= PAUSE_NS_MAX && server_is_orphan()) quick_exit(1); /* the WAL will never be durable */
     struct timespec pause = {0, (long) (ns < PAUSE_NS_MIN   ? PAUSE_NS_MIN
                                         : ns < PAUSE_NS_MAX ? ns
                                                             : PAUSE_NS_MAX)};

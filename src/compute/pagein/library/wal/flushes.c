@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "flushes.h"
 
+#include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -45,7 +46,7 @@ void flushes_wait(uint64_t end)
     **server.my_wait_event_info = event;
     for (long us = PAUSE_US; !walgate_is_durable(target); us += us < PAUSE_US_MAX ? us / 4 : 0) {
         if (*server.InterruptPending) server.ProcessInterrupts();
-        if (server_is_orphan()) _exit(1); /* it will never be durable */
+        if (server_is_orphan()) quick_exit(1); /* it will never be durable */
         nanosleep(&(struct timespec){0, us * 1000}, NULL);
     }
 }

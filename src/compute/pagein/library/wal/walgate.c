@@ -108,7 +108,7 @@ void walgate_wait(uint64_t end)
         nanosleep(&pause, NULL);
         if (wait_us < WAIT_US_MAX) wait_us *= 2;
         else if (server_is_orphan()) break;
-        else if (keeper > 0 && kill(keeper, 0) < 0 && errno == ESRCH) _exit(1);
+        else if (keeper > 0 && kill(keeper, 0) < 0 && errno == ESRCH) quick_exit(1);
     }
     errno = saved;
 }
