@@ -13,6 +13,8 @@ import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { childrenOf } from '../../src/compute/postgres/children.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
+import { pdLsn } from '../../src/engine/page/header.js';
+import { HEAP_XMAX_COMMITTED, heapItems } from '../../src/engine/page/heap.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
@@ -175,6 +177,52 @@ describe('a warm start', function () {
   it('follows an immediate stop, with the pages that were only in buffers', async () => {
     await write('primary', 'update big set n = n + 1');
     await stop('primary', 'immediate');
+    await start('primary');
+    await checkWarm('primary');
+  });
+
+  it('leaves out the pages and hints of WAL that reached no quorum', async () => {
+    await write('primary', 'create extension pg_buffercache');
+    await ask('primary', 'checkpoint');
+    const [client, open] = [await cluster.client(), await cluster.client()];
+    const sql =
+      'select (ctid::text::point)[0]::int as block from big where id in (100, 1100, 2100) order by id';
+    const [evicted, , changed] = (await client.query(sql)).rows.map(({ block }) => block as number);
+    const file = path.join(
+      cluster.computeDir,
+      'pgdata',
+      (await ask('primary', "select pg_relation_filepath('big') as file"))['file'] as string,
+    );
+    const onDisk = (block: number): Buffer =>
+      readFileSync(file).subarray(block * BLCKSZ, (block + 1) * BLCKSZ);
+    const evict = (block: number): Promise<unknown> =>
+      client.query(`select pg_buffercache_evict(bufferid) from pg_buffercache
+        where relfilenode = pg_relation_filenode('big') and relforknumber = 0 and relblocknumber = ${block}`);
+    const read = (): Promise<unknown> => client.query('select n from big where id in (100, 1100)');
+    await client.query('set synchronous_commit = off; begin; delete from big where id in (100, 1100)');
+    const xid = Number((await client.query('select pg_current_xact_id()::text as xid')).rows[0].xid);
+    // All that follows must need no page from storage, and the deletion itself must be durable.
+    await read();
+    await evict(evicted!);
+    await open.query('begin; select from big where id = 2101 for update; commit');
+    await cluster.killStorage('1');
+
+    const before = onDisk(changed!);
+    // Its snapshot also keeps the deleted rows from being pruned.
+    await open.query('begin isolation level repeatable read; select from big where id = 2100 for update');
+    await eventually('the change is in the file', () =>
+      evict(changed!).then(() => pdLsn(onDisk(changed!)) > pdLsn(before)),
+    );
+    await client.query('commit');
+    await eventually('the hint is in the file', async () => {
+      await read();
+      await evict(evicted!);
+      return heapItems(onDisk(evicted!)).some(
+        ({ tuple }) => tuple?.xmax === xid && tuple.infomask & HEAP_XMAX_COMMITTED,
+      );
+    });
+    await stop('primary', 'immediate');
+    await cluster.startStorage('1');
     await start('primary');
     await checkWarm('primary');
   });
