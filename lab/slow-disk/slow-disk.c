@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -42,24 +43,20 @@ __attribute__((constructor)) static void map_control(void)
     if (words != MAP_FAILED) control = words;
 }
 
-/* A hash of the file's path; 0 if it is not a store's. */
-static uint64_t store_file(int fd)
+static bool is_of_store(int fd)
 {
     char link[32], path[PATH_MAX];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t length = readlink(link, path, sizeof path - 1);
-    if (length < 0) return 0;
+    if (length < 0) return false;
     path[length] = '\0';
     const char *ending = strrchr(path, '.');
-    if (!ending || (strcmp(ending, ".sst") != 0 && strcmp(ending, ".blob") != 0)) return 0;
-    uint64_t hash = 0xcbf29ce484222325;
-    for (const char *at = path; *at; at++) hash = (hash ^ (unsigned char) *at) * 0x100000001b3;
-    return hash | 1;
+    return ending && (strcmp(ending, ".sst") == 0 || strcmp(ending, ".blob") == 0);
 }
 
-static _Atomic uint32_t *slot_of(uint64_t file, off_t page)
+static _Atomic uint32_t *slot_of(ino_t file, off_t page)
 {
-    return &loaded_at[((file + (uint64_t) page) * 0x9e3779b97f4a7c15) >> (64 - SLOT_BITS)];
+    return &loaded_at[((((uint64_t) file << 24) + (uint64_t) page) * 0x9e3779b97f4a7c15) >> (64 - SLOT_BITS)];
 }
 
 static void sleep_us(int64_t us)
@@ -71,15 +68,16 @@ static void sleep_us(int64_t us)
 static void wait_for_disk(int fd, size_t count, off_t offset)
 {
     int64_t delay_us = control ? control[DELAY_US] : 0;
-    uint64_t file = delay_us > 0 && count > 0 ? store_file(fd) : 0;
-    if (file == 0) return;
+    struct stat about;
+    if (delay_us <= 0 || count == 0 || fstat(fd, &about) != 0 || about.st_size == 0) return; /* as in /proc */
+    ino_t file = about.st_ino;
     off_t first = offset / PAGE_BYTES, last = (offset + (off_t) count - 1) / PAGE_BYTES;
     bool is_cached = true;
     for (off_t page = first; page <= last; page++) {
         uint32_t at = *slot_of(file, page);
         if (loaded - at >= CACHED_PAGES) is_cached = false;
     }
-    if (is_cached) return;
+    if (is_cached || !is_of_store(fd)) return;
     bool is_main = syscall(SYS_gettid) == getpid();
     control[READS]++;
     if (is_main) control[MAIN_READS]++;

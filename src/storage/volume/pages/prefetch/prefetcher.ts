@@ -23,13 +23,13 @@ const FAST_MS = 0.25;
 const MEAN_PAGES = 16;
 /** A page counts with at most this wait, so that a single hiccup starts no thread. */
 const WAIT_MS_MAX = 4;
-/** Measuring a wait costs some microseconds, so it is done only for this many reads after one that took long. */
-const WATCHED_READS = 8;
+/** Measuring a wait costs some microseconds. Below this mean it is done only for a read after one that took long. */
+const CALM_MS = 0.05;
 
 export class Prefetcher {
   private isSlow = false;
   private meanWaitMs = 0;
-  private watchedReads = 0;
+  private tookLong = false;
   private readonly key = new PageVersionKey();
 
   constructor(
@@ -72,13 +72,11 @@ export class Prefetcher {
   /** Runs a read on the main thread, and notes whether it had to wait. `read` returns the number of its pages. */
   watch(read: () => number): number {
     if (this.isSlow) return read();
-    const before = this.watchedReads > 0 ? threadTimes() : null;
+    const before = this.tookLong || this.meanWaitMs > CALM_MS ? threadTimes() : null;
     const begunMs = performance.now();
     const count = read();
-    const tookLong = performance.now() - begunMs > SLOW_MS * count;
-    this.watchedReads = tookLong ? WATCHED_READS : Math.max(0, this.watchedReads - 1);
-    if (!tookLong) this.note(0, count);
-    else if (before) this.note(waitedSince(before), count);
+    this.tookLong = performance.now() - begunMs > SLOW_MS * count;
+    if (before) this.note(this.tookLong ? waitedSince(before) : 0, count);
     return count;
   }
 
