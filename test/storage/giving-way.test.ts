@@ -1,6 +1,7 @@
 /** Background work gives way to clients' reads, but not for good; its steps shrink on a slow disk. */
 import assert from 'node:assert/strict';
-import { ClientReads, Rests, StepSize } from '../../src/storage/volume/giving-way.js';
+import { StepSize } from '../../src/engine/pages/rocksdb/step-size.js';
+import { ClientReads, Rests } from '../../src/storage/volume/giving-way.js';
 
 describe('the rests of background work', () => {
   let nowMs: number;

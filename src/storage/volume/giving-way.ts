@@ -11,8 +11,6 @@ const REST_FACTOR = 4;
 /** Reads may go on for good. So work gives way for this long at once, and for this share of the time in the long run. */
 const CREDIT_MS_MAX = 60_000;
 const CREDIT_SHARE = 1 / 4;
-/** A longer step delays appends and heartbeats noticeably. */
-const STEP_MS_MAX = 8;
 
 export class ClientReads {
   /** When the latest requests came, as a ring. */
@@ -58,22 +56,5 @@ export class Rests {
     const extraMs = Math.min(wantedMs, this.creditMs);
     this.creditMs -= extraMs;
     return extraMs;
-  }
-}
-
-/** The size of a step that reads the store on the node's thread. It shrinks while the disk makes steps take long. */
-export class StepSize {
-  size: number;
-
-  constructor(
-    private readonly min: number,
-    private readonly max: number,
-  ) {
-    this.size = min;
-  }
-
-  took(ms: number): void {
-    const fitting = Math.floor(this.size * Math.min(2, STEP_MS_MAX / Math.max(ms, 1)));
-    this.size = Math.max(this.min, Math.min(this.max, fitting));
   }
 }

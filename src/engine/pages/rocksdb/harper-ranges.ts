@@ -16,9 +16,12 @@ import {
 } from './binding.js';
 import type { Family } from './harper-family.js';
 import type { RowMemory } from './row-memory.js';
+import { StepSize } from './step-size.js';
 
 /** Reading a key reads its page image too, so a slice takes a few milliseconds. */
 const SLICE_ROWS = 128;
+/** The slices of a hidden range follow each other without a rest, so they shrink to this on a slow disk. */
+const SLICE_ROWS_MIN = 4;
 /**
  * A range with this many rows is compacted afterwards: that frees its space, and spares reads its tombstones.
  */
@@ -137,11 +140,15 @@ export class HiddenRanges {
   }
 
   private async deleteAll(): Promise<void> {
+    const slice = new StepSize(SLICE_ROWS_MIN, SLICE_ROWS);
     try {
       for (await nextTurn(); !this.isStopped && !this.isEmpty; await nextTurn()) {
         const range = this.ranges[0]!;
-        if (range.next) this.deleteSlice(range, range.next);
-        else if (range.deleted < COMPACT_ROWS) this.forget(range);
+        if (range.next) {
+          const begunMs = performance.now();
+          this.deleteSlice(range, range.next, slice.size);
+          slice.took(performance.now() - begunMs);
+        } else if (range.deleted < COMPACT_ROWS) this.forget(range);
         else {
           await this.rows.compact(range.gte, range.lt, false);
           if (!this.isStopped && this.isMostlyGarbage) await this.rows.rewrite(() => this.isStopped);
@@ -162,8 +169,8 @@ export class HiddenRanges {
     return garbage > live;
   }
 
-  private deleteSlice(range: Range, from: Buffer): void {
-    const { rows: keys, finished } = this.rows.read(from, range.lt, SLICE_ROWS, UNLIMITED, 'keys');
+  private deleteSlice(range: Range, from: Buffer, rows = SLICE_ROWS): void {
+    const { rows: keys, finished } = this.rows.read(from, range.lt, rows, UNLIMITED, 'keys');
     this.deleteKeys(keys);
     range.deleted += keys.length;
     range.next = finished ? null : Buffer.concat([keys.at(-1)!, FIRST_KEY]);

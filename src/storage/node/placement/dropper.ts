@@ -20,6 +20,7 @@ import {
 import { namedNodes } from '../../../engine/placement/placement.js';
 import { nodesText } from '../../../engine/placement/plan-members.js';
 import type { PeerStatus } from '../../volume/members/peer-status.js';
+import { Rests } from '../../volume/giving-way.js';
 import type { Volume } from '../../volume/volume.js';
 import {
   askHoldings,
@@ -118,8 +119,9 @@ export class Dropper {
   async delete(volume: Volume): Promise<void> {
     const { parts } = this;
     const rest = 100 / volume.config.vacuum.dutyPercent - 1;
+    const rests = new Rests();
     await takeStepsIn(parts, volume, deleteDroppedInSteps(volume.pages), (tookMs) =>
-      sleep(tookMs * rest, undefined, { signal: parts.stop }),
+      sleep(rests.lengthMs(tookMs * rest), undefined, { signal: parts.stop }),
     );
     parts.inventory.record(volume);
     // RocksDB frees the space later, and only while it is open. So a large branch stays open as after a session.

@@ -7,6 +7,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
+import { StepSize } from '../../../engine/pages/rocksdb/step-size.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
@@ -16,7 +17,7 @@ import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
 import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
-import { Rests, StepSize } from '../giving-way.js';
+import { Rests } from '../giving-way.js';
 import type { Memory } from '../../identity.js';
 import type { ConnectedPeer, Peer } from '../members/peers.js';
 import { Leases, type Lease } from './leases.js';

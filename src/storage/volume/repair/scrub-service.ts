@@ -3,6 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
+import { StepSize } from '../../../engine/pages/rocksdb/step-size.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
 import {
   digestOfExistingInSteps,
@@ -16,7 +17,7 @@ import {
 } from '../../../engine/pages/upkeep/scrub.js';
 import type { ScrubFinding, ScrubStatus } from '../../../net/node-status.js';
 import { ScrubScope, type Comparison, type ReadyPeer, type ScrubScopeParts } from './scrub-scope.js';
-import { Rests, StepSize } from '../giving-way.js';
+import { Rests } from '../giving-way.js';
 import type { Prefetcher } from '../pages/prefetch/prefetcher.js';
 import { takeSteps } from '../take-steps.js';
 import type { ScrubConfig } from '../../config.js';
