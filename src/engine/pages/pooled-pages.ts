@@ -216,28 +216,14 @@ export class PooledPages {
   }
 
   /**
-   * For a new branch: builds those of the blocks that it has inherited, unless the pool has them. A step ends soon after
-   * `isTimeUp` returns true. Throws what the store throws.
+   * For a new branch: builds the first stretch of these blocks that it has inherited and the pool lacks, or ends soon
+   * after `isTimeUp` returns true. Returns the number of blocks up to there. Throws what the store throws.
    */
-  *fillInSteps(runs: readonly BlockRun[], isTimeUp: () => boolean): Generator<void, void> {
-    const at = this.store.sharedFrom?.lsn;
-    if (at === undefined) return;
-    for (const run of runs)
-      for (
-        let first = run.first, end = first + run.count;
-        first < end && isPoolable(run, ForkNumber.main);
-        yield
-      ) {
-        const file = this.pool.file();
-        if (file === null || !this.pool.hasRoom) return;
-        const count = Math.min(end - first, TURN_PAGES);
-        first += this.fill(file, { rel: run, first, count, at, takesOwn: false }, isTimeUp);
-      }
-  }
-
-  /** Builds the first stretch of the run that is lacking. Returns the number of blocks up to its end. */
-  private fill(file: PoolFile, read: Read, isTimeUp: () => boolean): number {
-    const { rel, first, count, at } = read;
+  fill(run: BlockRun, at: Lsn, isTimeUp: () => boolean): number {
+    const file = this.pool.file();
+    if (file === null || !isPoolable(run, ForkNumber.main)) return run.count;
+    const read = { rel: run, first: run.first, count: Math.min(run.count, TURN_PAGES), at, takesOwn: false };
+    const { rel, first, count } = read;
     const { holdings } = this.store;
     this.store.partsAsOf(at, null);
     // A block that does not exist is not inherited.

@@ -18,6 +18,7 @@ import { retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.j
 import { ForkNumber } from '../../../src/engine/wal/types.js';
 import { HostPool } from '../../../src/storage/node/host-pool.js';
 import { fillPool } from '../../../src/storage/node/volumes/fill-pool.js';
+import { Prefetcher } from '../../../src/storage/volume/pages/prefetch/prefetcher.js';
 import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
@@ -189,13 +190,14 @@ describe('the page pool', () => {
       { ...rel, first: 50, count: 50 },
     ];
     const { counters } = store.parts;
-    await fillPool({ pages: store, isStopping: true }, runs, { index: 0, count: 1 });
+    const prefetcher = new Prefetcher(store, { run: () => Promise.resolve(null) });
+    await fillPool({ pages: store, prefetcher, isStopping: true }, runs, { index: 0, count: 1 });
     assert.equal(counters.pagesRead, 0);
     // Its pauses do not keep a process alive.
     const alive = setInterval(() => undefined, 1000);
     try {
       for (const index of [1, 0])
-        await fillPool({ pages: store, isStopping: false }, runs, { index, count: 2 });
+        await fillPool({ pages: store, prefetcher, isStopping: false }, runs, { index, count: 2 });
     } finally {
       clearInterval(alive);
     }

@@ -6,6 +6,7 @@
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import { isDbError } from '../../../engine/errors.js';
 import { PooledPages, type BlockRun } from '../../../engine/pages/pooled-pages.js';
+import { ForkNumber } from '../../../engine/wal/types.js';
 import type { Volume } from '../../volume/volume.js';
 
 /** Other requests wait for a slice. */
@@ -26,27 +27,34 @@ const filling = new WeakSet<object>();
 
 /** `runs`: the most wanted first. It ends when the branch is closed. Rejects only for a bug. */
 export async function fillPool(
-  volume: Pick<Volume, 'pages' | 'isStopping'>,
+  volume: Pick<Volume, 'pages' | 'prefetcher' | 'isStopping'>,
   runs: readonly BlockRun[],
   share: Share,
 ): Promise<void> {
-  const { names } = volume.pages.parts;
-  if (!names || filling.has(volume)) return;
+  const { pages, prefetcher } = volume;
+  const { names } = pages.parts;
+  const lsn = pages.sharedFrom?.lsn;
+  if (!names || lsn === undefined || filling.has(volume)) return;
   filling.add(volume);
-  const pooled = new PooledPages(volume.pages, names);
+  const { pool } = names.options;
+  const pooled = new PooledPages(pages, names);
+  const goesOn = (): boolean => !volume.isStopping && pool.hasRoom;
   let begunMs = performance.now();
   const isTimeUp = (): boolean => performance.now() - begunMs >= SLICE_MS;
   try {
-    const steps = pooled.fillInSteps(
-      ownFirst(within(runs, (names.options.pool.file()?.pages ?? 0) / 2), share),
-      isTimeUp,
-    );
-    while (!volume.isStopping && !steps.next().done) {
-      if (!isTimeUp()) continue;
-      const nowMs = performance.now();
-      const pauseMs = Math.min((nowMs - begunMs) * PAUSE_FACTOR, PAUSE_MS_MAX);
-      await (nowMs - names.readAtMs < HURRY_MS ? turn() : sleep(pauseMs, undefined, { ref: false }));
-      begunMs = performance.now();
+    for (const run of ownFirst(within(runs, (pool.file()?.pages ?? 0) / 2), share)) {
+      if (!goesOn()) return;
+      const fetched = prefetcher.fetch({ ...run, fork: ForkNumber.main, blkno: run.first, lsn }, true, true);
+      if (fetched) await fetched;
+      for (let done = 0; done < run.count && goesOn();) {
+        const rest = { ...run, first: run.first + done, count: run.count - done };
+        done += prefetcher.watch(() => pooled.fill(rest, lsn, isTimeUp));
+        if (!isTimeUp()) continue;
+        const nowMs = performance.now();
+        const pauseMs = Math.min((nowMs - begunMs) * PAUSE_FACTOR, PAUSE_MS_MAX);
+        await (nowMs - names.readAtMs < HURRY_MS ? turn() : sleep(pauseMs, undefined, { ref: false }));
+        begunMs = performance.now();
+      }
     }
   } catch (err) {
     if (!isDbError(err)) throw err; // a compute that needs the pages gets this error itself
