@@ -69,10 +69,18 @@ function within(runs: readonly BlockRun[], blocks: number): BlockRun[] {
   return runs.filter(({ count }) => (left -= count) >= 0);
 }
 
-/** The others' shares follow, from their ends, in case those nodes are slower or do not hold the pages. */
+/**
+ * The others' shares follow, from their ends, in case those nodes are slower or do not hold the pages. Two nodes that
+ * took them in the same order would both build each page, so each run has a second node that takes it before the rest.
+ */
 function ownFirst(runs: readonly BlockRun[], { index, count }: Share): BlockRun[] {
-  return [
-    ...runs.filter((_, i) => i % count === index),
-    ...runs.filter((_, i) => i % count !== index).reverse(),
-  ];
+  const own: BlockRun[] = [];
+  const second: BlockRun[] = [];
+  const rest: BlockRun[] = [];
+  runs.forEach((run, i) => {
+    if (i % count === index) own.push(run);
+    else if ((i + 1 + (Math.floor(i / count) % (count - 1))) % count === index) second.push(run);
+    else rest.push(run);
+  });
+  return [...own, ...second.reverse(), ...rest.reverse()];
 }
