@@ -56,7 +56,11 @@ export function poolLimit({ bytes, directory }: Wanted): number {
 /** Why this host gets no pool in /dev/shm although these settings ask for one; null if it gets one. */
 export function whyNoPool({ bytes, directory }: Wanted): string | null {
   if (bytes === 0 || directory !== null) return null;
-  if (!fs.existsSync(SHARED_MEMORY)) return `there is no ${SHARED_MEMORY}`;
+  try {
+    fs.accessSync(SHARED_MEMORY, fs.constants.W_OK);
+  } catch (err) {
+    return `${SHARED_MEMORY} is missing or cannot be written (${(err as NodeJS.ErrnoException).code})`;
+  }
   if (bytes !== null || roomIn(null).totalBytes >= SHARED_BYTES_MIN) return null;
   return `${SHARED_MEMORY} has less than ${SHARED_BYTES_MIN / 1024 ** 2} MB, which is left to PostgreSQL`;
 }

@@ -68,6 +68,8 @@ export class HostPool implements Pool {
   private uncheckedPages = 0;
   private complainAtMs = 0;
   private isOn = false;
+  /** The limit as of the start. Peers ask for the status often, and working it out reads several files. */
+  private firstLimit = 0;
   private usedAtMs = performance.now();
   private stopRemover: (() => Promise<void>) | null = null;
 
@@ -104,7 +106,7 @@ export class HostPool implements Pool {
     const usedBytes = file ? fs.fstatSync(file.fd).blocks * 512 : 0;
     return {
       usedBytes,
-      limitBytes: file?.bytes ?? (this.isOn ? (this.attempt(() => this.limit()) ?? 0) : 0),
+      limitBytes: file?.bytes ?? (this.isOn ? this.firstLimit : 0),
     };
   }
 
@@ -122,6 +124,7 @@ export class HostPool implements Pool {
       makePoolDirectory(this.directory);
       fs.accessSync(this.directory, fs.constants.W_OK);
       if (!this.continues(token)) this.remove(this.path);
+      this.firstLimit = this.limit();
       this.isOn = true;
       this.removeOrphans();
     });
