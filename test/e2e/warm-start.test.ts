@@ -36,6 +36,8 @@ describe('a warm start', function () {
 
   before(async () => {
     process.env['AURORA_WARM_START'] = 'on';
+    // The tests count the blocks that the cache lacks by the agent's requests, and a hit in the pool is none.
+    process.env['AURORA_POOL_SIZE'] = '0';
     cluster = await TestCluster.start({ storageNodes: 1, settings: { autovacuum: 'off' } });
     computes = new Computes(cluster);
     root = cluster.layout.root;
@@ -56,6 +58,7 @@ describe('a warm start', function () {
   });
   after(async () => {
     process.env['AURORA_WARM_START'] = 'off';
+    delete process.env['AURORA_POOL_SIZE'];
     await computes?.close();
     await cluster?.destroy();
   });
