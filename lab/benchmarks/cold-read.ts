@@ -11,7 +11,6 @@ import type { Figures } from '../../src/experiment/index.js';
 import { metricsAt, valueOf } from '../experiments/metrics.js';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
-import { useOf } from '../servers/processor-time.js';
 import { sql } from '../servers/sessions.js';
 import { SlowDisk } from '../slow-disk/slow-disk.js';
 import { median } from '../statistics.js';
@@ -112,13 +111,13 @@ function coldReads(
     await cluster.startPrimaryCold();
     await sql(cluster, 'select from t limit 0'); // fetches the catalogs
     const pagesBefore = await pagesServed(cluster);
-    const [msBefore, before] = [useOf(cluster.nodePids).ms, disk.counts];
+    const [msBefore, before] = [cluster.nodesMs(), disk.counts];
     let out = '';
     disk.setDelay(ms);
     const updatesMs = await whileWriting(cluster, async () => {
       out = await pgbench(cluster, args, { input: script, signal: bench.signal });
     }).finally(() => disk.setDelay(0));
-    const [nodesMs, after] = [useOf(cluster.nodePids).ms - msBefore, disk.counts];
+    const [nodesMs, after] = [cluster.nodesMs() - msBefore, disk.counts];
     const pages = (await pagesServed(cluster)) - pagesBefore;
     const delayed = after.reads - before.reads;
     if (ms > 0 && delayed === 0)

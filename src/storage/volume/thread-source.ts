@@ -12,7 +12,8 @@ import { packageRoot } from '../../engine/package-root.js';
 export function threadSource(bundleName: string, besideUrl: string): string {
   const quoted = (text: string): string => JSON.stringify(text);
   if (besideUrl.endsWith('.ts') && process.env['AURORA_COMPILED_DAEMONS'] !== '1') {
-    const loader = pathToFileURL(createRequire(besideUrl).resolve('tsx/esm/api')).href;
+    // The CommonJS form of tsx's interface does not find its own hooks.
+    const loader = pathToFileURL(createRequire(besideUrl).resolve('tsx/esm/api')).href.replace(/cjs$/, 'mjs');
     return `import(${quoted(loader)}).then(({ tsImport }) => tsImport('./main.ts', ${quoted(besideUrl)}))`;
   }
   const bundle = path.join(packageRoot(), 'dist', 'daemons', `${bundleName}.cjs`);
