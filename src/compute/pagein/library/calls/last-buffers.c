@@ -22,6 +22,7 @@
 #include "../wal/early-commits.h"
 #include "../wal/walgate.h"
 
+#define LIST_NAME "last-buffers"
 #define LIST_MAGIC 0x4250414fu
 /* The next start waits meanwhile, so the buffers that are left after this long are only listed. */
 #define WRITING_MS 300
@@ -162,7 +163,7 @@ static int write_buffers(struct buffer *buffers, int count, uint64_t end)
 static bool write_list(struct list_head head, const struct buffer *buffers)
 {
     char path[PATH_MAX], fresh[PATH_MAX];
-    if (map_path(path, "last-buffers") < 0 || map_path(fresh, "last-buffers.new") < 0) return false;
+    if (map_path(path, LIST_NAME) < 0 || map_path(fresh, LIST_NAME ".new") < 0) return false;
     FILE *list = real.fopen(fresh, "we");
     if (!list) return false;
     /* Reading the table would allocate all of it. */
@@ -242,6 +243,13 @@ __attribute__((destructor)) static void on_child_exit(void)
 
 void last_buffers_join(void)
 {
+    /* A server whose start has failed is tried again in the same directory. Its list says nothing about this
+     * one. */
+    char path[PATH_MAX];
+    if (map_path(path, LIST_NAME) < 0 || (real.unlink(path) < 0 && errno != ENOENT)) {
+        complain("could not start: %s cannot be removed: %s", LIST_NAME, strerror(errno));
+        _exit(1);
+    }
     void *mapped = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (mapped == MAP_FAILED || (walgate_active() && !early_commits_join()) || pipe2(alive, O_CLOEXEC) < 0) {
         complain("the cache will not survive a crash: %s", strerror(errno));
