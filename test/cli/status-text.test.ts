@@ -131,6 +131,7 @@ describe('the text of aurora status', () => {
       compute(name, { cache: { ...cold, prewarmProgress: 0.4 } }),
     );
     assert.match(text, /^cache of compute1: warm start, 612 MB adopted$/m);
+    assert.match(shown(compute('compute1', { cache: { ...warm, isAdopting: true } })), / adopted so far$/m);
     assert.match(
       text,
       /: cold start \(too much has changed .*\)\n {2}prewarming: 40 % done, 245 MB fetched$/m,

@@ -159,6 +159,19 @@ describe('the rule for adopting a cache', () => {
     assert.deepEqual(blocksOf(await wal.compare(wal.kept(), asReplica), '100'), [3, 4]);
   });
 
+  it('refuses only the files of a database that is created, moved or dropped', async () => {
+    for (const info of [0x00, 0x10, 0x20]) {
+      const kept = wal.kept();
+      wal.add({ ...storage(info, 16400, 1663, 5, 1663), rmid: Rmgr.Database });
+      const changes = (await wal.compare(kept)) as Changes;
+      const files = ['base/16400/100', 'pg_tblspc/9/PG_18_1/16400/100.1', 'base/5/16400', 'global/1262'];
+      assert.deepEqual(
+        files.map((file) => changes.of(file)),
+        [null, null, [], []],
+      );
+    }
+  });
+
   it('lists all blocks of a busy span', async () => {
     const kept = wal.kept();
     const blocks = Array.from({ length: 800 }, (_, blkno) => blkno);
@@ -190,7 +203,7 @@ describe('the rule for adopting a cache', () => {
   });
 
   it('gives up at changes that it cannot list, and at too much WAL, but not at large messages', async () => {
-    for (const record of [plain(Rmgr.Database), plain(Rmgr.Tablespace), plain(Rmgr.Storage, 16, 0x30)]) {
+    for (const record of [plain(Rmgr.Tablespace), plain(Rmgr.Storage, 16, 0x30)]) {
       const kept = wal.kept();
       wal.add(record);
       assert.equal(await wal.compare(kept), 'changed');

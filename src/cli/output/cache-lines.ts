@@ -23,8 +23,11 @@ const REASONS: Readonly<Record<ColdReason, string>> = {
 export function cacheLines(computes: readonly ComputeReport[]): string[] {
   return computes.flatMap(({ name, cache }) => {
     if (!cache) return [];
-    const { coldReason, adoptedBytes, prewarmedBytes, prewarmProgress } = cache;
-    if (coldReason === null) return [`cache of ${name}: warm start, ${shortBytes(adoptedBytes)} adopted`];
+    const { coldReason, adoptedBytes, isAdopting, prewarmedBytes, prewarmProgress } = cache;
+    if (coldReason === null)
+      return [
+        `cache of ${name}: warm start, ${shortBytes(adoptedBytes)} adopted${isAdopting ? ' so far' : ''}`,
+      ];
     // A compute of a later release may know other reasons.
     const cold = `cache of ${name}: cold start (${REASONS[coldReason] ?? printable(coldReason)})`;
     const fetched = shortBytes(prewarmedBytes);

@@ -135,6 +135,10 @@ export class Adoption implements KeptFiles {
     }
   }
 
+  get isOpen(): boolean {
+    return !this.isClosed;
+  }
+
   /** Makes adoptAll() continue without pauses. */
   hurry(): void {
     this.pauseMs = 0;

@@ -42,6 +42,8 @@ export interface CacheStatus {
   coldReason: ColdReason | null;
   /** Bytes taken over from the last run so far. */
   adoptedBytes: number;
+  /** Set while files of the last run still wait to be adopted. */
+  isAdopting?: true;
   /** Bytes fetched in the background after a cold start. */
   prewarmedBytes: number;
   /** How far that fetch is, from 0 to 1; null when none is under way. */
@@ -95,6 +97,7 @@ export class CacheWarmer {
       start: this.adoption ? 'warm' : 'cold',
       coldReason: this.coldReason,
       adoptedBytes: this.adoption?.bytes ?? 0,
+      ...(this.adoption?.isOpen && { isAdopting: true }),
       prewarmedBytes: this.progress.fetchedBytes,
       prewarmProgress: this.isPrewarming ? this.progress.done : null,
     };

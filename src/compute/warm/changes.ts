@@ -30,6 +30,7 @@ export class Changes {
   private readonly blocks = new Map<string, Set<number>>();
   /** The first segments of relations that were created or truncated. */
   private readonly replaced = new Set<string>();
+  private readonly databases = new Set<number>();
   /** A flag for each place in the library's table of writes. */
   private places: Uint8Array | null = null;
 
@@ -39,7 +40,9 @@ export class Changes {
    */
   add(record: WalRecord): boolean {
     const { rmid } = record;
-    if (rmid === Rmgr.Database || rmid === Rmgr.Tablespace || rmid > Rmgr.LogicalMessage) return false;
+    if (rmid === Rmgr.Tablespace || rmid > Rmgr.LogicalMessage) return false;
+    // Each of these records begins with the database that it creates, moves or drops.
+    if (rmid === Rmgr.Database) this.databases.add(new RecordReader(record, 'the database').u32());
     if (rmid === Rmgr.Storage) {
       const operation = record.info & 0xf0;
       if (operation !== SMGR_CREATE && operation !== SMGR_TRUNCATE) return false;
@@ -63,7 +66,8 @@ export class Changes {
 
   /** Returns the changed ones among the first blocks of a segment file; null if all of them may have changed. */
   of(file: string, nblocks = RELSEG_SIZE): number[] | null {
-    if (this.replaced.has(file.replace(/\.\d+$/, ''))) return null;
+    const database = Number(file.split('/').at(-2));
+    if (this.databases.has(database) || this.replaced.has(file.replace(/\.\d+$/, ''))) return null;
     const changed = [...(this.blocks.get(file) ?? [])].filter((block) => block < nblocks);
     const { places } = this;
     if (!places) return changed;

@@ -4,6 +4,7 @@ import { formatLsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { isNewPage, PD_ALL_VISIBLE, pdFlags, pdLsn } from '../../engine/page/header.js';
 import {
+  HEAP_COMBOCID,
   HEAP_XMAX_COMMITTED,
   HEAP_XMIN_COMMITTED,
   HEAP_XMIN_FROZEN,
@@ -97,15 +98,24 @@ function isSamePage(local: Buffer, stored: Buffer, blkno: number): boolean {
   if (kind === 'spgist' && blkno === 0) return true; // it has nothing but the last used pages
   // The mask hides this flag, but without it a writer would not clear the visibility map.
   if (pdFlags(stored) & ~pdFlags(local) & PD_ALL_VISIBLE) return false;
-  for (const page of [local, stored]) maskPage(MASKS[kind], page, blkno);
+  for (const page of [local, stored]) {
+    maskPage(MASKS[kind], page, blkno);
+    // Redo does not restore this flag either, and PostgreSQL's mask leaves it on a frozen row.
+    for (const at of heapTuplesOf(page))
+      page.writeUInt16LE(page.readUInt16LE(at + T_INFOMASK) & ~HEAP_COMBOCID, at + T_INFOMASK);
+  }
   return local.equals(stored);
+}
+
+/** Their offsets; none on another kind of page. */
+function heapTuplesOf(page: Buffer): number[] {
+  const items = Array.from({ length: kindOfPage(page) === 'heap' ? itemCount(page) : 0 }, (_, i) => i + 1);
+  return items.filter((item) => itemFlags(page, item) === LP_NORMAL).map((item) => itemOffset(page, item));
 }
 
 function hintedCommits(page: Buffer): Set<number> {
   const xids = new Set<number>();
-  for (let item = 1; kindOfPage(page) === 'heap' && item <= itemCount(page); item++) {
-    if (itemFlags(page, item) !== LP_NORMAL) continue;
-    const at = itemOffset(page, item);
+  for (const at of heapTuplesOf(page)) {
     const infomask = page.readUInt16LE(at + T_INFOMASK);
     if ((infomask & HEAP_XMIN_FROZEN) === HEAP_XMIN_COMMITTED) xids.add(page.readUInt32LE(at + T_XMIN));
     if (infomask & HEAP_XMAX_COMMITTED) xids.add(page.readUInt32LE(at + T_XMAX));
