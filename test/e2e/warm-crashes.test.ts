@@ -89,6 +89,8 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
   const environment = { ...process.env };
   /** The computes whose present run followed a fault. */
   const afterFault = new Set<string>();
+  /** By the daemon's pid. */
+  const crashes = new Map<number, number>();
   let cluster: TestCluster;
   let computes: Computes;
   let differences: string;
@@ -164,10 +166,14 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     };
   }
 
-  async function play({ role, death, lostNodes, commits }: Round): Promise<void> {
+  async function play({ role, death: wanted, lostNodes, commits }: Round): Promise<void> {
     const { root } = cluster.layout;
     const name = names[role];
     const victims = await victimsOf(name);
+    // A daemon gives up at the fifth crash within a minute.
+    const count = (crashes.get(victims.daemon) ?? 0) + 1;
+    crashes.set(victims.daemon, count);
+    const death = count > 4 && victims[wanted] !== victims.daemon ? 'daemon' : wanted;
     const lost = random.shuffle(cluster.storageNodes).slice(0, lostNodes);
     const endLoad = await startLoad(commits);
     try {
