@@ -188,25 +188,27 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
       await endLoad();
     }
     await Promise.all(lost.map(({ id }) => cluster.startStorage(id)));
-    if (death === 'failover') {
+    if (death === 'failover')
       await promote({ root, name: names.replica, force: true, timeoutMs: PATIENCE_MS });
-      [names.primary, names.replica] = [names.replica, names.primary];
-    }
     if (victims[death] === victims.daemon)
       await startComputeNamed({ root, name, timeoutMs: PATIENCE_MS, settings: SETTINGS });
-    await eventually(`${name} runs again`, async () => {
-      const { state, postgresPid } = await computes.report(name);
-      return state === 'running' && postgresPid !== victims.postmaster;
+    // The cluster's first compute also takes over by itself.
+    const primary = await eventually('both computes run again', async () => {
+      const { computes: all } = await cluster.status();
+      const runs = all.every((one) => one.state === 'running' && one.postgresPid !== victims.postmaster);
+      return runs && all.some((one) => one.role === 'replica') && all.find((one) => one.role === 'primary');
     });
+    const hasFailedOver = primary.name !== names.primary;
+    if (hasFailedOver) [names.primary, names.replica] = [names.replica, names.primary];
 
     const isSecondFault = death === 'segfault' && afterFault.has(name);
     if (death === 'segfault' && !isSecondFault) afterFault.add(name);
     else afterFault.delete(name);
-    if (death === 'failover') afterFault.clear();
-    for (const started of death === 'failover' ? Object.values(names) : [name])
+    if (hasFailedOver) afterFault.delete(names.primary);
+    for (const started of hasFailedOver ? Object.values(names) : [name])
       assert.equal(
         (await computes.report(started)).cache!.coldReason,
-        isSecondFault ? 'unclean-stop' : null,
+        isSecondFault && started === name ? 'unclean-stop' : null,
         started,
       );
   }
