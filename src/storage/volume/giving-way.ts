@@ -8,7 +8,7 @@ const READS = 8;
 const READS_MS = 200;
 /** Work that gives way rests this many times longer. */
 const REST_FACTOR = 4;
-/** Reads may go on for good. So work gives way for this long at once, and for this share of the time in the long run. */
+/** Reads may never end. So work gives way for this long at once, and for this share of the time in the long run. */
 const CREDIT_MS_MAX = 60_000;
 const CREDIT_SHARE = 1 / 4;
 

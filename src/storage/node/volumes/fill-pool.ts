@@ -11,7 +11,7 @@ import type { Volume } from '../../volume/volume.js';
 
 /** Other requests wait for a slice. */
 const SLICE_MS = 3;
-/** It goes on without pauses for so long after the branch's compute has asked for a page. */
+/** It continues without pauses for this long after the branch's compute has asked for a page. */
 const HURRY_MS = 1000;
 /** Otherwise each slice is followed by a pause of this many times its duration. */
 const PAUSE_FACTOR = 4;
