@@ -6,23 +6,17 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { ArchivedLog, FileMarkers } from '../../archive/log/log-archive.js';
-import { BaseReader } from '../../archive/base/base-reader.js';
-import { assertComplete } from '../../archive/base/completeness.js';
 import { logBegin, type BaseManifest } from '../../archive/base/page-index.js';
 import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
-import { finish } from '../../engine/pages/rows/scan.js';
-import { contentsInSteps } from '../../engine/pages/upkeep/base-contents.js';
-import { PageRebuild, type RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
-import { shareOf, type Placement } from '../../engine/placement/placement.js';
-import { isStriped, stripesOf, type Striping } from '../../engine/placement/striping.js';
 import { syncPath } from '../../engine/sync-path.js';
 import { PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
 import { buildDirectory } from './build-directory.js';
+import { copyPages } from './copy-pages.js';
 import type { ImportProgress } from './import.js';
-import { buildNodes, withNewLogs, type NewNode, type NewNodes, type OpenNode } from './new-nodes.js';
+import { buildNodes, withNewLogs, type NewNode, type NewNodes } from './new-nodes.js';
 import { Replay, type ChooseTimeline } from './replay.js';
 
 /**
@@ -62,8 +56,6 @@ export interface Restored extends RestoreEnd {
   /** Messages about what its first start disables; null: the pages of the catalogs are on other nodes. */
   readonly notice: readonly string[] | null;
 }
-
-const PAGES_AT_ONCE = 128;
 
 /**
  * Reads the backups once for all nodes. Each directory is complete or absent afterwards. Throws the same errors as
@@ -130,50 +122,6 @@ export function copyRestored(
     const nodes = [{ dir: partial, nodeId }];
     await writeLogsAndIdentities({ volumeId, nodes }, log, from.restored, volume.segmentSize);
   });
-}
-
-/** Returns the number of pages in the volume. Stripes that none of the nodes holds are not read. */
-async function copyPages(
-  nodes: readonly OpenNode[],
-  placement: Placement | undefined,
-  { catalog, base }: RestoreSource,
-  onProgress: (progress: ImportProgress) => void,
-): Promise<number> {
-  await assertComplete(catalog.store, catalog.volume, base);
-  const reader = await BaseReader.open(catalog.store, base);
-  const rows = await reader.rows();
-  const rebuilds = nodes.map(({ nodeId, store }) =>
-    PageRebuild.begin(store, base.lsn, rows, base.control, null, placement && shareOf(placement, nodeId)),
-  );
-  const { parts } = finish(contentsInSteps(rows));
-  const pagesTotal = parts.reduce((pages, { count }) => pages + count, 0);
-  let pagesDone = 0;
-  for (const step of stepsOf(parts, placement?.striping)) {
-    const holders = rebuilds.filter(
-      ({ store }) =>
-        step.kind === 'slru' || store.holdings.holds(step.rel.relNumber, step.rel.fork, step.first),
-    );
-    const images = holders.length > 0 ? await reader.pages(step) : [];
-    for (const rebuild of holders) rebuild.put(step, images);
-    pagesDone += step.count;
-    onProgress({ pagesDone, pagesTotal });
-  }
-  for (const rebuild of rebuilds) rebuild.finish();
-  return pagesTotal;
-}
-
-/** The steps of all stores, in the order that each expects its own. None crosses the border of a stripe. */
-function* stepsOf(
-  parts: readonly RebuildStep[],
-  striping: Striping | undefined,
-): Generator<RebuildStep, void> {
-  for (const part of parts) {
-    const isSplit = striping && part.kind === 'pages' && isStriped(part.rel.fork);
-    const ranges = isSplit ? stripesOf(striping, part.rel.relNumber, part.first, part.count) : [part];
-    for (const { first, count } of ranges)
-      for (let done = 0; done < count; done += PAGES_AT_ONCE)
-        yield { ...part, first: first + done, count: Math.min(PAGES_AT_ONCE, count - done) };
-  }
 }
 
 /** The WAL begins with the segment of the last record, because a compute continues in the middle of it. */
