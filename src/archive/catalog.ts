@@ -13,13 +13,15 @@ import { walkEnds } from './log/transaction-ends.js';
 import type { ObjectStore } from './stores/object-store.js';
 import { openStore, storePlace } from './stores/open.js';
 import { surveyBackups, type Restorable } from './survey.js';
-import { describeVolumes, historyIn, volumesIn, withoutBranches } from './volumes.js';
+import { describeVolumes, historyIn, readVolumes, withoutBranches, type Volumes } from './volumes.js';
 
 export interface Catalog {
   readonly volume: VolumeFacts;
   readonly store: VolumeStore;
   /** The URL has named this volume, so it does not stand for the earlier volumes of main. */
   readonly isNamed?: boolean;
+  /** Set if the choice of the volume has read it. Use historyOf(). */
+  readonly history?: readonly MainPeriod[];
   /** Set if a wrong clock has affected the choice of the volume. */
   readonly clockWarning?: string;
 }
@@ -44,12 +46,12 @@ export async function openCatalog(
 ): Promise<Catalog> {
   const [, parent, named] = VOLUME_ID.exec(url) ?? [];
   const store = openStore(storePlace(parent ?? url, env), { env });
-  const ids = named === undefined ? await volumesIn(store) : [];
-  const { id, clockWarning } =
-    named === undefined && ids.length > 0
-      ? await chooseVolume(store, ids, target, passphrase)
-      : { id: named };
-  const volume = id === undefined ? null : await readVolumeFacts(store, id);
+  const volumes = named === undefined ? await readVolumes(store) : null;
+  const { id, clockWarning } = volumes?.size
+    ? await chooseVolume(store, volumes, target, passphrase)
+    : { id: named };
+  // A volume.json that could not be used is read again for its error.
+  const volume = id === undefined ? null : (volumes?.get(id) ?? (await readVolumeFacts(store, id)));
   if (!volume)
     throw new DbError('BACKUP_NONE', `there are no backups in ${url}`, {
       hint: 'Use the URL that was given to "aurora backup configure --to".',
@@ -61,6 +63,7 @@ export async function openCatalog(
     volume,
     store: await withAncestors(store, volume, key),
     isNamed,
+    ...(volumes && { history: historyIn(volumes, volume.volumeId) }),
     ...(clockWarning && { clockWarning }),
   };
 }
@@ -68,12 +71,13 @@ export async function openCatalog(
 /** Throws BACKUP_SEVERAL, BACKUP_NONE. */
 async function chooseVolume(
   store: ObjectStore,
-  ids: readonly string[],
+  volumes: Volumes,
   target: RestoreTarget,
   passphrase: string | null,
 ): Promise<{ id: string; clockWarning?: string }> {
-  const mains = await withoutBranches(store, ids);
-  const history = await historyIn(store, ids, mains[0] ?? ids[0]!);
+  const ids = [...volumes.keys()];
+  const mains = withoutBranches(volumes);
+  const history = historyIn(volumes, mains[0] ?? ids[0]!);
   // Any other volume may be the main of another cluster, such as one that was restored from these backups.
   const isOneMain =
     history.length > 0 && mains.every((id) => history.some(({ volumeId }) => volumeId === id));
@@ -85,7 +89,7 @@ async function chooseVolume(
         return { id: later.volumeId, clockWarning: overlapWarning(period.volumeId) };
   const id = period?.volumeId ?? (ids.length === 1 ? ids[0]! : null);
   if (id !== null && ids.includes(id)) return { id };
-  const list = (await describeVolumes(store, ids, history)).map((line) => `\n  ${line}`).join('');
+  const list = (await describeVolumes(store, volumes, history)).map((line) => `\n  ${line}`).join('');
   throw id === null
     ? new DbError('BACKUP_SEVERAL', `there are backups of ${ids.length} volumes in ${store.url}`, {
         hint: `Specify one of them:${list}`,
@@ -125,8 +129,8 @@ function periodOf(history: readonly MainPeriod[], target: RestoreTarget): MainPe
 }
 
 /** The history of the main that this volume has been; empty if the destination has none. */
-export async function historyOf({ store: { destination }, volume }: Catalog): Promise<readonly MainPeriod[]> {
-  return historyIn(destination, await volumesIn(destination), volume.volumeId);
+export async function historyOf({ store, volume, history }: Catalog): Promise<readonly MainPeriod[]> {
+  return history ?? historyIn(await readVolumes(store.destination), volume.volumeId);
 }
 
 /**

@@ -17,6 +17,7 @@ import {
 } from './base/page-index.js';
 import { baseLsn, BASES, PACKS, type SegmentForm } from './format/names.js';
 import { ancestorsOf, isLoss, type VolumeFacts, type VolumeStore, type Written } from './format/volume.js';
+import { awaitedLater } from './stores/ahead.js';
 import { noObject } from './stores/object-store.js';
 
 /** A range of WAL that starts at a base backup, so that any point in it can be restored. */
@@ -70,8 +71,9 @@ export async function surveyBackups(
 ): Promise<Survey> {
   // Manifests are listed first, because everything that they refer to was written before them.
   const ofBases = await store.sizes(BASES);
-  const ofPacks = await store.sizes(PACKS);
-  const log = await LogListing.read(store, form, { without: damaged });
+  const listing = awaitedLater(
+    Promise.all([store.sizes(PACKS), LogListing.read(store, form, { without: damaged })]),
+  );
 
   async function requireAll(objects: readonly Written[], sizes: ReadonlyMap<string, number>): Promise<void> {
     for (const { name, bytes } of objects) {
@@ -89,7 +91,9 @@ export async function surveyBackups(
       base = await readManifest(store, id);
       if (damaged.has(manifestName(id))) throw damaged.get(manifestName(id))!;
       await requireAll([base.rows, ...base.index, base.packs], ofBases);
-      await requireAll(await readPacks(store, base), ofPacks);
+      const packs = await readPacks(store, base);
+      const [ofPacks, log] = await listing;
+      await requireAll(packs, ofPacks);
       if (base.blocks === undefined) await assertComplete(store, form, base);
       const { end } = log.from(logBegin(base));
       if (end < base.lsn)
@@ -118,6 +122,7 @@ export async function surveyBackups(
     }
     break;
   }
+  const [, log] = await listing;
   const closedEnd = form.closedLsn === undefined ? 0 : parseLsn(form.closedLsn);
   return {
     ids,

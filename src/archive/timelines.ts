@@ -5,9 +5,10 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { claimedTimeline, claimName, CLAIMS } from './format/names.js';
-import { isLoss, readVolumeFacts, type VolumeFacts } from './format/volume.js';
+import { readVolumeFacts, type VolumeFacts } from './format/volume.js';
+import { awaitedLater } from './stores/ahead.js';
 import { listAll, type ObjectStore } from './stores/object-store.js';
-import { volumeGone, volumesIn } from './volumes.js';
+import { askDirectories, volumeAt, volumeGone } from './volumes.js';
 
 const ATTEMPTS = 10;
 
@@ -28,15 +29,15 @@ export async function claimTimeline(
 ): Promise<ClaimedTimeline> {
   let timeline = lowest;
   try {
-    const own = await readVolumeFacts(store, volumeId);
+    const [own, before] = await Promise.all([readVolumeFacts(store, volumeId), readClaims(store)]);
     if (!own) throw volumeGone(store, volumeId);
-    let used = await usedTimelines(store, own);
+    let used = usedTimelines(before, own);
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       // Restores that have collided skip different numbers, so that they do not collide again.
       timeline = Math.max(lowest - 1, ...used) + 1 + randomInt(attempt * attempt + 1);
       await store.put(`${volumeId}/${claimName(timeline, randomBytes(8).toString('hex'))}`, Buffer.alloc(0));
       // Not every store has conditional writes. Of two restores that write and then list, one sees the other.
-      used = await usedTimelines(store, own);
+      used = usedTimelines(await readClaims(store), own);
       if (used.filter((other) => other === timeline).length <= 1) return { timeline, warning: null };
     }
     throw new DbError('BACKUP_CHANGED', 'other restores have taken each timeline that was tried', {
@@ -51,18 +52,27 @@ export async function claimTimeline(
   }
 }
 
+interface Claims {
+  /** Null: see Volumes. */
+  readonly facts: VolumeFacts | null;
+  readonly timelines: readonly number[];
+}
+
+/** Reads the claims of each volume in the destination. */
+async function readClaims(store: ObjectStore): Promise<Claims[]> {
+  const found = await askDirectories(store, async (id) => {
+    const listing = awaitedLater(listAll(store, `${id}/${CLAIMS}`));
+    const facts = await volumeAt(store, id);
+    if (facts === undefined) return undefined;
+    return { facts, timelines: (await listing).map(({ name }) => claimedTimeline(name)) };
+  });
+  return [...found.values()];
+}
+
 /** The timelines that were claimed, once for each claim, and those that only a volume.json names. */
-async function usedTimelines(store: ObjectStore, { systemIdentifier }: VolumeFacts): Promise<number[]> {
-  const claimed: number[] = [];
-  const archived: number[] = [];
-  for (const id of await volumesIn(store)) {
-    const facts = await readVolumeFacts(store, id).catch((err: unknown) => {
-      if (isLoss(err) || isDbError(err, 'BACKUP_FORMAT')) return null;
-      throw err;
-    });
-    if (facts && facts.systemIdentifier !== systemIdentifier) continue;
-    if (facts) archived.push(facts.timeline);
-    for (const { name } of await listAll(store, `${id}/${CLAIMS}`)) claimed.push(claimedTimeline(name));
-  }
+function usedTimelines(all: readonly Claims[], { systemIdentifier }: VolumeFacts): number[] {
+  const related = all.filter(({ facts }) => !facts || facts.systemIdentifier === systemIdentifier);
+  const claimed = related.flatMap(({ timelines }) => timelines);
+  const archived = related.flatMap(({ facts }) => facts?.timeline ?? []);
   return [...claimed, ...archived.filter((timeline) => !claimed.includes(timeline))];
 }

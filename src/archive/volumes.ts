@@ -16,18 +16,49 @@ import {
   type Owner,
   type VolumeFacts,
 } from './format/volume.js';
+import { awaitedLater, fetchAhead } from './stores/ahead.js';
 import { isName, type ObjectStore, type StoredObject } from './stores/object-store.js';
+
+/** The volumes of a destination by their ids, in that order. Null: its volume.json is damaged, or a later release's. */
+export type Volumes = ReadonlyMap<string, VolumeFacts | null>;
 
 /** Lists the ids of the volumes that have a volume.json. */
 export async function volumesIn(store: ObjectStore): Promise<string[]> {
-  const found: string[] = [];
-  for (let first = await firstObject(store, ''); first;) {
-    const [directory = '', inside] = first.name.split('/');
-    const isSubdirectory = inside !== undefined;
-    if (isSubdirectory && isName(directory) && (await store.head(`${directory}/${VOLUME_OBJECT}`)))
-      found.push(directory);
+  return [...(await readVolumes(store)).keys()];
+}
+
+/** Reads the volume.json of all volumes. Throws the errors of ObjectStore. */
+export function readVolumes(store: ObjectStore): Promise<Volumes> {
+  return askDirectories(store, (id) => volumeAt(store, id));
+}
+
+/** As a value of Volumes; undefined if the directory has no volume.json. */
+export async function volumeAt(store: ObjectStore, id: string): Promise<VolumeFacts | null | undefined> {
+  try {
+    return (await readVolumeFacts(store, id)) ?? undefined;
+  } catch (err) {
+    if (isLoss(err) || isDbError(err, 'BACKUP_FORMAT')) return null;
+    throw err;
+  }
+}
+
+/** Collects the answers about each directory that may be a volume's, except for undefined ones. */
+export async function askDirectories<T>(
+  store: ObjectStore,
+  ask: (id: string) => Promise<T | undefined>,
+): Promise<Map<string, T>> {
+  const found = new Map<string, T>();
+  for (let page = await firstPage(store, ''); page.length > 0;) {
+    const [last = '', inside] = page.at(-1)!.name.split('/');
     // "0" sorts right after "/", so this skips the rest of the volume.
-    first = await firstObject(store, '', isSubdirectory ? `${directory}0` : directory);
+    const next = awaitedLater(firstPage(store, '', inside === undefined ? last : `${last}0`));
+    const directories = new Set(page.flatMap(({ name }) => /^[^/]*(?=\/)/.exec(name)?.[0] ?? []));
+    const answers = fetchAhead([...directories].filter(isName), async (id) => ({
+      id,
+      answer: await ask(id),
+    }));
+    for await (const { id, answer } of answers) if (answer !== undefined) found.set(id, answer);
+    page = await next;
   }
   return found;
 }
@@ -38,12 +69,12 @@ export async function volumesIn(store: ObjectStore): Promise<string[]> {
  */
 export async function describeVolumes(
   store: ObjectStore,
-  ids: readonly string[],
+  volumes: Volumes,
   history: readonly MainPeriod[],
 ): Promise<string[]> {
   const text = (ms: number): string => formatMicros(microsOf(new Date(ms - (ms % 1000))));
   const lines: { period: number; logMs: number; line: string }[] = [];
-  for (const id of ids) {
+  for (const [id, facts] of volumes) {
     let [baseMs, logMs] = [Infinity, 0];
     for (const prefix of [BASES, TAIL, WALS])
       for await (const page of store.list(`${id}/${prefix}`))
@@ -53,7 +84,6 @@ export async function describeVolumes(
         }
     const base = baseMs === Infinity ? 'no base backup' : `oldest base backup from ${text(baseMs)}`;
     const log = logMs === 0 ? 'no WAL' : `newest WAL from ${text(logMs)}`;
-    const facts = await knownFacts(store, id);
     const major = facts ? `PostgreSQL ${facts.postgresMajor ?? UNRECORDED_MAJOR}, ` : '';
     const period = history.findLastIndex(({ volumeId }) => volumeId === id);
     lines.push({ period, logMs, line: `${store.url}/${id}  ${major}${base}, ${log}` });
@@ -62,24 +92,14 @@ export async function describeVolumes(
 }
 
 /** The newest history of main that names the volume `ofId`; empty if none of these volumes has one. */
-export async function historyIn(
-  store: ObjectStore,
-  ids: readonly string[],
-  ofId: string,
-): Promise<readonly MainPeriod[]> {
-  const copies: (readonly MainPeriod[])[] = [];
-  for (const id of ids) copies.push(newestHistory([(await knownFacts(store, id))?.mainHistory]));
+export function historyIn(volumes: Volumes, ofId: string): readonly MainPeriod[] {
+  const copies = [...volumes.values()].map((facts) => newestHistory([facts?.mainHistory]));
   return newestHistory(copies.filter((copy) => copy.some(({ volumeId }) => volumeId === ofId)));
 }
 
-/** Leaves out the volumes that are known to be branches, and never to have been main. */
-export async function withoutBranches(store: ObjectStore, ids: readonly string[]): Promise<string[]> {
-  const found: string[] = [];
-  for (const id of ids) {
-    const facts = await knownFacts(store, id);
-    if (!facts?.isBranch || facts.mainHistory) found.push(id);
-  }
-  return found;
+/** The ids of the volumes, without those that are known to be branches, and never to have been main. */
+export function withoutBranches(volumes: Volumes): string[] {
+  return [...volumes].filter(([, facts]) => !facts?.isBranch || facts.mainHistory).map(([id]) => id);
 }
 
 /** Changes a volume's volume.json, if it has one. Throws the errors of ObjectStore. */
@@ -157,14 +177,6 @@ async function relativeOf(
   return null;
 }
 
-/** As readableFacts(), for a volume that may be a later release's. */
-function knownFacts(store: ObjectStore, volumeId: string): Promise<VolumeFacts | null> {
-  return readableFacts(store, volumeId).catch((err: unknown) => {
-    if (isDbError(err, 'BACKUP_FORMAT')) return null;
-    throw err;
-  });
-}
-
 export async function readableFacts(store: ObjectStore, volumeId: string): Promise<VolumeFacts | null> {
   try {
     return await readVolumeFacts(store, volumeId);
@@ -174,12 +186,16 @@ export async function readableFacts(store: ObjectStore, volumeId: string): Promi
   }
 }
 
-/** Skips empty pages, which a versioned bucket returns where many objects were deleted. */
 export async function firstObject(
   store: ObjectStore,
   prefix: string,
   after?: string,
 ): Promise<StoredObject | null> {
-  for await (const [first] of store.list(prefix, after)) if (first) return first;
-  return null;
+  return (await firstPage(store, prefix, after))[0] ?? null;
+}
+
+/** Skips empty pages, which a versioned bucket returns where many objects were deleted. */
+async function firstPage(store: ObjectStore, prefix: string, after?: string): Promise<StoredObject[]> {
+  for await (const page of store.list(prefix, after)) if (page.length > 0) return page;
+  return [];
 }

@@ -4,6 +4,7 @@ import type { BaseImage, BaseRow } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { decodeBaseRows } from '../../net/codecs.js';
 import type { VolumeStore } from '../format/volume.js';
+import { fetchAhead } from '../stores/ahead.js';
 import {
   CHUNK_PAGES,
   chunkName,
@@ -12,6 +13,9 @@ import {
   readPacks,
   type BaseManifest,
 } from './page-index.js';
+
+/** About eight packs. */
+const PAGES_AHEAD = 4096;
 
 export class BaseReader {
   private constructor(
@@ -33,12 +37,27 @@ export class BaseReader {
   }
 
   /** Reads the step's pages, except those that were never written. Throws BACKUP_DAMAGED. */
-  async pages(step: RebuildStep): Promise<BaseImage[]> {
+  pages(step: RebuildStep): Promise<BaseImage[]> {
+    return this.pagesBy(this.index, step);
+  }
+
+  /** Like pages() for each of the steps, which are in the volume's order. Their packs are fetched ahead. */
+  allPages(steps: Iterable<RebuildStep>): AsyncGenerator<{ step: RebuildStep; images: BaseImage[] }, void> {
+    const index = new IndexReader(this.store, this.manifest.index, true);
+    return fetchAhead(
+      steps,
+      async (step) => ({ step, images: await this.pagesBy(index, step) }),
+      PAGES_AHEAD,
+      ({ count }) => count,
+    );
+  }
+
+  private async pagesBy(index: IndexReader, step: RebuildStep): Promise<BaseImage[]> {
     const images: BaseImage[] = [];
     const end = step.first + step.count;
     for (let first = step.first; first < end;) {
       const next = Math.min(end, (Math.floor(first / CHUNK_PAGES) + 1) * CHUNK_PAGES);
-      const entries = await this.index.chunk(chunkName(step, first));
+      const entries = await index.chunk(chunkName(step, first));
       for (const { blkno, version, pack, place } of entries.range(first, next - first)) {
         const image = await this.packs.page(pack, place);
         if (image?.blkno !== blkno || image.version !== version)

@@ -171,7 +171,7 @@ class Former {
     if (!manifest) return none;
     try {
       const packs = await readPacks(store, manifest);
-      const index = new IndexReader(store, manifest.index);
+      const index = new IndexReader(store, manifest.index, true);
       const inUse = await index.packUse();
       const there = await store.sizes(PACKS);
       for (const [at, { name, bytes }] of packs.entries()) if (there.get(name) !== bytes) inUse.delete(at);

@@ -76,9 +76,9 @@ export function isEmptied(err: unknown): boolean {
 }
 
 async function findLack(store: VolumeStore, form: SegmentForm, base: BaseManifest): Promise<string | null> {
+  const index = new IndexReader(store, base.index, true);
   const { parts, forks } = await readContents(store, base);
   if (forks.every(({ rel }) => rel.dbOid === 0)) return EMPTIED;
-  const index = new IndexReader(store, base.index);
   /** For each fork, the block after its last one in the index. */
   const ends: number[] = [];
   let [blocks, pages] = [0, 0];

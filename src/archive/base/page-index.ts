@@ -19,6 +19,7 @@ import { decodeLongList, encodeLongList } from '../../net/long-list.js';
 import { bytes, list, lsn as lsnField, str, struct, u32 } from '../../net/wire.js';
 import { baseLsn, BASES, PACKS } from '../format/names.js';
 import type { VolumeStore, Written } from '../format/volume.js';
+import { awaitedLater } from '../stores/ahead.js';
 
 export const CHUNK_PAGES = 65_536;
 const ENTRY = 20;
@@ -26,6 +27,8 @@ const ENTRY = 20;
 const OBJECT_BYTES = 4 * 1024 * 1024;
 /** Objects kept in memory. */
 const KEPT = 4;
+/** Of those, the ones that a reader of the whole index fetches before it needs them. */
+const OBJECTS_AHEAD = 2;
 /** Yield to the event loop after this many entries or chunks. */
 const MANY = 4096;
 
@@ -86,13 +89,18 @@ export class IndexWriter {
   }
 }
 
+/** Calls may overlap: they share the request for an object. */
 export class IndexReader {
-  private readonly kept = new Map<number, Map<string, Buffer>>();
+  private readonly kept = new Map<number, Promise<Map<string, Buffer>>>();
 
+  /** `isInOrder`: all chunks will be read, in their order, so the next objects are fetched ahead. */
   constructor(
     private readonly store: VolumeStore,
     private readonly objects: BaseManifest['index'],
-  ) {}
+    private readonly isInOrder = false,
+  ) {
+    if (isInOrder && objects.length > 0) void awaitedLater(this.object(0));
+  }
 
   /** Empty when no page of the chunk was ever written. */
   async chunk(name: string): Promise<PageEntries> {
@@ -121,16 +129,30 @@ export class IndexReader {
     return use;
   }
 
-  private async object(at: number): Promise<Map<string, Buffer>> {
+  private object(at: number): Promise<Map<string, Buffer>> {
+    const wanted = this.request(at);
+    const end = this.isInOrder ? Math.min(at + 1 + OBJECTS_AHEAD, this.objects.length) : 0;
+    for (let next = at + 1; next < end; next++) void this.request(next);
+    return wanted;
+  }
+
+  private request(at: number): Promise<Map<string, Buffer>> {
     const kept = this.kept.get(at);
     if (kept) return kept;
+    const made = this.load(at);
+    // Its callers get the error, and a later one asks again.
+    made.catch(() => this.kept.delete(at));
+    this.kept.set(at, made);
+    if (this.kept.size > KEPT) this.kept.delete(this.kept.keys().next().value!);
+    return made;
+  }
+
+  private async load(at: number): Promise<Map<string, Buffer>> {
     const written = this.objects[at]!;
     const body = await this.store.read(written.name, written);
     const made = new Map<string, Buffer>();
     for (const { name, entries } of await decodeLongList(chunk, body))
       if (made.set(name, entries).size % MANY === 0) await turn();
-    this.kept.set(at, made);
-    if (this.kept.size > KEPT) this.kept.delete(this.kept.keys().next().value!);
     return made;
   }
 }
@@ -256,9 +278,12 @@ export async function readPacks(
   return JSON.parse((await store.read(packs.name, packs)).toString('utf8')) as PackInfo[];
 }
 
+/** Calls may overlap: they share the request for a pack. */
 export class PackReader {
+  /** The least recently used first. */
   private readonly kept = new Map<number, readonly BaseImage[]>();
   private keptBytes = 0;
+  private readonly requested = new Map<number, Promise<readonly BaseImage[]>>();
 
   constructor(
     private readonly store: VolumeStore,
@@ -266,7 +291,18 @@ export class PackReader {
   ) {}
 
   async page(at: number, place: number): Promise<BaseImage | undefined> {
-    return ((this.kept.get(at) ?? (await this.unpack(at))) as readonly BaseImage[])[place];
+    const kept = this.kept.get(at);
+    if (!kept) return (await this.request(at))[place];
+    // A pack of scattered changes is needed again and again, while many others pass.
+    this.kept.delete(at);
+    this.kept.set(at, kept);
+    return kept[place];
+  }
+
+  private request(at: number): Promise<readonly BaseImage[]> {
+    const images = this.requested.get(at) ?? this.unpack(at).finally(() => this.requested.delete(at));
+    this.requested.set(at, images);
+    return images;
   }
 
   private async unpack(at: number): Promise<readonly BaseImage[]> {

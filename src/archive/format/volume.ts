@@ -1,22 +1,18 @@
 /** One volume's part of a backup destination. Objects are compressed and, if there is a key, encrypted. */
 import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:crypto';
 import { promisify } from 'node:util';
-import { gunzip, gzip } from 'node:zlib';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
+import { compress, unpack } from './compression.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
 import { formerReadings } from '../../engine/user-file.js';
 
 const FORMAT = 1;
 const NONCE_BYTES = 12;
 const KEY_BYTES = 32;
-/** The fastest gzip level: a storage node's processor time is scarce. */
-const LEVEL = 1;
-/** Upper bound for an unpacked object. The largest are the rows of a large database. */
-const UNPACKED_BYTES_MAX = 1024 * 1024 * 1024;
 
 /** The content of volume.json. */
 export interface VolumeFacts extends SegmentForm, OfMajorVersion {
@@ -99,7 +95,7 @@ export class VolumeStore {
 
   /** `ifAbsent`: for objects whose bytes are the same from every node. */
   async write(name: string, bytes: Buffer, options: { ifAbsent?: boolean } = {}): Promise<Written> {
-    const packed = await promisify(gzip)(bytes, { level: LEVEL });
+    const packed = await compress(bytes);
     const body = await this.seal(name, packed);
     await this.objects.put(name + this.ending, body, options);
     return { name, bytes: body.length, sha256: await sha256(body) };
@@ -114,7 +110,7 @@ export class VolumeStore {
       throw this.damaged(name, 'its checksum is wrong');
     if (body.length === 0) throw this.damaged(name, 'it is empty');
     try {
-      return await promisify(gunzip)(await this.open(name, body), { maxOutputLength: UNPACKED_BYTES_MAX });
+      return await unpack(await this.open(name, body));
     } catch (err) {
       throw isDbError(err) ? err : this.damaged(name, errorMessage(err), err);
     }

@@ -22,6 +22,7 @@ import {
   type Stretch,
 } from '../format/names.js';
 import type { VolumeStore } from '../format/volume.js';
+import { fetchAhead, REQUESTS_AT_ONCE } from '../stores/ahead.js';
 import { chainOf, LogListing, type LogRun } from './log-listing.js';
 
 /** The committed WAL of a node. */
@@ -334,6 +335,13 @@ export class TailPieces {
  * second.
  */
 const ATTEMPTS_MAX = 5;
+/** Four segments of the usual size. */
+const AHEAD_BYTES = 64 * 1024 * 1024;
+/** A replay downloads again what a search has read beyond this amount. */
+const SEARCHED_BYTES_MAX = 128 * 1024 * 1024;
+
+/** The first WAL that the last search of a store has read, until a replay takes it. */
+const searched = new WeakMap<VolumeStore, { begin: Lsn; end: Lsn; parts: Buffer[] }>();
 
 /** Reads the archived WAL from an LSN up to the first gap. */
 export class ArchivedLog {
@@ -371,11 +379,75 @@ export class ArchivedLog {
       }
   }
 
-  private async readListed(at: Lsn): Promise<Buffer> {
-    if (at < this.run.wholeUpTo) {
-      const bytes = await this.store.read(walName(at, this.form));
-      return bytes.subarray(at % this.form.segmentSize);
+  /**
+   * Yields the WAL from `from` to the end of the object that reaches `until`. Objects are fetched ahead, but the error
+   * of one is thrown only when the caller asks for its WAL. Throws like read().
+   */
+  stream(from: Lsn, until: number): AsyncGenerator<Buffer, void> {
+    return fetchAhead(
+      this.stretches(from, until),
+      (stretch) => this.readStretch(stretch),
+      AHEAD_BYTES,
+      ({ begin, end }) => Math.max(end - begin, AHEAD_BYTES / REQUESTS_AT_ONCE),
+    );
+  }
+
+  /** Like stream() to the end, for the search for a restore's target. It keeps the first WAL for replay(). */
+  async *search(from: Lsn): AsyncGenerator<Buffer, void> {
+    const kept = { begin: from, end: from, parts: [] as Buffer[] };
+    searched.set(this.store, kept);
+    for await (const bytes of this.stream(from, this.end)) {
+      if (kept.end - kept.begin < SEARCHED_BYTES_MAX) {
+        kept.parts.push(bytes);
+        kept.end = lsn(kept.end + bytes.length);
+      }
+      yield bytes;
     }
+  }
+
+  /** Like stream(), but does not download what search() has kept. */
+  async *replay(from: Lsn, until: number): AsyncGenerator<Buffer, void> {
+    const kept = searched.get(this.store);
+    searched.delete(this.store);
+    const parts = kept?.begin === from && kept.end <= this.end ? kept.parts : [];
+    let at = from;
+    for (let bytes = parts.shift(); bytes && at < until; bytes = parts.shift()) {
+      yield bytes;
+      at = lsn(at + bytes.length);
+    }
+    yield* this.stream(at, until);
+  }
+
+  /** Divides the WAL at the ends of its objects. */
+  private *stretches(from: Lsn, until: number): Generator<Stretch, void> {
+    const { segmentSize } = this.form;
+    const { wholeUpTo, pieces } = this.run;
+    for (let begin = from; begin < until;) {
+      const end = lsn(
+        begin < wholeUpTo
+          ? begin - (begin % segmentSize) + segmentSize
+          : (pieces.find((piece) => begin < piece.end)?.end ?? until),
+      );
+      yield { begin, end };
+      begin = end;
+    }
+  }
+
+  /** The object that was listed may have been replaced by others, with other ends. */
+  private async readStretch({ begin, end }: Stretch): Promise<Buffer> {
+    const bytes = (await this.read(begin)).subarray(0, end - begin);
+    const reached = lsn(begin + bytes.length);
+    return reached < end ? Buffer.concat([bytes, await this.readStretch({ begin: reached, end })]) : bytes;
+  }
+
+  private async readObject(name: string, offset: number): Promise<Buffer> {
+    const bytes = await this.store.read(name);
+    if (bytes.length <= offset) throw this.store.damaged(name, `it has only ${bytes.length} bytes of WAL`);
+    return bytes.subarray(offset);
+  }
+
+  private async readListed(at: Lsn): Promise<Buffer> {
+    if (at < this.run.wholeUpTo) return this.readObject(walName(at, this.form), at % this.form.segmentSize);
     const piece = this.run.pieces.find(({ begin, end }) => begin <= at && at < end);
     if (!piece)
       throw new DbError(
@@ -383,7 +455,7 @@ export class ArchivedLog {
         `the archived WAL ends at ${formatLsn(this.end)}, before ${formatLsn(at)}`,
       );
     const name = `${TAIL}${segmentName(at, this.form)}/${stretchName(piece)}`;
-    return (await this.store.read(name)).subarray(at - piece.begin);
+    return this.readObject(name, at - piece.begin);
   }
 }
 

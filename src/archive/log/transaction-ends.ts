@@ -25,8 +25,8 @@ export async function walkEnds(
   const { segmentSize } = form;
   const decoder = new WalStreamDecoder({ startLsn: lsn, segmentSize, lastRecordLsn: start.lastRecordLsn });
   let records = 0;
-  while (decoder.pushedLsn < log.end) {
-    decoder.push(await log.read(decoder.pushedLsn));
+  for await (const bytes of log.search(lsn)) {
+    decoder.push(bytes);
     for (let rec = decoder.next(); rec; rec = decoder.next()) {
       const stamp = endTimeOf(rec);
       if (stamp !== null && !goesOn(stamp, lsn)) return { lsn, isLast: false };

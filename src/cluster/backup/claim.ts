@@ -5,7 +5,7 @@ import type { CommittedSource } from '../../archive/log/log-archive.js';
 import { claimVolume, otherOwner } from '../../archive/ownership.js';
 import { keyOf, type BackupSettings } from '../../archive/settings.js';
 import type { ObjectStore } from '../../archive/stores/object-store.js';
-import { readableFacts, volumesIn, withoutBranches } from '../../archive/volumes.js';
+import { readableFacts, readVolumes, withoutBranches } from '../../archive/volumes.js';
 import { DbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
@@ -36,7 +36,7 @@ export async function claimBackups(
   let newest: VolumeFacts | null = null;
   for (const id of ownIds.toReversed()) newest ??= await readableFacts(store, id);
   if (!newest) {
-    const others = history.length > 0 ? await withoutBranches(store, await volumesIn(store)) : [];
+    const others = history.length > 0 ? withoutBranches(await readVolumes(store)) : [];
     return others.length === 0 || isInUse
       ? []
       : [

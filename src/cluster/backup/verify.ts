@@ -10,11 +10,11 @@ import { ArchivedLog } from '../../archive/log/log-archive.js';
 import { assertComplete } from '../../archive/base/completeness.js';
 import { logBegin, readPacks } from '../../archive/base/page-index.js';
 import type { Catalog } from '../../archive/catalog.js';
+import { fetchAhead } from '../../archive/stores/ahead.js';
 import type { Restorable } from '../../archive/survey.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import { DbError } from '../../engine/errors.js';
-import { lsn } from '../../engine/lsn.js';
 import { restoreCluster, type RestoredCluster } from '../create/restore.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
@@ -48,17 +48,11 @@ export async function verifyBase(
     bytes += length;
     onProgress(Math.min(objects, total), total);
   };
-  for (const object of written) {
-    await store.read(object.name, object);
-    note(object.bytes);
-  }
+  const checked = fetchAhead(written, (object) => store.read(object.name, object).then(() => object));
+  for await (const object of checked) note(object.bytes);
   await assertComplete(store, volume, base);
   const log = await ArchivedLog.open(store, volume, logBegin(base));
-  for (let at = logBegin(base); at < end;) {
-    const { length } = await log.read(at);
-    at = lsn(at + length);
-    note(length);
-  }
+  for await (const { length } of log.stream(logBegin(base), end)) note(length);
   return { base: base.id, volumeId: volume.volumeId, objects, bytes };
 }
 

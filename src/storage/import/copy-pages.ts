@@ -20,22 +20,30 @@ export async function copyPages(
   { catalog, base }: { readonly catalog: Catalog; readonly base: BaseManifest },
   onProgress: (progress: ImportProgress) => void,
 ): Promise<number> {
-  await assertComplete(catalog.store, catalog.volume, base);
-  const reader = await BaseReader.open(catalog.store, base);
-  const rows = await reader.rows();
+  const opening = BaseReader.open(catalog.store, base);
+  const [reader, rows] = await Promise.all([
+    opening,
+    opening.then((opened) => opened.rows()),
+    assertComplete(catalog.store, catalog.volume, base),
+  ]);
   const rebuilds = nodes.map(({ nodeId, store }) =>
     PageRebuild.begin(store, base.lsn, rows, base.control, null, placement && shareOf(placement, nodeId)),
   );
   const { parts } = finish(contentsInSteps(rows));
   const pagesTotal = parts.reduce((pages, { count }) => pages + count, 0);
-  let pagesDone = 0;
-  for (const step of stepsOf(parts, placement?.striping)) {
-    const holders = rebuilds.filter(
+  const holdersOf = (step: RebuildStep): PageRebuild[] =>
+    rebuilds.filter(
       ({ store }) =>
         step.kind === 'slru' || store.holdings.holds(step.rel.relNumber, step.rel.fork, step.first),
     );
-    const images = holders.length > 0 ? await reader.pages(step) : [];
-    for (const rebuild of holders) rebuild.put(step, images);
+  let pagesDone = 0;
+  function* heldSteps(): Generator<RebuildStep, void> {
+    for (const step of stepsOf(parts, placement?.striping))
+      if (holdersOf(step).length > 0) yield step;
+      else pagesDone += step.count;
+  }
+  for await (const { step, images } of reader.allPages(heldSteps())) {
+    for (const rebuild of holdersOf(step)) rebuild.put(step, images);
     pagesDone += step.count;
     onProgress({ pagesDone, pagesTotal });
   }

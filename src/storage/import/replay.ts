@@ -81,9 +81,10 @@ export class Replay {
     if (target.kind === 'lsn' && target.lsn <= this.store.appliedLsn) this.reached = true;
     // WAL beyond the target is not read: it may be damaged.
     const end = target.kind === 'lsn' ? Math.min(target.lsn, log.end) : log.end;
-    while (!this.reached && !this.isGivenUp && decoder.pushedLsn < end) {
-      decoder.push(await log.read(decoder.pushedLsn));
+    for await (const bytes of log.replay(decoder.pushedLsn, end)) {
+      decoder.push(bytes);
       await this.records();
+      if (this.reached || this.isGivenUp) break;
     }
     if (target.kind === 'lsn' && target.lsn > log.end)
       throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`);

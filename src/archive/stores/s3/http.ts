@@ -25,10 +25,13 @@ export interface HttpAnswer {
   readonly body: Buffer;
 }
 
-/** The slowest transfer rate that we wait for. */
+/** The slowest transfer rate that we wait for, of all transfers together. */
 const BYTES_PER_MS = 128;
 /** Servers close idle connections; it is better to close them first. */
 const IDLE_MS = 4000;
+
+/** The requests that are under way, each with the largest number of them that has shared the link. */
+const underWay = new Set<{ sharers: number }>();
 
 /**
  * Makes an agent that trusts these certificates (PEM) and no others. Undefined stands for Node's default CAs.
@@ -63,9 +66,16 @@ export async function exchange(url: string, request: HttpRequest): Promise<HttpA
       ? https.request(url, { ...options, agent })
       : http.request(url, options);
   let timer: NodeJS.Timeout | undefined;
+  const own = { sharers: 1 };
+  for (const one of underWay.add(own)) one.sharers = Math.max(one.sharers, underWay.size);
   const allow = (bytes: number): void => {
+    const transferMs = bytes / BYTES_PER_MS;
+    const giveUp = (): void => void sent.destroy(new Error('no answer in time'));
     clearTimeout(timer);
-    timer = setTimeout(() => sent.destroy(new Error('no answer in time')), timeoutMs + bytes / BYTES_PER_MS);
+    timer = setTimeout(
+      () => (timer = setTimeout(giveUp, transferMs * (own.sharers - 1))),
+      timeoutMs + transferMs,
+    );
   };
   try {
     return await new Promise((resolve, reject) => {
@@ -81,6 +91,7 @@ export async function exchange(url: string, request: HttpRequest): Promise<HttpA
       sent.end(body);
     });
   } finally {
+    underWay.delete(own);
     clearTimeout(timer);
     // A server may refuse a body without reading it.
     if (!sent.writableFinished) sent.destroy();
