@@ -8,8 +8,8 @@ import type { KeptState, RestoredInPlace, ShownPeriod } from '../src/cluster/res
 import { basesJson, basesText, type BasesJson } from '../src/cli/output/bases-text.js';
 import { backedUpHistoryText, historyText } from '../src/cli/output/history-text.js';
 import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/flags/new-cluster-flags.js';
-import type { RestoreTarget } from '../src/archive/catalog.js';
 import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
+import type { ResumedRestore } from '../src/cluster/create/resume-restore.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/engine/errors.js';
@@ -34,6 +34,10 @@ interface BackupsJson extends BasesJson {
   history: readonly MainPeriod[];
 }
 
+const INSTANT_NOTICE = `
+The pages are still in the backups. The storage nodes fetch them while the cluster runs, and
+"aurora status" shows their progress. Do not remove or move the backups before that has ended.`;
+
 export default class Restore extends ClusterCommand {
   static override usage = [
     'restore [--to MOMENT|NAME | --give-up NAME] [OPTION]...',
@@ -44,6 +48,8 @@ export default class Restore extends ClusterCommand {
 
 With a backup URL, a new cluster is created from nothing but the backups and PostgreSQL. It has its own volume: it overwrites nothing of its source, and its backups must be configured again. With -D and no target, the latest state is restored. If main has changed, the backups are those of the volume that was main at the target; URL/VOLUME chooses another. With neither, the command shows the points in time that can be restored.
 
+With --instant, the command ends before the pages are copied, and the cluster can be started and written at once. Its storage nodes fetch the pages that are read, and the others in the background. Until "aurora status" no longer shows the restore, the cluster depends on the backups. The WAL after the base backup is still replayed first; --target base replays none. If the backups move or the credentials change meanwhile, run the command with --resume on each host.
+
 With --copies, each storage node gets only its share of the pages. If no host has room for all nodes, name the others with --other-host: each restores its own share when it runs "aurora join".
 
 Unencrypted backups do not contain the files that settings refer to, such as keys. Encrypted backups are opened with the passphrase in AURORA_BACKUP_PASSPHRASE.`;
@@ -52,6 +58,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     '<%= config.bin %> restore s3://bucket/prefix',
     "<%= config.bin %> restore s3://bucket/prefix -D ./restored --target-time '2026-02-01 10:00'",
     '<%= config.bin %> restore file:///mnt/backups -D ./restored',
+    '<%= config.bin %> restore s3://bucket/prefix -D ./restored --instant --target base',
     '<%= config.bin %> restore s3://bucket/prefix -D ./restored --storage-nodes 6 --copies 3',
   ];
   static override args = {
@@ -83,14 +90,23 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       exclusive: ['target-time'],
     }),
     target: Flags.option({
-      options: ['latest'] as const,
-      description: 'everything that the backups contain',
+      options: ['latest', 'base'] as const,
+      description:
+        'latest: everything that the backups contain; base: the state of the newest base backup, or of --base',
       exclusive: ['target-time', 'target-lsn'],
     })(),
     base: Flags.string({
       description: 'start from this base backup (default: the newest complete one before the target)',
       helpValue: 'ID',
       exclusive: ['to', 'give-up'],
+    }),
+    instant: Flags.boolean({
+      description: 'do not wait for the pages: the storage nodes fetch them while the cluster runs',
+      exclusive: ['to', 'give-up'],
+    }),
+    resume: Flags.boolean({
+      description: 'continue an instant restore from this URL, with the credentials of this command',
+      exclusive: ['to', 'give-up', 'target-time', 'target-lsn', 'target', 'base', 'other-host'],
     }),
     ...newClusterFlags,
     'other-host': Flags.string({
@@ -105,7 +121,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
   };
   static override enableJsonFlag = true;
 
-  async run(): Promise<RestoredCluster | RestoredInPlace | KeptJson | BackupsJson> {
+  async run(): Promise<RestoredCluster | RestoredInPlace | KeptJson | BackupsJson | ResumedRestore> {
     const { args, flags, raw } = await this.parse(Restore);
     if (
       flags.branch !== undefined &&
@@ -115,7 +131,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
         hint: 'The previous states of branches are branches themselves: aurora branch list',
       });
     if (args.url === undefined) {
-      const ofBackups = ['target-time', 'target-lsn', 'target', 'base', 'other-host'];
+      const ofBackups = ['target-time', 'target-lsn', 'target', 'base', 'other-host', 'instant', 'resume'];
       this.warnOfIgnored(raw, [...Object.keys(newClusterFlags), ...ofBackups], 'without the URL of backups');
       const cluster = this.cluster(flags.pgdata);
       if (flags.to === undefined) return this.keptStates(cluster, flags['give-up']);
@@ -138,15 +154,27 @@ Unencrypted backups do not contain the files that settings refer to, such as key
           hint: 'A moment of the backups is chosen with --target-time, --target-lsn or --target latest.',
         },
       );
+    if (flags.resume) {
+      this.warnOfIgnored(raw, Object.keys(newClusterFlags), 'with --resume');
+      const resumed = await this.cluster(flags.pgdata).resumeRestore(args.url, {
+        warn: (line) => this.printNotice(line),
+      });
+      this.log(`The restore continues from ${resumed.url}, on storage nodes ${resumed.nodes.join(', ')}.`);
+      return resumed;
+    }
     const isNew = raw.some((token) => token.type === 'flag' && token.flag === 'pgdata');
     const target = targetOf(flags) ?? (isNew ? ({ kind: 'latest' } as const) : null);
-    const archive = await BackupArchive.open(args.url, passphrase(), target ?? undefined);
+    const archive = await BackupArchive.open(
+      args.url,
+      passphrase(),
+      target?.kind === 'base' ? undefined : (target ?? undefined),
+    );
     const { volume } = archive.catalog;
     const history = await archive.mainHistory();
     if (!target) {
       this.warnOfIgnored(
         raw,
-        [...Object.keys(newClusterFlags), 'base', 'other-host'],
+        [...Object.keys(newClusterFlags), 'base', 'other-host', 'instant'],
         'without -D or a target',
       );
       const survey = await archive.list();
@@ -176,6 +204,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       catalog: archive.catalog,
       target,
       base: flags.base,
+      instant: flags.instant ? 'fill' : undefined,
     };
     const made = await this.cluster(root).createFromBackup(options);
     for (const { problem } of made.broken) this.printNotice(`warning: ${problem}`);
@@ -186,6 +215,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
     this.log(timelineNotice(made.timeline, { hasEarlierWal: false }));
     for (const line of made.notice) this.printNotice(line);
+    if (made.instant) this.log(INSTANT_NOTICE);
     this.log(nextSteps(`-D ${shellWord(root)}`, otherHosts.length > 0));
     return made;
   }
@@ -219,9 +249,9 @@ Run the printed commands on those hosts. When they are done, run "aurora start" 
 function targetOf(flags: {
   'target-time': string | undefined;
   'target-lsn': string | undefined;
-  target: string | undefined;
-}): RestoreTarget | null {
-  if (flags.target === 'latest') return { kind: 'latest' };
+  target: 'latest' | 'base' | undefined;
+}): RestoreOptions['target'] | null {
+  if (flags.target !== undefined) return { kind: flags.target };
   if (flags['target-lsn'] !== undefined) return { kind: 'lsn', lsn: parseLsn(flags['target-lsn']) };
   if (flags['target-time'] === undefined) return null;
   const moment = parseMoment(flags['target-time'], new Date());

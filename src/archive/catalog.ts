@@ -191,3 +191,8 @@ function earlierVolumesHint({ volumeId, mainHistory }: VolumeFacts): string | un
 export function timeOf({ committedAt, startedAt }: BaseManifest): bigint {
   return committedAt === 0 ? microsOf(new Date(startedAt)) : BigInt(committedAt);
 }
+
+/** The destination of a URL, without the volume that it may name. */
+export function destinationOf(url: string): string {
+  return VOLUME_ID.exec(url)?.[1] ?? url;
+}

@@ -1,8 +1,16 @@
 /**
  * Removes expired backups. Manifests are removed first, then the objects that no base backup needs. So after
- * an interruption, every base backup that has a manifest is still complete.
+ * an interruption, every base backup that has a manifest is still complete. A pinned one (pins.ts) loses its manifest
+ * and its WAL when they expire, but not its pages.
  */
-import { idsAmong, logBegin, manifestName, readPacks, type BaseManifest } from './base/page-index.js';
+import {
+  idsAmong,
+  logBegin,
+  manifestName,
+  readPacks,
+  type BaseManifest,
+  type PackInfo,
+} from './base/page-index.js';
 import {
   BASES,
   FILES,
@@ -24,6 +32,7 @@ import {
   writeVolumeFacts,
   type VolumeFacts,
 } from './format/volume.js';
+import { pinnedBases } from './pins.js';
 import type { ObjectStore } from './stores/object-store.js';
 import { surveyBackups, type Restorable } from './survey.js';
 import { readableFacts } from './volumes.js';
@@ -61,10 +70,11 @@ export async function applyRetention(
     await store.delete(manifestName(id));
     removed.bases += 1;
   }
+  const pinned = await pinnedBases(store, now);
   const ids = new Set(all.slice(first));
   const kept = [...whole, ...broken].flatMap(({ base }) => (base && ids.has(base.id) ? [base] : []));
   // No pack is removed while a base backup's manifest or list of packs is unreadable: someone may restore it.
-  const named = kept.length === ids.size ? await packsOf(store, kept) : null;
+  const named = kept.length === ids.size ? await packsOf(store, kept, pinned) : null;
   const remove = async (
     prefix: string,
     isUnneeded: (name: string, age: number) => boolean,
@@ -76,12 +86,13 @@ export async function applyRetention(
         removed.objects += 1;
       }
   };
-  await remove(BASES, (name, age) => !ids.has(name.split('/')[1]!) && age > UNNAMED_MS);
+  const inUse = new Set([...ids, ...pinned]);
+  await remove(BASES, (name, age) => !inUse.has(name.split('/')[1]!) && age > UNNAMED_MS);
   if (named) await remove(PACKS, (name, age) => !named.has(name) && age > UNNAMED_MS);
   const needed = Math.min(...kept.map(logBegin));
   if (neededAncestors(form, whole, windowBeginMs).length === 0)
     await removeLog(store, form, needed - (needed % form.segmentSize), removed);
-  if (form.volumeId !== undefined) await removeFormer(store, form.volumeId, windowBeginMs, removed);
+  if (form.volumeId !== undefined) await removeFormer(store, form.volumeId, { now, windowBeginMs }, removed);
   return removed;
 }
 
@@ -102,7 +113,7 @@ function neededAncestors(
 async function removeFormer(
   { destination, key }: VolumeStore,
   mainId: string,
-  windowBeginMs: number,
+  { now, windowBeginMs }: { now: Date; windowBeginMs: number },
   removed: Removed,
 ): Promise<void> {
   const history = (await readableFacts(destination, mainId))?.mainHistory ?? [];
@@ -127,7 +138,8 @@ async function removeFormer(
       await store.delete(manifestName(base));
       removed.bases += 1;
     }
-    for (const prefix of [BASES, PACKS, WALS, TAIL, GAPS, FILES])
+    const isPinned = (await pinnedBases(store, now)).size > 0;
+    for (const prefix of [...(isPinned ? [] : [BASES, PACKS]), WALS, TAIL, GAPS, FILES])
       for await (const page of store.list(prefix)) {
         for (const { name } of page) await store.delete(name);
         removed.objects += page.length;
@@ -143,11 +155,17 @@ async function isOver(destination: ObjectStore, facts: VolumeFacts, windowBeginM
   return Math.max(Date.parse(facts.closedAt), stored?.modified.getTime() ?? Infinity) < windowBeginMs;
 }
 
-/** Collects the names of the packs of these base backups; null when the list of one is lost. */
-async function packsOf(store: VolumeStore, bases: readonly BaseManifest[]): Promise<Set<string> | null> {
+/** Collects the names of the packs of these base backups, and of the pinned ones; null when the list of one is lost. */
+async function packsOf(
+  store: VolumeStore,
+  bases: readonly BaseManifest[],
+  pinned: ReadonlySet<string>,
+): Promise<Set<string> | null> {
   const named = new Set<string>();
   try {
     for (const base of bases) for (const { name } of await readPacks(store, base)) named.add(name);
+    for (const id of pinned)
+      for (const { name } of await store.readJson<PackInfo[]>(`${BASES}${id}/packs`)) named.add(name);
     return named;
   } catch (err) {
     if (isLoss(err)) return null;

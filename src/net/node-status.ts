@@ -95,6 +95,8 @@ export interface NodeStatus {
   poolProblem?: string | undefined;
   /** On the first node of a restore on several hosts: the members that have not been restored yet, if any. */
   awaitedNodes?: readonly string[];
+  /** Absent unless some of its pages are still in the backups of an instant restore. */
+  restoring?: RestoringStatus | undefined;
   /** Its work towards that placement, in all volumes. Absent without a placement. */
   moves?: MoveStatus;
   /** Absent without a placement, and for volumes other than the node's first. */
@@ -105,6 +107,22 @@ export interface NodeStatus {
    */
   gossipVersion?: number;
   metrics: Record<string, number>;
+}
+
+/** A node's progress in an instant restore. */
+export interface RestoringStatus {
+  /** The backup destination, and the id of the base backup there. */
+  url: string;
+  base: string;
+  /** Pages of the whole base backup. Those that the node has no use for count as done once it has passed them. */
+  pagesDone: number;
+  pagesTotal: number;
+  /** Bytes of packs that it has fetched since the process started. */
+  fetchedBytes: number;
+  /** Why the fill cannot continue. */
+  problem: string | null;
+  /** Why it cannot keep the source's retention from removing the base backup. */
+  pinProblem: string | null;
 }
 
 /** A node's part in deciding which nodes hold each group of pages, and which of them vote. */

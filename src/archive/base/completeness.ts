@@ -171,3 +171,15 @@ async function mayBeTruncation(store: VolumeStore, form: SegmentForm, end: Lsn):
     throw err;
   }
 }
+
+/** Like assertComplete(), but leaves the index unread if the manifest counts all blocks of `contents`. */
+export async function assertCounted(
+  store: VolumeStore,
+  form: SegmentForm,
+  base: BaseManifest,
+  { parts, forks }: BaseContents,
+): Promise<void> {
+  const blocks = parts.reduce((sum, { count }) => sum + count, 0);
+  if (base.blocks !== blocks || forks.every(({ rel }) => rel.dbOid === 0))
+    await assertComplete(store, form, base);
+}

@@ -139,20 +139,11 @@ export class IndexReader {
   private request(at: number): Promise<Map<string, Buffer>> {
     const kept = this.kept.get(at);
     if (kept) return kept;
-    const made = this.load(at);
+    const made = readIndexObject(this.store, this.objects[at]!);
     // Its callers get the error, and a later one asks again.
     made.catch(() => this.kept.delete(at));
     this.kept.set(at, made);
     if (this.kept.size > KEPT) this.kept.delete(this.kept.keys().next().value!);
-    return made;
-  }
-
-  private async load(at: number): Promise<Map<string, Buffer>> {
-    const written = this.objects[at]!;
-    const body = await this.store.read(written.name, written);
-    const made = new Map<string, Buffer>();
-    for (const { name, entries } of await decodeLongList(chunk, body))
-      if (made.set(name, entries).size % MANY === 0) await turn();
     return made;
   }
 }
@@ -306,8 +297,7 @@ export class PackReader {
   }
 
   private async unpack(at: number): Promise<readonly BaseImage[]> {
-    const written = this.packs[at]!;
-    const { images } = pack.decode(await this.store.read(written.name, written));
+    const images = await readPack(this.store, this.packs[at]!);
     this.kept.set(at, images);
     const bytesOf = (all: readonly BaseImage[]): number =>
       all.reduce((sum, one) => sum + one.image.length, 0);
@@ -397,4 +387,16 @@ export async function writeManifest(
   const whole = { format: FORMAT, ...manifest };
   await store.write(manifestName(manifest.id), Buffer.from(JSON.stringify(whole)));
   return whole;
+}
+
+/** The chunks of one object of the index, by name. */
+export async function readIndexObject(store: VolumeStore, written: Written): Promise<Map<string, Buffer>> {
+  const chunks = new Map<string, Buffer>();
+  for (const { name, entries } of await decodeLongList(chunk, await store.read(written.name, written)))
+    if (chunks.set(name, entries).size % MANY === 0) await turn();
+  return chunks;
+}
+
+export async function readPack(store: VolumeStore, written: Written): Promise<readonly BaseImage[]> {
+  return pack.decode(await store.read(written.name, written)).images;
 }

@@ -9,6 +9,7 @@
  *   files/END-END                          ends of records that carry settings files (log-archive.ts)
  *   base/ID/manifest, rows, index-N        the state as of one LSN (page-index.ts)
  *   packs/ID/N                             pages; later base backups reuse those of earlier ones
+ *   pins/ID/DAYS-HOLDER                    empty: an instant restore needs that base backup (pins.ts)
  *
  * All but the first two end in `.gz`, or in `.gz.sealed` when they are encrypted.
  */
@@ -23,6 +24,7 @@ export const GAPS = 'gaps/';
 export const FILES = 'files/';
 export const BASES = 'base/';
 export const PACKS = 'packs/';
+export const PINS = 'pins/';
 
 /** A range of WAL; `end` is exclusive. */
 export interface Stretch {

@@ -17,6 +17,9 @@ export interface StorePlace {
   readonly access: S3Access | null;
 }
 
+/** Apart from the stores, so that one that is logged shows no credentials. */
+const places = new WeakMap<ObjectStore, StorePlace>();
+
 interface Parsed {
   readonly bucket: string | null;
   readonly path: string;
@@ -70,7 +73,19 @@ export function openStore(
   } = {},
 ): ObjectStore {
   const { bucket, path: at } = parse(url);
-  if (bucket === null) return new DirectoryStore(at, options.marker);
-  if (access === null) throw new DbError('BACKUP_NO_CREDENTIALS', `no credentials for ${url}`);
-  return new S3Store({ bucket, prefix: at, access, ...options });
+  if (bucket !== null && access === null)
+    throw new DbError('BACKUP_NO_CREDENTIALS', `no credentials for ${url}`);
+  const store =
+    bucket === null
+      ? new DirectoryStore(at, options.marker)
+      : new S3Store({ bucket, prefix: at, access: access!, ...options });
+  places.set(store, { url, access });
+  return store;
+}
+
+/** What another process needs to open a store that openStore() has returned. */
+export function placeOf(store: ObjectStore): StorePlace {
+  const place = places.get(store);
+  if (!place) throw new RangeError(`${store.url} was not opened from a URL`);
+  return place;
 }

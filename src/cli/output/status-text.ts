@@ -1,5 +1,6 @@
 /** The text of `aurora status`. Its tables leave out their least important columns to fit; --json has all. */
 import chalk from 'chalk';
+import { restoringLines } from '../../cluster/status/restoring.js';
 import type { ClusterReport } from '../../cluster/status/status.js';
 import { groupsText, placementLine } from '../../inspect/placement/summary-text.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';
@@ -87,6 +88,10 @@ export function statusText(report: ClusterReport): string {
   for (const { host, port, pid, workerPid, restarts } of report.gateways) {
     const line = `gateway ${host}:${port}: ${workerPid === null ? 'restarting' : 'running'} (PID: ${pid})`;
     lines.push(restarts.count === 0 ? line : chalk.yellow(`${line}; ${restartsText(restarts)}`));
+  }
+  if (report.restoring) {
+    const paint = report.restoring.problem ? chalk.red : chalk.yellow;
+    lines.push('', ...restoringLines(report.restoring).map((line) => paint(printable(line))));
   }
   if (report.backup) {
     lines.push(`\n${backupLine(report.backup)}`);

@@ -23,6 +23,8 @@ import { formatLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';
 import type { Endpoint } from '../../net/storage-client.js';
+import type { InstantMode } from '../../storage/fetch/source-file.js';
+import { BackupLink } from '../../storage/import/link-pages.js';
 import { savePendingRestore } from '../../storage/import/pending-restore.js';
 import {
   copyRestored,
@@ -35,7 +37,10 @@ import { spaceWarning } from './restore-space.js';
 
 export interface RestoreOptions extends ClusterOptions {
   catalog: Catalog;
-  target: RestoreTarget;
+  /** base: the state of the base backup itself, so that no WAL is replayed. */
+  target: RestoreTarget | { readonly kind: 'base' };
+  /** The storage nodes fetch the pages after they have started. Default: all pages are copied first. */
+  instant?: InstantMode | undefined;
   /** The id of the base backup to start from. Default: the newest complete one before the target. */
   base?: string | undefined;
   /**
@@ -64,6 +69,8 @@ export interface RestoredCluster extends CreatedCluster {
   timeline: number;
   /** Lines about subscriptions and jobs that are disabled in it. */
   notice: readonly string[];
+  /** Whether it depends on the backups until its storage nodes have fetched the pages. */
+  instant: boolean;
 }
 
 const UNLISTED_NOTICE = [
@@ -73,7 +80,7 @@ const UNLISTED_NOTICE = [
 
 /** Restores from the newest complete base backup. Throws BACKUP_*, CLUSTER_NOT_EMPTY, USAGE_*. */
 export async function restoreCluster(options: RestoreOptions): Promise<RestoredCluster> {
-  const { catalog, target } = options;
+  const { catalog, instant, warn = () => undefined } = options;
   // Damage is noticed only when an object is read. Each round rules out one more object, and all base backups
   // that need it.
   const damaged = new Map<string, DbError>();
@@ -83,13 +90,17 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
     const id = options.base ?? (survey.whole.length === 0 ? survey.ids.at(-1) : undefined);
     const candidates = id === undefined ? survey.whole : [requireBase(survey, id)];
     const bases = candidates.map(({ base }) => base);
+    const target = ofNewest(options.target, bases);
     const placed = await placeTarget(catalog, bases, target);
     const chosen = chooseBase(candidates, placed.target, catalog.volume);
     if ((target.kind === 'latest' || placed.endsBefore || isLogLost) && chosen.end < survey.knownEnd)
       throw logGone(chosen, survey.knownEnd);
+    let link: BackupLink | undefined;
     try {
-      return await restoreFrom(chosen, placed, survey, options);
+      if (instant) link = await BackupLink.to({ catalog, base: chosen.base }, instant, warn);
+      return await restoreFrom({ ...chosen, link }, placed, survey, options);
     } catch (err) {
+      await link?.release();
       if (!isLoss(err)) throw err;
       const object = (err.details?.['object'] as string | undefined) ?? manifestName(chosen.base.id);
       if (damaged.has(object)) throw err;
@@ -100,8 +111,13 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
   }
 }
 
+function ofNewest(target: RestoreOptions['target'], bases: readonly BaseManifest[]): RestoreTarget {
+  if (target.kind !== 'base') return target;
+  return bases.length === 0 ? { kind: 'latest' } : { kind: 'lsn', lsn: bases.at(-1)!.lsn };
+}
+
 async function restoreFrom(
-  { base }: Restorable,
+  { base, link }: Restorable & Pick<RestoreSource, 'link'>,
   { target, clockWarning, endsBefore }: PlacedTarget,
   survey: Survey,
   options: RestoreOptions,
@@ -121,6 +137,7 @@ async function restoreFrom(
     catalog,
     base,
     target,
+    link,
     chooseTimeline: options.isTrial ? undefined : claim,
   };
   let first: { dir: string; restored: Restored } | null = null;
@@ -147,6 +164,7 @@ async function restoreFrom(
         url: urlOf(catalog),
         base: base.id,
         end: { lsn, timeline, newWal: newWal.toString('base64'), lastMarkedLsn },
+        ...(link && { isInstant: true }),
         placement,
         claims: Object.fromEntries(others.map(({ id }) => [id, null])),
       });
@@ -161,7 +179,7 @@ async function restoreFrom(
       open: async () => ({
         systemIdentifier: catalog.volume.systemIdentifier,
         slots: [],
-        what: `restoring base ${base.id} and the WAL after it`,
+        what: `restoring base ${base.id}${link ? ', without its pages,' : ''} and the WAL after it`,
         fill,
       }),
     };
@@ -177,11 +195,15 @@ async function restoreFrom(
     clockWarning: catalog.clockWarning ?? clockWarning,
     timeline,
     notice: notice ?? UNLISTED_NOTICE,
+    instant: link !== undefined,
   };
 }
 
 /** Whether closed backups have every commit up to a time. The restore has checked that their WAL reaches its end. */
-function isCompleteAt({ volume: { closedAt, closedLsn } }: Catalog, target: RestoreTarget): boolean {
+function isCompleteAt(
+  { volume: { closedAt, closedLsn } }: Catalog,
+  target: RestoreOptions['target'],
+): boolean {
   if (target.kind !== 'time' || closedAt === undefined || closedLsn === undefined) return false;
   return target.micros <= microsOf(new Date(closedAt));
 }
@@ -198,6 +220,7 @@ async function warnOfSize(base: BaseManifest, options: RestoreOptions): Promise<
     warn?.(
       `note: these are the backups of a spread cluster, but each storage node gets every page. To spread them, add --copies ${base.copies}, and --storage-nodes or --other-host`,
     );
+  if (options.instant === 'on-demand') return;
   const localShare = 1 - (options.otherHosts?.length ?? 0) / storageNodes;
   const volumes = localShare * Math.min(storageNodes, copies ?? storageNodes);
   const warning = await spaceWarning(catalog, base, { dir: root, volumes });

@@ -20,6 +20,7 @@ import type { StopMode } from '../../compute/postgres/process.js';
 import { isDbError } from '../../engine/errors.js';
 import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
 import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
+import type { ResumedRestore } from '../create/resume-restore.js';
 import type { Started, StartOptions } from '../daemons/start.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import type { KeptState, RestoredInPlace, ShownPeriod } from '../restore/in-place.js';
@@ -197,6 +198,12 @@ export class ClusterManager {
   async createFromBackup(options: Omit<RestoreOptions, 'root'>): Promise<RestoredCluster> {
     const { restoreCluster } = await import('../create/restore.js');
     return this.createOrUndo({ ...options, root: this.root }, restoreCluster);
+  }
+
+  /** Lets an instant restore continue from `url`, with the credentials in this process's environment. */
+  async resumeRestore(url: string, options: { warn?: (line: string) => void } = {}): Promise<ResumedRestore> {
+    const { resumeRestore } = await import('../create/resume-restore.js');
+    return resumeRestore(this.root, url, options.warn ?? (() => undefined));
   }
 
   /**

@@ -36,6 +36,7 @@ import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './
 import { addPeerViews } from './peer-views.js';
 import { askedMembers, quorumHint, wipedMajority } from './lost-nodes.js';
 import { explainRestore } from './restore-hints.js';
+import { restoringReport, type RestoringReport } from './restoring.js';
 import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
   computeHint,
@@ -219,6 +220,8 @@ export interface ClusterReport {
   certificateWarnings: string[];
   /** Null while no backups are made. */
   backup: BackupReport | null;
+  /** Only after an instant restore, while the cluster depends on the backups that it was restored from. */
+  restoring?: RestoringReport;
   /** Connection strings over all computes. */
   endpoints: Endpoints;
   socketDir: string;
@@ -297,6 +300,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
   const shortfalls = live.length > 0 ? [...shortfallsOf(layout, reports), ...missingVotes(live)] : [];
+  const restoring = restoringReport(live, manifest.cluster.storageNodes);
   return {
     directory: layout.root,
     running,
@@ -326,6 +330,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     gateways: runningGateways(layout.run),
     certificateWarnings: certificateWarnings(layout.tls, volume.tls),
     backup: backupReport(live),
+    ...(restoring && { restoring }),
     endpoints: endpoints({
       superuser: volume.superuser,
       socketDir: clientSocketDir(

@@ -10,8 +10,8 @@ export interface Failure {
 }
 
 const GONE = 'PAGE_GONE_BY_GC';
-/** Errors that a node will repeat: the history is gone, or the WAL cannot be replayed. */
-const LASTING = /^(PAGE_GONE_BY_GC$|INGEST_STOPPED$|REDO_|PAGE_BAD_)/;
+/** Errors that a node will repeat: the history is gone, the WAL cannot be replayed, or the backups lack a page. */
+const LASTING = /^(PAGE_GONE_BY_GC$|INGEST_STOPPED$|PAGE_FETCH_FAILED$|REDO_|PAGE_BAD_)/;
 
 const codeOf = ({ error }: Failure): string => (isDbError(error) ? error.code : '');
 const isFinal = (failure: Failure): boolean => LASTING.test(codeOf(failure));

@@ -254,6 +254,8 @@ export async function freedBeforeCrash(
 ): Promise<FreedBlocks> {
   try {
     const statuses = await askVoters(links, (node) => node.status(STATUS_MS));
+    // After an instant restore, each sample could cost a pack of the backups, and the start would wait for all.
+    if (statuses.some(({ restoring }) => restoring)) return new Map();
     const start = lsn(Math.max(0, ...statuses.map(({ logStart }) => logStart)));
     return await freedBlocks({ start, end: recoveryLsn, segmentSize: state.segmentSize, read }, log, enough);
   } catch (err) {

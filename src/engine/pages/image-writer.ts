@@ -10,6 +10,7 @@ import { oldestVisible } from './versions/forks.js';
 import { Kind, OLDEST, PageVersionKey, REL_PREFIX, SlruVersionKey, type VersionedKey } from './rows/keys.js';
 import type { BuiltPage, BulkRead } from './versions/origin.js';
 import type { RocksBatch } from './rows/rocks.js';
+import { NotFetched } from './rows/unfetched.js';
 import type { PageStore } from './store.js';
 import { encodeImage } from './rows/values.js';
 
@@ -37,8 +38,8 @@ export function coalesce(
     try {
       if (due.kind === 'page') newest = Math.max(newest, coalescePage(store, queue, batch, due));
       else coalesceSlru(store, queue, batch, due);
-    } catch {
-      counters.coalesceFailures++;
+    } catch (err) {
+      if (!(err instanceof NotFetched)) counters.coalesceFailures++;
     }
   }
   // Records end at even LSNs, so this row never shares its key with that of a batch. It must lie after the horizon.

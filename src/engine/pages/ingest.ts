@@ -31,6 +31,7 @@ import { CoalesceQueue, type DuePage } from './writing/image-queue.js';
 import { coalesce } from './image-writer.js';
 import { EffectWriter } from './writing/effect-writer.js';
 import { LongRecord, mayBeLong } from './writing/long-record.js';
+import { copiesDatabase } from './effects/clusterwide.js';
 import { effectsOf, type Effect, type EffectContext } from './effects/index.js';
 import { EMPTY_ID, FactClass } from './rows/facts.js';
 import type { RocksBatch } from './rows/rocks.js';
@@ -68,6 +69,8 @@ export interface IngesterOptions {
    * Called with a record that cannot be replayed, and the error. Return true to skip the record and continue.
    */
   readonly leavesOut?: (rec: WalRecord, reason: unknown) => boolean;
+  /** Called with each record that copies a database. Return true to skip it. */
+  readonly skipsCopy?: (rec: WalRecord) => boolean;
   /** @deprecated Ignored: a store holds one branch. */
   readonly branch?: number;
 }
@@ -97,6 +100,7 @@ export class Ingester {
   private readonly effects: EffectWriter;
   private readonly secret: Buffer | null;
   private readonly leavesOut: (rec: WalRecord, reason: unknown) => boolean;
+  private readonly skipsCopy: (rec: WalRecord) => boolean;
   /** Null while records that have already been checked are put a second time. */
   private check: IngestCheck | null;
   private control: ControlState | null = null;
@@ -121,6 +125,7 @@ export class Ingester {
   ) {
     this.secret = options.secret;
     this.leavesOut = options.leavesOut ?? (() => false);
+    this.skipsCopy = options.skipsCopy ?? (() => false);
     this.check = options.check ?? null;
     this.batch = store.parts.db.batch();
     this.images = store.parts.db.batch();
@@ -407,13 +412,14 @@ export class Ingester {
   private replayable(rec: WalRecord): { rec: WalRecord; effects: readonly Effect[] } {
     try {
       assertReplayable(rec);
-      return { rec, effects: effectsOf(rec, this.context!) };
+      // A copy waits for pages that may be lost with a base backup. All nodes must skip it, also those that have them.
+      if (!copiesDatabase(rec) || !this.skipsCopy(rec))
+        return { rec, effects: effectsOf(rec, this.context!) };
     } catch (err) {
-      const copy = lasting(rec);
-      if (!this.leavesOut(copy, err)) throw err;
-      const noop = { ...copy, rmid: Rmgr.XLOG, info: NOOP, mainData: Buffer.alloc(0), blocks: [] };
-      return { rec: noop, effects: [] };
+      if (!this.leavesOut(lasting(rec), err)) throw err;
     }
+    const noop = { ...lasting(rec), rmid: Rmgr.XLOG, info: NOOP, mainData: Buffer.alloc(0), blocks: [] };
+    return { rec: noop, effects: [] };
   }
 
   /** Writes the batch, as of the last record. */

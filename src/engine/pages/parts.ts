@@ -11,6 +11,7 @@ import type { RelationList } from './versions/relation-list.js';
 import type { Points } from './rows/points.js';
 import type { RedoContext } from '../redo/types.js';
 import type { Rocks } from './rows/rocks.js';
+import type { Unfetched } from './rows/unfetched.js';
 import type { Counters } from './types.js';
 import type { CommitTimes } from './rows/times.js';
 
@@ -31,6 +32,8 @@ export interface StoreParts {
   readonly origin: Origin;
   /** The groups of pages that this store holds. */
   readonly holdings: Holdings;
+  /** The pages of an instant restore that are still in its base backup. */
+  readonly unfetched: Unfetched;
   /** The names of its pages in the host's pool; null if it uses none. */
   readonly names: PageNames | null;
   readonly counters: Counters;

@@ -57,6 +57,7 @@ import {
 import { REMOVED } from './rocksdb/binding.js';
 import { Rocks, type RocksBatch } from './rows/rocks.js';
 import { CommitTimes } from './rows/times.js';
+import { Unfetched } from './rows/unfetched.js';
 import {
   newCounters,
   type BaseImport,
@@ -158,6 +159,8 @@ export class PageStore implements PageReader {
       const redo = options.redoContext ?? { walLogHints: false, checksums: false };
       const origin = new Origin(db, parent && parent.parts);
       const holdings = new Holdings(db, () => origin.holdings);
+      const unfetched = new Unfetched(db, holdings);
+      const elsewhere = { origin, holdings, unfetched };
       const rows = new ForkRows(db, origin);
       const forks = new ForkTable(rows, changes, options.relationCacheEntries ?? 50_000);
       const applied = (): Lsn => store.appliedLsn;
@@ -169,11 +172,10 @@ export class PageStore implements PageReader {
         changes,
         times: new CommitTimes(db),
         cache,
-        builder: new PageBuilder(db, cache, redo, counters, origin, holdings, 'builder'),
-        uncached: new PageBuilder(db, new PageCache(0), redo, newCounters(), origin, holdings, 'uncached'),
+        builder: new PageBuilder(db, cache, redo, counters, elsewhere, 'builder'),
+        uncached: new PageBuilder(db, new PageCache(0), redo, newCounters(), elsewhere, 'uncached'),
         points: new Points(db),
-        origin,
-        holdings,
+        ...elsewhere,
         names: pool && new PageNames(pool, new LastChanges(), { db, forks, origin, holdings }, applied),
         counters,
         redo,
@@ -240,6 +242,11 @@ export class PageStore implements PageReader {
   /** The groups of pages that it holds. */
   get holdings(): Holdings {
     return this.parts.holdings;
+  }
+
+  /** Whether some of its pages, or of those that it shares, may still be in a base backup. */
+  get needsBackups(): boolean {
+    return this.parts.unfetched.lsn !== null || this.parts.origin.needsBackups;
   }
 
   /** Grows when an ancestor's store is reopened: reads that failed there may be tried again. */
@@ -627,6 +634,7 @@ export class PageStore implements PageReader {
     this.parts.names?.changes.restart(this.appliedLsn);
     origin.load();
     this.holdings.load();
+    this.parts.unfetched.load();
   }
 
   /** A store that is being filled already has a horizon, but must still look empty to readers. */

@@ -2,6 +2,7 @@
  * `aurora top` as lines of text. Everything important fits in 80 x 24; a larger terminal gets more columns
  * and charts.
  */
+import { restoringLines } from '../../cluster/status/restoring.js';
 import { stateText } from '../../net/node-problems.js';
 import { piece, tableLines, type Column, type Tone, type ToneLine } from '../../terminal/table.js';
 import { groupsText, placementLine } from '../placement/summary-text.js';
@@ -144,6 +145,9 @@ export function topLines(report: TopReport, { columns, rows }: Size, history?: T
       ),
     ],
     ...(placement ? [[piece(fit(placementLine(placement), columns))]] : []),
+    ...(report.restoring ? restoringLines(report.restoring) : []).map((text): ToneLine => [
+      piece(fit(text, columns), 'doubtful'),
+    ]),
     [],
     ...tableLines(placement ? [...NODE_COLUMNS, GROUPS_COLUMN] : NODE_COLUMNS, storage, columns),
     [],

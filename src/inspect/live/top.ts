@@ -8,6 +8,7 @@ import {
   type PlacementSummary,
   type Spread,
 } from '../../cluster/status/spread.js';
+import { restoringReport, type RestoringReport } from '../../cluster/status/restoring.js';
 import { leaseOf } from '../../cluster/status/status.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../engine/errors.js';
@@ -124,6 +125,8 @@ export interface TopReport {
   };
   /** Only in a spread cluster. */
   placement?: PlacementSummary;
+  /** As in `aurora status`. */
+  restoring?: RestoringReport;
   storage: TopNode[];
   computes: TopCompute[];
 }
@@ -222,6 +225,7 @@ function reportOf(directory: string, volume: VolumeInfo, now: Sample, before: Sa
   const commit = highest((status) => Math.max(status.commitLsn, ...told));
   const text = (lsn: number | null): string | null => (lsn === null ? null : formatLsn(lsn));
   const reads = readsOf(now, before);
+  const restoring = restoringReport(live, []);
   return {
     at: new Date().toISOString(),
     intervalMs: before === null ? null : Math.round(now.atMs - before.atMs),
@@ -236,6 +240,7 @@ function reportOf(directory: string, volume: VolumeInfo, now: Sample, before: Sa
       appliedLsn: text(highest((status) => status.appliedLsn)),
     },
     ...(now.spread && { placement: now.spread.summary }),
+    ...(restoring && { restoring }),
     storage: now.nodes.map((answer) => nodeReport(answer, commit ?? 0, reads, now, before)),
     computes: now.computes.map((compute) =>
       computeReport(compute, now, before, leaseOf(compute.info.name, live), commit),

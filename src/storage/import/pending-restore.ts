@@ -24,6 +24,8 @@ export interface PendingRestore {
     readonly newWal: string;
     readonly lastMarkedLsn: Lsn;
   };
+  /** The nodes fetch their pages after they have started. */
+  readonly isInstant?: true;
   /** The cluster's first placement. */
   readonly placement: Placement;
   /** For each node of another host: a random name of the command that has restored it, or null. */
@@ -75,12 +77,19 @@ export function savePendingRestore(nodeDir: string, restore: PendingRestore): vo
 
 /** Throws WIRE_BAD_VALUE. */
 export function parsePendingRestore(value: unknown): PendingRestore {
-  const { url, base, end, placement, claims } = (value ?? {}) as Partial<PendingRestore>;
+  const { url, base, end, placement, claims, isInstant } = (value ?? {}) as Partial<PendingRestore>;
   const isValid =
     [url, base, end?.newWal].every((text) => typeof text === 'string') &&
     [end?.lsn, end?.timeline, end?.lastMarkedLsn].every(Number.isSafeInteger) &&
     claims instanceof Object &&
     Object.values(claims).every((claim) => claim === null || typeof claim === 'string');
   if (!isValid) throw new DbError('WIRE_BAD_VALUE', 'invalid description of a restore');
-  return { url: url!, base: base!, end: end!, placement: parsePlacement(placement), claims };
+  return {
+    url: url!,
+    base: base!,
+    end: end!,
+    placement: parsePlacement(placement),
+    claims,
+    ...(isInstant === true && { isInstant }),
+  };
 }

@@ -17,6 +17,7 @@ import { BLCKSZ } from '../../engine/page/constants.js';
 import { copiesDatabase, isBareDatabaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { Ingester } from '../../engine/pages/ingest.js';
+import { fetching } from '../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
@@ -128,11 +129,13 @@ export class Replay {
     const fork = ForkNumber.main;
     return {
       relmaps,
-      pages: async (rel) =>
-        Array.from({ length: store.relationSize(rel, fork, at) ?? 0 }, (_, blkno) => {
-          const holder = stores.find(({ holdings }) => holdings.holds(rel.relNumber, fork, blkno)) ?? store;
-          return holder.getPage({ ...rel, fork, blkno }, at);
-        }),
+      pages: (rel) =>
+        fetching(() =>
+          Array.from({ length: store.relationSize(rel, fork, at) ?? 0 }, (_, blkno) => {
+            const holder = stores.find(({ holdings }) => holdings.holds(rel.relNumber, fork, blkno)) ?? store;
+            return holder.getPage({ ...rel, fork, blkno }, at);
+          }),
+        ),
       xactPage: async (pageno) => store.getSlruPage('xact', pageno, at) ?? Buffer.alloc(BLCKSZ),
     };
   }
@@ -191,6 +194,7 @@ async function copyDatabase(ingester: Ingester, rec: WalRecord): Promise<void> {
   while (copy && !copy.done) {
     const begun = performance.now();
     copy.step(() => performance.now() - begun >= COPY_SLICE_MS);
+    await copy.lacks?.fetch();
     await (copy.mustWait ? sleep(COPY_WAIT_MS) : turn());
   }
   ingester.put([rec]);

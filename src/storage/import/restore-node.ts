@@ -16,7 +16,8 @@ import { Identity } from '../identity.js';
 import { buildDirectory } from './build-directory.js';
 import { copyPages } from './copy-pages.js';
 import type { ImportProgress } from './import.js';
-import { buildNodes, withNewLogs, type NewNode, type NewNodes } from './new-nodes.js';
+import type { BackupLink } from './link-pages.js';
+import { buildNodes, withNewLogs, type NewNode, type NewNodes, type OpenNode } from './new-nodes.js';
 import { Replay, type ChooseTimeline } from './replay.js';
 
 /**
@@ -40,6 +41,8 @@ export interface RestoreSource {
   readonly target: RestoreTarget | { readonly kind: 'repeat'; readonly end: RestoreEnd };
   /** Default: the one after the restored state's. A repetition does not choose. */
   readonly chooseTimeline?: ChooseTimeline | undefined;
+  /** For an instant restore. */
+  readonly link?: BackupLink | undefined;
 }
 
 export interface Restored extends RestoreEnd {
@@ -66,42 +69,54 @@ export function restoreNodes(
   source: RestoreSource,
   onProgress: (progress: ImportProgress) => void = () => undefined,
 ): Promise<Restored> {
-  const { catalog, base, target, chooseTimeline = (lowest) => Promise.resolve(lowest) } = source;
-  const end = target.kind === 'repeat' ? target.end : null;
+  const { link } = source;
   return buildNodes(wanted, async (nodes) => {
-    const pages = await copyPages(nodes, wanted.placement, source, onProgress);
-    const log = await ArchivedLog.open(catalog.store, catalog.volume, logBegin(base));
-    const markers = base.fileSecret === null ? await FileMarkers.open(catalog.store) : null;
-    const replay = new Replay(
-      nodes.map(({ store }) => store),
-      base,
-      target.kind === 'repeat' ? { kind: 'lsn', lsn: target.end.lsn } : target,
-      markers && ((at) => markers.has(at) && at <= (end?.lastMarkedLsn ?? at)),
-    );
-    await replay.run(log);
-    const { appliedLsn: at, lastRecordLsn } = nodes[0]!.store;
-    const { committedAt, reached, lastMarkedLsn } = replay;
-    if (end && (end.lsn !== at || end.lastMarkedLsn !== lastMarkedLsn))
-      throw new DbError(
-        'BACKUP_CHANGED',
-        `the archived WAL up to ${formatLsn(end.lsn)} is not what the other storage nodes were restored from`,
-        {
-          hint: 'Restore the cluster again, and leave the backups alone until that is complete.',
-        },
-      );
-    const restored: Restored = {
-      ...(end ?? { lsn: at, lastMarkedLsn, ...(await replay.nextTimeline(chooseTimeline)) }),
-      lastRecordLsn,
-      committedAt,
-      reached,
-      pages,
-      logEnd: log.end,
-      notice: await replay.notice(),
-    };
-    replay.beginTimeline(restored.newWal);
-    await writeLogsAndIdentities({ ...wanted, nodes }, log, restored, catalog.volume.segmentSize);
-    return restored;
+    const replay = (pages: number): Promise<Restored> => replayWal({ ...wanted, nodes }, source, pages);
+    if (!link) return replay(await copyPages(nodes, wanted.placement, source, onProgress));
+    await link.attach(wanted.volumeId, nodes);
+    return link.withStores(nodes, wanted.placement, replay);
   });
+}
+
+/** Completes nodes whose stores are as of the base backup. */
+async function replayWal(
+  wanted: Omit<NewNodes, 'nodes'> & { readonly nodes: readonly OpenNode[] },
+  { catalog, base, target, chooseTimeline = (lowest) => Promise.resolve(lowest) }: RestoreSource,
+  pages: number,
+): Promise<Restored> {
+  const { nodes } = wanted;
+  const end = target.kind === 'repeat' ? target.end : null;
+  const log = await ArchivedLog.open(catalog.store, catalog.volume, logBegin(base));
+  const markers = base.fileSecret === null ? await FileMarkers.open(catalog.store) : null;
+  const replay = new Replay(
+    nodes.map(({ store }) => store),
+    base,
+    target.kind === 'repeat' ? { kind: 'lsn', lsn: target.end.lsn } : target,
+    markers && ((at) => markers.has(at) && at <= (end?.lastMarkedLsn ?? at)),
+  );
+  await replay.run(log);
+  const { appliedLsn: at, lastRecordLsn } = nodes[0]!.store;
+  const { committedAt, reached, lastMarkedLsn } = replay;
+  if (end && (end.lsn !== at || end.lastMarkedLsn !== lastMarkedLsn))
+    throw new DbError(
+      'BACKUP_CHANGED',
+      `the archived WAL up to ${formatLsn(end.lsn)} is not what the other storage nodes were restored from`,
+      {
+        hint: 'Restore the cluster again, and leave the backups alone until that is complete.',
+      },
+    );
+  const restored: Restored = {
+    ...(end ?? { lsn: at, lastMarkedLsn, ...(await replay.nextTimeline(chooseTimeline)) }),
+    lastRecordLsn,
+    committedAt,
+    reached,
+    pages,
+    logEnd: log.end,
+    notice: await replay.notice(),
+  };
+  replay.beginTimeline(restored.newWal);
+  await writeLogsAndIdentities(wanted, log, restored, catalog.volume.segmentSize);
+  return restored;
 }
 
 /** Makes another node that holds every page, by copying a restored one that has never run. */
@@ -109,7 +124,7 @@ export function copyRestored(
   volumeId: string,
   { dir, nodeId }: NewNode,
   from: { readonly dir: string; readonly restored: Restored },
-  { catalog: { volume, store }, base }: RestoreSource,
+  { catalog: { volume, store }, base, link }: RestoreSource,
 ): Promise<void> {
   return buildDirectory(dir, async (partial) => {
     const pages = path.join(partial, PAGES_DIRECTORY);
@@ -120,6 +135,7 @@ export function copyRestored(
     for (const name of await fs.readdir(pages)) await syncPath(path.join(pages, name));
     const log = await ArchivedLog.open(store, volume, logBegin(base));
     const nodes = [{ dir: partial, nodeId }];
+    await link?.attach(volumeId, nodes);
     await writeLogsAndIdentities({ volumeId, nodes }, log, from.restored, volume.segmentSize);
   });
 }

@@ -33,6 +33,7 @@ import { MembershipService } from './members/membership-service.js';
 import { gossipStateOf } from './members/peer-status.js';
 import { Peers } from './members/peers.js';
 import { IngestLoop, makeIngester } from './pages/ingest-loop.js';
+import { InstantRestore } from './pages/instant-restore.js';
 import { BaseService, PageService } from './pages/page-service.js';
 import { Prefetcher } from './pages/prefetch/prefetcher.js';
 import type { ReadThreads } from './pages/prefetch/read-threads.js';
@@ -100,6 +101,8 @@ export class Volume {
   readonly pageService: PageService;
   readonly prefetcher: Prefetcher;
   private readonly base: BaseService;
+  /** Only the home volume can have one. Branches get its pages through it. */
+  readonly instantRestore: InstantRestore | null;
 
   readonly membership: MembershipService;
   readonly peers: Peers;
@@ -162,6 +165,8 @@ export class Volume {
     this.prefetcher = new Prefetcher(pages, node.readThreads);
     this.pageService = new PageService(pages, ingest, config.readWaitMs, this.prefetcher);
     this.base = new BaseService(pages, ingest, config.readWaitMs, this.prefetcher);
+    const restoring = { dir: config.dir, pages, waitMs: config.readWaitMs, isFull: this.isFull };
+    this.instantRestore = InstantRestore.of(restoring, logger);
 
     // Members
     const join = config.join.map((address) => endpointOf(address)!);
@@ -304,7 +309,7 @@ export class Volume {
         prefetcher: this.prefetcher,
         memory: this.stores.identity.scrub,
         voters: () => membership.voters,
-        ready: () => this.rebuild.status === null && pages.appliedLsn > 0,
+        ready: () => this.rebuild.status === null && pages.appliedLsn > 0 && !pages.needsBackups,
         hold: (name, at, release) => this.hold(name, release ? null : at),
         onReplaced: () => ingest.reset(),
         onDamage: this.onPagesDamaged,
@@ -452,6 +457,7 @@ export class Volume {
     this.history.gc.start();
     this.scrub.start();
     this.backup.start();
+    this.instantRestore?.start(this.fail);
     this.upkeep = this.logUpkeep.run(signal).catch((err: unknown) => this.fail(err));
   }
 
@@ -493,7 +499,7 @@ export class Volume {
   private async stopServices(): Promise<void> {
     this.stopping.abort();
     const usersOfPeers = [this.catchUp, this.rebuild, this.membership, this.scrub, this.backup];
-    const stopped = usersOfPeers.map((service) => service.stop());
+    const stopped = [...usersOfPeers, this.instantRestore].map(async (service) => service?.stop());
     await this.history.stop();
     this.gossip.stop();
     await this.peers.close(); // fails the requests that those services wait for

@@ -19,6 +19,7 @@ import {
   parsePendingRestore,
   type PendingRestore,
 } from '../../../storage/import/pending-restore.js';
+import { BackupLink } from '../../../storage/import/link-pages.js';
 import { restoreNodes } from '../../../storage/import/restore-node.js';
 import { fillNodes, type FillOptions } from '../../create/fill-nodes.js';
 import { spaceWarning } from '../../create/restore-space.js';
@@ -122,6 +123,7 @@ export async function restoreShare(
   // No start finds the node under this name, even if this process is killed before the claim.
   const unclaimed = `${node.dir}.unclaimed`;
   const interrupt = new Interrupt(undefined, options.cancellation);
+  let link: BackupLink | undefined;
   try {
     const { placement, end } = restore;
     const catalog = await openCatalog(restore.url, options.passphrase ?? null);
@@ -130,10 +132,11 @@ export async function restoreShare(
     const warning = await spaceWarning(catalog, base, { dir: layout.root, volumes });
     if (warning !== null) progress(warning);
     const target = { kind: 'repeat', end: { ...end, newWal: Buffer.from(end.newWal, 'base64') } } as const;
+    if (restore.isInstant) link = await BackupLink.to({ catalog, base }, 'fill', progress);
     await fillNodes(
       {
         what: `restoring base ${base.id} and the WAL after it`,
-        fill: (nodes, onProgress) => restoreNodes(nodes, { catalog, base, target }, onProgress),
+        fill: (nodes, onProgress) => restoreNodes(nodes, { catalog, base, target, link }, onProgress),
       },
       { volumeId, nodes: [{ dir: unclaimed, nodeId: member.id }], placement },
       { progress, onImport, signal: interrupt.signal },
@@ -143,6 +146,8 @@ export async function restoreShare(
     await syncPath(path.dirname(node.dir));
     return claimed;
   } catch (err) {
+    // A node that another command has claimed has the same pin.
+    if (!isDbError(err, 'RESTORE_CLAIMED')) await link?.release();
     if (!isDbError(err) || !err.code.startsWith('BACKUP_')) throw err;
     const { message, reaction, hint = `Make ${restore.url} readable on this host.` } = err;
     throw reworded(err, message, { reaction, hint: `${hint} ${NEW_TOKEN}` });

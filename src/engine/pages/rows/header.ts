@@ -25,7 +25,12 @@ const FORMAT_SHARED = Buffer.from('aurora pages 3');
 const FORMAT_LENT_FORKS = Buffer.from('aurora pages 4');
 /** FORMAT_LENT_FORKS with holdings (holdings.ts). Older releases would read zeros for the pages that it lacks. */
 const FORMAT_HOLDINGS = Buffer.from('aurora pages 5');
-const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS, FORMAT_HOLDINGS];
+/**
+ * FORMAT_HOLDINGS with pages that are still in a base backup (unfetched.ts). Older releases would read zeros for them.
+ * A store has this mark only until it has all its pages.
+ */
+const FORMAT_UNFETCHED = Buffer.from('aurora pages 6');
+const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS, FORMAT_HOLDINGS, FORMAT_UNFETCHED];
 
 /**
  * Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES.
@@ -35,7 +40,7 @@ export function checkFormat(db: Rocks): void {
   if (found && READ.some((format) => format.equals(found))) return void storedMajor(db);
   if (found && !found.equals(FORMAT_WITHOUT_RUNS))
     throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
-      hint: `This release reads up to "${FORMAT_HOLDINGS.toString()}".`,
+      hint: `This release reads up to "${FORMAT_UNFETCHED.toString()}".`,
     });
   // A release without delta runs must not open a store that has one. Writes become durable in their order.
   const batch = db.batch();
@@ -66,8 +71,18 @@ export function putLentForksFormat(batch: RocksBatch): void {
 }
 
 /** Marks the format, in each batch with holdings. It must follow any other mark in that batch. */
-export function putHoldingsFormat(batch: RocksBatch): void {
-  batch.put(FORMAT_KEY, FORMAT_HOLDINGS);
+export function putHoldingsFormat(db: Rocks, batch: RocksBatch): void {
+  if (!db.get(FORMAT_KEY)?.equals(FORMAT_UNFETCHED)) batch.put(FORMAT_KEY, FORMAT_HOLDINGS);
+}
+
+/** Marks the format, in the batch that records the base backup which has the store's pages. */
+export function putUnfetchedFormat(batch: RocksBatch): void {
+  batch.put(FORMAT_KEY, FORMAT_UNFETCHED);
+}
+
+/** Takes that mark back. Such a store has no parent, but it may have got points. */
+export function putFetchedFormat(batch: RocksBatch, hasHoldings: boolean): void {
+  batch.put(FORMAT_KEY, hasHoldings ? FORMAT_HOLDINGS : FORMAT_SHARED);
 }
 
 // The horizon: history before it is no longer kept. Garbage collection removes the versions that no read at

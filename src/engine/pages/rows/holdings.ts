@@ -239,7 +239,7 @@ export class Holdings {
   }
 
   private put(batch: RocksBatch, row: Row): void {
-    putHoldingsFormat(batch);
+    putHoldingsFormat(this.db, batch);
     batch.put(KEY, Buffer.from(JSON.stringify(row)));
   }
 }

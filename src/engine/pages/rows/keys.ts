@@ -17,6 +17,7 @@
  *   listed    0c zero:4 spc:4 db:4                                            see relation-list.ts
  *   holdings  0d zero:4                                                       see holdings.ts
  *   fill      0e zero:4 part:1 ...                                            see fill-rows.ts
+ *   unfetched 0f zero:4 [object:4 pack:4]                                     see unfetched.ts
  *   page      10 zero:4 spc:4 db:4 rel:4 fork:1 block:4 ~lsn:8 kind:1         31 bytes
  *   slru      20 zero:4 slru:1 page:4 ~lsn:8 kind:1                           19 bytes
  *   fork      30 zero:4 spc:4 db:4 rel:4 fork:1 ~lsn:8                        26 bytes, see forks.ts
@@ -49,6 +50,7 @@ export const KeySpace = {
   listed: 0x0c,
   holdings: 0x0d,
   fill: 0x0e,
+  unfetched: 0x0f,
   page: 0x10,
   slru: 0x20,
   fork: 0x30,

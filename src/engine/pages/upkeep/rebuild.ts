@@ -290,6 +290,13 @@ export class PageRebuild {
     finish(this.finishInSteps());
   }
 
+  /** Like finish(), after the SLRUs: the pages of relations stay in a base backup (rows/unfetched.ts). */
+  finishWithoutPages(): void {
+    if (this.parts[this.cursor.part]?.kind === 'slru') throw new Error('the SLRUs are not copied');
+    this.store.parts.unfetched.begin(this.lsn);
+    finish(this.lastSteps());
+  }
+
   /** Like finish(), in steps of a few milliseconds. */
   *finishInSteps(): Generator<void, void> {
     if (this.cursor.part < this.parts.length) throw new Error('the rebuild is not finished');

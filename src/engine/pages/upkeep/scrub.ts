@@ -54,6 +54,7 @@ const OF_THE_STORE: ReadonlySet<string> = new Set([
   'PAGE_STORE_DAMAGED',
   'PAGE_PARENT_GONE',
   'PAGE_NOT_HERE',
+  'PAGE_NOT_FETCHED',
   'PAGE_GONE_BY_GC',
   'NODE_STORE_BUSY',
   'NODE_STORE_REFUSED',

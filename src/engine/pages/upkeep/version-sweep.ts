@@ -60,6 +60,7 @@ const FEW_VERSIONS = 64;
 const LONG_CHAIN_DELTAS = 64;
 /** Enough for the entry of one page in the change list. */
 const AGAIN_BYTES = 32;
+const NO_FAILURES: ReadonlySet<string> = new Set(['PAGE_NOT_HERE', 'PAGE_GONE_BY_GC', 'PAGE_NOT_FETCHED']);
 const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 
 /** A page as of the horizon. */
@@ -202,8 +203,9 @@ abstract class VersionSweep extends KeySweep {
       image = encodeImage(built.page);
       version = built.version;
     } catch (err) {
-      // The page's group may have been dropped, and even filled again, since the sweep reached the page.
-      if (!isDbError(err, 'PAGE_NOT_HERE') && !isDbError(err, 'PAGE_GONE_BY_GC')) counters.failures++;
+      // The page's group may have been dropped, and even filled again, since the sweep reached the page. A page that
+      // is still in a base backup is listed again when it arrives.
+      if (!isDbError(err) || !NO_FAILURES.has(err.code)) counters.failures++;
       return null;
     }
     batch.put(key.set(version, Kind.coalesced), image);

@@ -5,7 +5,7 @@
  * example.
  *
  * Every page that leaves a store is built here. So this is where a page that the store does not hold is refused
- * (rows/holdings.ts), which would otherwise look as if it had never been written.
+ * (rows/holdings.ts), or has not fetched yet (rows/unfetched.ts), which would otherwise look as if it had never been written.
  */
 import { lsn, type Lsn } from '../../lsn.js';
 import type { RedoContext } from '../../redo/types.js';
@@ -18,6 +18,7 @@ import { goneError } from '../rows/header.js';
 import type { Holdings } from '../rows/holdings.js';
 import { KeySpace, Kind, REL_PREFIX, versionKind, versionLsn, type VersionedKey } from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
+import type { Unfetched } from '../rows/unfetched.js';
 import { newestInRow, runEnd, ZERO_PAGE } from '../rows/values.js';
 import type { Counters, PageKey, VersionInfo } from '../types.js';
 
@@ -37,6 +38,9 @@ export class PageBuilder implements PageSource {
   };
   /** The value of Origin.repairs when the cache was last cleared. */
   private repairs = 0;
+  private readonly origin: Origin;
+  private readonly holdings: Holdings;
+  private readonly unfetched: Unfetched;
   private readonly replay: RowReplay;
   private readonly rowMemory = new RowMemory();
 
@@ -45,11 +49,13 @@ export class PageBuilder implements PageSource {
     private readonly cache: PageCache,
     redo: RedoContext,
     private readonly counters: Counters,
-    private readonly origin: Origin,
-    private readonly holdings: Holdings,
+    elsewhere: { readonly origin: Origin; readonly holdings: Holdings; readonly unfetched: Unfetched },
     /** Which of the parent's builders to read shared pages with. */
     private readonly kind: 'builder' | 'uncached',
   ) {
+    this.origin = elsewhere.origin;
+    this.holdings = elsewhere.holdings;
+    this.unfetched = elsewhere.unfetched;
     this.replay = new RowReplay(redo, counters);
   }
 
@@ -57,7 +63,7 @@ export class PageBuilder implements PageSource {
    * The page that `key` names, as of `at`; versions before `oldest` do not count. `target` is the relation
    * page, null for an SLRU page. `lastChange`: the page is known to have no later version, so a cached one needs no
    * search for any. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE,
-   * PAGE_NOT_HERE, and PAGE_GONE_BY_GC for an LSN before the page's group was copied.
+   * PAGE_NOT_HERE, PAGE_NOT_FETCHED, and PAGE_GONE_BY_GC for an LSN before the page's group was copied.
    */
   build(
     key: VersionedKey,
@@ -129,6 +135,7 @@ export class PageBuilder implements PageSource {
       return { page: usable.page, version: usable.version, deltas: -1 };
     }
     const onBase = endsInBase(rows);
+    if (!onBase && !usable) this.unfetched.assertUnwritten(key, oldest);
     const isLent = !onBase && !usable && this.origin.lends(oldest);
     if (rows.length === 0 && !isLent) return NEVER_WRITTEN;
     let page: Buffer;
@@ -163,11 +170,14 @@ export class PageBuilder implements PageSource {
   private findNewest(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn {
     const end = Buffer.from(key.endOf(oldest));
     const [row, value] = this.db.range(key.newest(at), end, 1);
-    return row && value ? newestInRow(row, value, at) : this.lentVersion(key, oldest);
+    if (row && value) return newestInRow(row, value, at);
+    this.unfetched.assertUnwritten(key, oldest);
+    return this.lentVersion(key, oldest);
   }
 
   private listVersions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[] {
     const rows = this.chain(key, at, oldest);
+    if (!endsInBase(rows)) this.unfetched.assertUnwritten(key, oldest);
     const chain: VersionInfo[] = [];
     for (let i = 0; i < rows.length; i += 2) chain.push(...versionsInRow(rows[i]!, rows[i + 1]!, at));
     const isLent = !endsInBase(rows) && this.origin.lends(oldest);

@@ -33,6 +33,7 @@ import {
 } from '../rows/keys.js';
 import type { Point, Points } from '../rows/points.js';
 import type { Rocks, RocksBatch } from '../rows/rocks.js';
+import type { Unfetched } from '../rows/unfetched.js';
 import { eachInRun } from '../rows/values.js';
 import type { PageKey, VersionInfo } from '../types.js';
 import type { PageCache } from './cache.js';
@@ -94,7 +95,8 @@ interface Lender {
   readonly cache: Pick<PageCache, 'repairs'>;
   readonly db: Pick<Rocks, 'openings' | 'isWritable' | 'shared'>;
   readonly names: NameSource | null;
-  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent' | 'sharedStores'>;
+  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent' | 'sharedStores' | 'needsBackups'>;
+  readonly unfetched: Pick<Unfetched, 'lsn'>;
 }
 
 const NEVER = Number.MAX_SAFE_INTEGER as Lsn;
@@ -145,6 +147,12 @@ export class Origin {
   /** Grows when any ancestor's store is reopened. */
   get openings(): number {
     return this.lender === null ? 0 : this.lender.db.openings + this.lender.origin.openings;
+  }
+
+  /** Whether any ancestor has pages that are still in a base backup. */
+  get needsBackups(): boolean {
+    const { lender } = this;
+    return lender !== null && (lender.unfetched.lsn !== null || lender.origin.needsBackups);
   }
 
   put(batch: RocksBatch, point: SharedPoint): void {

@@ -14,6 +14,7 @@ import { Kind, OLDEST, PageVersionKey } from '../rows/keys.js';
 import type { StoreParts } from '../parts.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { Rocks, RocksBatch } from '../rows/rocks.js';
+import { NotFetched } from '../rows/unfetched.js';
 import type { RelationFork } from '../types.js';
 import { encodeImage, isZeroPage } from '../rows/values.js';
 
@@ -35,12 +36,15 @@ export function isBehind(db: Rocks): boolean {
   );
 }
 
-/** Puts the pages of one fork as of `applied` into the batch, as those of another at `at`: all that the store holds. */
+/**
+ * Puts the pages of one fork as of `applied` into the batch, as those of another at `at`: all that the store holds. It
+ * yields the error of a page that must be fetched first, and then tries that page again.
+ */
 export function* copyPagesInSteps(
   parts: StoreParts,
   batch: RocksBatch,
   { from, to, applied, at }: { from: RelationFork; to: RelationFork; applied: Lsn; at: Lsn },
-): Generator<void, void> {
+): Generator<NotFetched | void, void> {
   const ranges = parts.holdings.heldRanges(from.relNumber, from.fork, from.nblocks);
   if (ranges.length === 0) return yield;
   const { version } = parts.forks.rowAt(from, from.fork, applied)!;
@@ -48,20 +52,25 @@ export function* copyPagesInSteps(
   const toKey = new PageVersionKey().setPage(to, to.fork, 0);
   for (const [first, count] of ranges) {
     // Reading each page by itself takes several times as long.
-    const rows = parts.uncached.chainReader(
-      Buffer.from(fromKey.setBlock(first + count - 1).endOf(OLDEST)),
-      count,
-    );
+    const end = Buffer.from(fromKey.setBlock(first + count - 1).endOf(OLDEST));
+    let rows = parts.uncached.chainReader(end, count);
     for (let blkno = first; blkno < first + count; blkno++) {
       if ((blkno - first) % PAGES_PER_STEP === 0) yield;
       // The parent of a store that shares pages may drop a group between two steps.
       if (!parts.holdings.holds(from.relNumber, from.fork, blkno)) break;
       const oldest = oldestVisible(version, blkno);
-      // Bypasses the cache: these pages would evict those that readers want.
-      const { page } = parts.uncached.build(fromKey.setBlock(blkno), { ...from, blkno }, applied, oldest, {
-        rows,
-        page: scratch,
-      });
+      let page: Readonly<Buffer>;
+      try {
+        // Bypasses the cache: these pages would evict those that readers want.
+        const bulk = { rows, page: scratch };
+        ({ page } = parts.uncached.build(fromKey.setBlock(blkno), { ...from, blkno }, applied, oldest, bulk));
+      } catch (err) {
+        if (!(err instanceof NotFetched)) throw err;
+        yield err;
+        rows = parts.uncached.chainReader(end, count);
+        blkno--;
+        continue;
+      }
       // A page of zeros is implied by the fork's size.
       if (isZeroPage(page)) continue;
       batch.put(toKey.setBlock(blkno).set(at, Kind.image), encodeImage(page));

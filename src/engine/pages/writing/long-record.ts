@@ -15,6 +15,7 @@ import { putCopiedDatabase } from '../rows/fill-rows.js';
 import { KeySpace } from '../rows/keys.js';
 import type { ForkNow } from '../rows/packed-forks.js';
 import type { RocksBatch } from '../rows/rocks.js';
+import type { NotFetched } from '../rows/unfetched.js';
 import type { DatabaseEntry, RelationFork } from '../types.js';
 import { databasePrefix } from '../versions/forks.js';
 import { copyPagesInSteps, isBehind } from './database-copy.js';
@@ -40,8 +41,10 @@ export function mayBeLong(rec: WalRecord): boolean {
 export class LongRecord {
   /** All steps are taken. */
   done = false;
+  /** The last step has ended at a page that must be fetched before the next. */
+  lacks: NotFetched | null = null;
   private readonly batch: RocksBatch;
-  private readonly steps: Generator<void, void>;
+  private readonly steps: Generator<NotFetched | void, void>;
   private readonly dropped: (RelFileLocator & { fork: number })[] = [];
   private readonly created: RelationFork[] = [];
   private readonly copies: DatabaseEntry[] = [];
@@ -73,16 +76,22 @@ export class LongRecord {
     return this.putList !== null;
   }
 
-  /** Works until `over` returns true, or a batch is full. */
+  /** Works until `over` returns true, a batch is full, or it `lacks` a page. */
   step(over: () => boolean): void {
-    do this.done = this.steps.next().done === true;
-    while (!this.done && this.batch.length < ROWS_PER_WRITE && !over());
+    do {
+      const { done = false, value } = this.steps.next();
+      this.done = done;
+      this.lacks = value ?? null;
+    } while (!this.done && !this.lacks && this.batch.length < ROWS_PER_WRITE && !over());
     if (this.batch.length > 0) this.batch.write(false);
   }
 
   /** Takes the remaining steps, and puts the record's changes of forks into its batch. */
   put(batch: RocksBatch, pages: PageWriter): void {
-    while (!this.done) this.step(() => false);
+    while (!this.done) {
+      this.step(() => false);
+      if (this.lacks) throw this.lacks;
+    }
     if (this.copies.length > 0) this.parts.holdings.markParentDrops();
     if (this.parts.holdings.fillLsn !== null)
       for (const copy of this.copies) putCopiedDatabase(batch, { ...copy, lsn: this.at });
@@ -95,7 +104,7 @@ export class LongRecord {
     for (const rel of this.created) pages.sized(rel, rel.fork, rel.nblocks, this.at);
   }
 
-  private *work(effects: readonly Effect[]): Generator<void, void> {
+  private *work(effects: readonly Effect[]): Generator<NotFetched | void, void> {
     let relations = 0;
     for (const effect of effects) {
       if (effect.kind === 'relDrop') {
@@ -125,7 +134,7 @@ export class LongRecord {
       this.changed.push(databasePrefix(KeySpace.page, database), databasePrefix(KeySpace.fork, database));
   }
 
-  private *copyDatabase(source: DatabaseEntry, target: DatabaseEntry): Generator<void, void> {
+  private *copyDatabase(source: DatabaseEntry, target: DatabaseEntry): Generator<NotFetched | void, void> {
     const { parts, batch, applied, at } = this;
     const forks = yield* parts.relations.ofDatabaseInSteps(applied, source);
     const { spcOid, dbOid } = target;

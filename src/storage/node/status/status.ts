@@ -57,6 +57,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,
     poolProblem: node.pool.problem ?? undefined,
+    restoring: node.home.instantRestore?.status,
     // The volume
     volumeId: volume.id,
     generation: identity.generation,

@@ -9,6 +9,7 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import { Ingester, type PutRecords } from '../../../engine/pages/ingest.js';
+import type { NotFetched } from '../../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { LiveVerifier } from '../../../engine/verify/index.js';
@@ -58,6 +59,8 @@ const HOLD_MS = 500;
  */
 const COPY_WAIT_MS = 20;
 const COPY_WAITS_MAX = 250;
+const COPY_AHEAD_BLOCKS = 1024;
+const FETCH_AGAIN_MS = 1000;
 const DAMAGE_WAIT_MS = 50;
 /** Images written at a time: up to a millisecond, when their pages are not kept. */
 const IMAGES_AT_ONCE = 4;
@@ -91,6 +94,8 @@ export class IngestLoop {
   records = 0;
   busyMs = 0;
   error: NodeStatus['ingestError'] = null;
+  /** Why the copy of a database cannot get its pages from the backups of an instant restore. */
+  stall: DbError | null = null;
   private decoder: WalStreamDecoder | null = null;
   /** WAL that is read from the disk while what precedes it is ingested. */
   private ahead: { readonly begin: Lsn; readonly pieces: Promise<Buffer[]> } | null = null;
@@ -317,6 +322,7 @@ export class IngestLoop {
         copy.step(() => performance.now() - begun >= sliceMs);
         this.busyMs += performance.now() - begun;
         await this.turn();
+        if (copy.lacks) await this.fetchForCopy(copy.lacks, rec);
         for (let i = 0; copy.mustWait && i < COPY_WAITS_MAX && isCurrent(); i++) await sleep(COPY_WAIT_MS);
       }
       if (!isCurrent()) return;
@@ -327,6 +333,26 @@ export class IngestLoop {
       this.failed(error, lsnOf(error) ?? rec.startLsn);
     } finally {
       this.copying = null;
+      this.stall = null;
+    }
+  }
+
+  /** A copy cannot be skipped, so after a failure it pauses and tries again. Reads beyond it fail meanwhile. */
+  private async fetchForCopy(lack: NotFetched, rec: WalRecord): Promise<void> {
+    try {
+      await lack.fetch(COPY_AHEAD_BLOCKS);
+      this.stall = null;
+    } catch (err) {
+      if (!isDbError(err) || STORE_FAULTS.has(err.code)) throw err;
+      const at = formatLsn(rec.startLsn);
+      if (this.stall === null) this.logger.warn({ err, lsn: at }, `ingest waits: ${err.message}`);
+      this.stall = new DbError(
+        err.code === 'PAGE_FETCH_FAILED' ? 'PAGE_FETCH_FAILED' : 'PAGE_NOT_FETCHED',
+        `the copy of a database at ${at} waits, and all later WAL with it: ${err.message}`,
+        { reaction: 'retry', cause: err },
+      );
+      this.waiters.failAll(this.stall);
+      await sleep(FETCH_AGAIN_MS);
     }
   }
 
@@ -522,22 +548,32 @@ export class LsnWaiters {
   }
 }
 
-/** Makes the ingester that the configuration asks for. `verifier` is null without redo_verify. */
+/** Makes the ingester that the configuration asks for. `verifier` is null without redo_verify. Throws USAGE_CONFIG. */
 export function makeIngester(
   config: Pick<StorageConfig, 'redoVerify' | 'leaveOut' | 'secretFile'>,
   pages: PageStore,
   logger: Logger,
 ): { ingester: Ingester; verifier: LiveVerifier | null } {
+  if (config.redoVerify && pages.needsBackups)
+    throw new DbError(
+      'USAGE_CONFIG',
+      'redo_verify needs all pages, but an instant restore is still fetching them',
+      {
+        hint: 'Start with --no-redo-verify until "aurora status" no longer shows the restore.',
+      },
+    );
+  const leavesOut = (rec: WalRecord, reason: unknown): boolean => {
+    const at = formatLsn(rec.startLsn);
+    if (!config.leaveOut.includes(at)) return false;
+    logger.warn({ lsn: at, reason: errorMessage(reason) }, `the record at ${at} is left out, as requested`);
+    return true;
+  };
   const verifier = config.redoVerify ? verifierOf(pages, logger) : null;
   const ingester = new Ingester(pages, {
     secret: loadFileSecret(config.secretFile),
     check: verifier,
-    leavesOut: (rec, reason) => {
-      const at = formatLsn(rec.startLsn);
-      if (!config.leaveOut.includes(at)) return false;
-      logger.warn({ lsn: at, reason: errorMessage(reason) }, `the record at ${at} is left out, as requested`);
-      return true;
-    },
+    leavesOut,
+    skipsCopy: (rec) => leavesOut(rec, 'it copies a database'),
   });
   return { ingester, verifier };
 }

@@ -8,6 +8,7 @@ import type { Lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { SlruName } from '../../../engine/page/slru.js';
 import { PooledPages, type RegionNames } from '../../../engine/pages/pooled-pages.js';
+import { fetching } from '../../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { DatabaseEntry, PackedManifest, VersionInfo } from '../../../engine/pages/types.js';
 import {
@@ -78,7 +79,8 @@ export class PageService {
     const build = (): Promise<void> | void => {
       this.pagesServed += run.count;
       if (run.count > SHORT_PAGES) this.ingest.scanned();
-      return this.runs.build(run, makesImages, use, cost);
+      if (!this.pages.needsBackups) return this.runs.build(run, makesImages, use, cost);
+      return fetching(() => this.runs.build(run, makesImages, use, cost), run.blkno + run.count);
     };
     return run.lsn <= this.pages.appliedLsn
       ? build()
@@ -141,7 +143,7 @@ export class PageService {
 
   async versions(page: ForkAt & { blkno: number }): Promise<VersionInfo[]> {
     await this.ingest.waitApplied(page.lsn, this.waitMs);
-    return this.pages.versions(page, page.lsn);
+    return fetching(() => this.pages.versions(page, page.lsn));
   }
 
   /** See engine/pages/versions/count.ts. */
@@ -162,7 +164,7 @@ export class PageService {
         }
         // The horizon may have moved on meanwhile, and a group that was copied here has no older history.
         const heldSince = pages.holdings.heldSince(page.relNumber, page.fork, page.blkno, 1);
-        return at < Math.max(pages.horizon, heldSince) ? [] : pages.versions(page, at);
+        return at < Math.max(pages.horizon, heldSince) ? [] : fetching(() => pages.versions(page, at));
       },
     };
     return countVersions(source, run, { first: run.first, count: run.count, at: run.lsn });
@@ -234,7 +236,10 @@ export class BaseService {
         this.timed(() =>
           basePages(pages, run, run.fork, blkno, count, run.lsn, known.slice(blkno - run.blkno)),
         );
-      return prefetcher ? prefetcher.inBackground({ ...run, blkno, count }, build) : build();
+      return fetching(
+        () => (prefetcher ? prefetcher.inBackground({ ...run, blkno, count }, build) : build()),
+        run.blkno + run.count,
+      );
     });
   }
 

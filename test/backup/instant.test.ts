@@ -1,0 +1,196 @@
+/**
+ * Instant restores of a real cluster: they equal the full restore, read only what they need, and fail with the name of
+ * an object that they cannot have.
+ */
+import assert from 'node:assert/strict';
+import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import { readPacks } from '../../src/archive/base/page-index.js';
+import { openCatalog, restorable } from '../../src/archive/catalog.js';
+import { PINS } from '../../src/archive/format/names.js';
+import type { RestoreOptions } from '../../src/cluster/create/restore.js';
+import { freePort } from '../../src/cluster/ports.js';
+import { parseLsn } from '../../src/engine/lsn.js';
+import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
+import { eventually, SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
+import { difference, logicalFingerprint } from '../helpers/sql-fingerprint.js';
+
+const PASSPHRASE = 'correct horse';
+const SUM = 'select count(*)::int as n, sum(hashtext(big::text)) as sum from big';
+
+describe('an instant restore', function () {
+  this.timeout(300_000);
+  let scratch: Awaited<ReturnType<typeof tempDirectory>>;
+  let backups: string;
+  let expected: { lines: string[]; sum: Record<string, unknown>[] };
+  /** The file of a pack that has only rows of the table "big". */
+  let packOfBig: string;
+  let copies: TestCluster[] = [];
+  const url = (): string => `file://${backups}`;
+  const pins = async (): Promise<string[]> => (await openCatalog(url(), PASSPHRASE)).store.names(PINS);
+
+  async function fingerprint(cluster: TestCluster): Promise<string[]> {
+    const client = await cluster.client();
+    try {
+      return await logicalFingerprint(client);
+    } finally {
+      await client.end();
+    }
+  }
+
+  async function assertSame(cluster: TestCluster): Promise<void> {
+    assert.equal(difference(expected.lines, await fingerprint(cluster), ['original', 'restored']), '');
+  }
+
+  async function restored(options: Partial<RestoreOptions>): Promise<TestCluster> {
+    const copy = await TestCluster.place();
+    copies.push(copy);
+    await copy.manager.createFromBackup({
+      port: (copy.port = await freePort()),
+      storageNodes: 1,
+      catalog: await openCatalog(url(), PASSPHRASE),
+      target: { kind: 'latest' },
+      instant: 'fill',
+      ...options,
+    });
+    copy.poll();
+    return copy;
+  }
+
+  /** Runs `work` while a file or a directory is missing. */
+  async function without(file: string, work: () => Promise<void>): Promise<void> {
+    await fs.rename(file, `${file}.away`);
+    try {
+      await work();
+    } finally {
+      await fs.rename(`${file}.away`, file);
+    }
+  }
+
+  const filled = (cluster: TestCluster): Promise<boolean> =>
+    eventually('the end of the fill', async () => (await cluster.status()).restoring === undefined);
+
+  before(async () => {
+    scratch = await tempDirectory();
+    await fs.mkdir((backups = path.join(scratch.dir, 'backups')));
+    const cluster = await TestCluster.start({
+      storageNodes: 1,
+      hasTemplates: true,
+      settings: { autovacuum: 'off' },
+    });
+    try {
+      await cluster.sql(`create extension amcheck;
+        create table small as select i, 'row ' || i as name from generate_series(1, 100) i;
+        create table big (id int primary key, body text); alter table big alter body set storage plain;
+        insert into big select i, repeat(md5(i::text), 60) from generate_series(1, 12000) i`);
+      const { backups: own } = cluster.manager;
+      await own.configure({ to: url(), encrypt: true, passphrase: PASSPHRASE, schedule: null });
+      await own.startAndWait();
+      // The second base backup has pages in the packs of the first, and the WAL after it changes and copies others.
+      await cluster.sql("update big set body = 'second' where id % 3000 = 0");
+      await own.startAndWait();
+      await cluster.sql(
+        "update big set body = 'replayed' where id % 1000 = 1; delete from small where i = 7",
+      );
+      await cluster.sql('create database copied strategy file_copy');
+      expected = { lines: await fingerprint(cluster), sum: await cluster.sql(SUM) };
+      await cluster.stop();
+    } finally {
+      await cluster.destroy();
+    }
+    const catalog = await openCatalog(url(), PASSPHRASE);
+    const packs = await readPacks(catalog.store, (await restorable(catalog))[0]!.base);
+    packOfBig = path.join(backups, catalog.volume.volumeId, `${packs.at(-3)!.name}.gz.sealed`);
+  });
+  afterEach(async () => {
+    for (const copy of copies) await copy.destroy();
+    copies = [];
+    const { store } = await openCatalog(url(), PASSPHRASE);
+    for (const pin of await pins()) await store.delete(pin);
+  });
+  after(() => scratch?.remove());
+
+  it('fetches only what is read, names an object that it cannot have, and continues when that is back', async () => {
+    const copy = await restored({ instant: 'on-demand' });
+    await copy.start();
+    assert.deepEqual(await copy.sql('select count(*)::int as n from small'), [{ n: 99 }]);
+    const { pagesDone, pagesTotal } = (await copy.status()).restoring!;
+    assert.ok(pagesTotal - pagesDone! > 1500, `${pagesDone} of ${pagesTotal}`);
+    assert.equal((await pins()).length, 1);
+
+    const name = path.basename(packOfBig).replaceAll('.', '\\.');
+    await without(backups, () => assert.rejects(copy.sql(SUM), /still in the backups.*there is no packs\//));
+    await without(packOfBig, async () => {
+      await assert.rejects(copy.sql(SUM), new RegExp(`there is no packs/\\w+-\\w+/${name} in file://`));
+      await fs.writeFile(packOfBig, Buffer.alloc((await fs.stat(`${packOfBig}.away`)).size));
+      await assert.rejects(copy.sql(SUM), new RegExp(`/${name} in .* is damaged`));
+      await copy.sql("insert into small values (7, 'written meanwhile'); delete from small where i = 7");
+    });
+    // Neither has been read so far.
+    const branch = await copy.branch('early');
+    assert.deepEqual(await branch.sql(SUM), expected.sum);
+    await assertSame(copy);
+    await copy.sql('create database later template template0 strategy file_copy');
+    await copy.amcheck('later');
+    await copy.stop();
+    assert.deepEqual(await pins(), []);
+  });
+
+  it('fills a spread cluster through kills and a move of the backups, and then needs them no more', async () => {
+    const copy = await restored({ storageNodes: 4, copies: 3, striping: SMALL_STRIPES });
+    const { root } = copy.layout;
+    assert.equal((await pins()).length, 4);
+    assert.match((await aurora(['status', '-D', root])).stdout, /still depends on the backups in file:/);
+    await without(packOfBig, async () => {
+      await copy.start();
+      await copy.sql('create table late as select 1 as one');
+      await eventually('a fill that waits', async () => (await copy.status()).restoring!.problem);
+      const { status, stdout } = await aurora(['status', '-D', root, '--check']);
+      assert.equal(status, 1);
+      assert.match(
+        stdout,
+        /instant restore: \d+ % of \d+ pages are here\n.*\n {2}the fill waits: .*there is no packs/,
+      );
+      assert.match(
+        (await aurora(['top', '-D', root, '--once', '-i', '0.1'])).stdout,
+        /still depends on the backups/,
+      );
+      await copy.killStorage('1');
+      await copy.startStorage('1');
+      await copy.sql('drop table late');
+      await fs.cp(backups, `${backups}.moved`, { recursive: true });
+    });
+    const moved = packOfBig.replace(backups, `${backups}.moved`);
+    await without(backups, async () => {
+      const wrong = await aurora(['restore', `file://${scratch.dir}`, '--resume', '-D', root]);
+      assert.match(wrong.stderr, /there is no base\//);
+      await fs.rename(`${moved}.away`, moved);
+      const resumed = await aurora(['restore', `${url()}.moved`, '--resume', '-D', root]);
+      assert.equal(resumed.status, 0, resumed.stderr);
+      await filled(copy);
+      assert.deepEqual(await (await openCatalog(`${url()}.moved`, PASSPHRASE)).store.names(PINS), []);
+      await fs.rm(`${backups}.moved`, { recursive: true });
+      for (const { dir } of copy.storageNodes)
+        assert.equal(existsSync(path.join(dir, PAGE_SOURCE_FILE)), false);
+      await copy.killStorage('2');
+      await copy.eraseCompute();
+      await copy.start();
+      await assertSame(copy);
+      await copy.amcheck();
+    });
+  });
+
+  it('can stop at the newest base backup, whose nodes are copies of the first', async () => {
+    const root = path.join(scratch.dir, 'base');
+    const args = ['restore', url(), '-D', root, '--instant', '--target', 'base', '--json'];
+    const { stdout, stderr } = await aurora(args, { env: { AURORA_BACKUP_PASSPHRASE: PASSPHRASE } });
+    const made = JSON.parse(stdout) as { lsn: string; instant: boolean };
+    const { base } = (await restorable(await openCatalog(url(), PASSPHRASE))).at(-1)!;
+    assert.deepEqual([parseLsn(made.lsn), made.instant], [base.lsn, true], stderr);
+    const { restoring } = JSON.parse((await aurora(['status', '-D', root, '--json'])).stdout) as Awaited<
+      ReturnType<TestCluster['status']>
+    >;
+    assert.deepEqual([restoring?.nodes, restoring?.base], [['1', '2', '3'], base.id]);
+  });
+});
