@@ -116,11 +116,12 @@ const frameworkMade = await build({
 const daemonsMade = await build({
   ...COMMON,
   entryPoints: [
-    ['storage', 'storage'],
-    ['compute', 'compute'],
-    ['log-thread', 'storage/volume/log/thread'],
-    ['read-thread', 'storage/volume/pages/prefetch'],
-  ].map(([out, directory]) => ({ in: path.join(ROOT, 'src', directory, 'main.ts'), out })),
+    ['storage', 'storage/main.ts'],
+    ['compute', 'compute/main.ts'],
+    ['reader', 'cluster/point-in-time/reader-main.ts'],
+    ['log-thread', 'storage/volume/log/thread/main.ts'],
+    ['read-thread', 'storage/volume/pages/prefetch/main.ts'],
+  ].map(([out, file]) => ({ in: path.join(ROOT, 'src', file), out })),
   outdir: DAEMONS,
   outExtension: { '.js': '.cjs' },
 });

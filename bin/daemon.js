@@ -10,7 +10,8 @@ import { cachedDataVersionTag, setFlagsFromString } from 'node:v8';
 import { requireWithCode } from './with-code.js';
 
 const [kind, ...args] = process.argv.slice(2);
-if (kind !== 'storage' && kind !== 'compute') {
+// Only commands start a backup reader.
+if (!['storage', 'compute', 'reader'].includes(kind)) {
   console.error('usage: daemon.js storage|compute CONFIG.json');
   process.exit(2);
 }

@@ -33,6 +33,7 @@ const LONG = [
   'e2e/follow-checks', // e2e/follow
   'e2e/follow-recipes', // e2e/follow
   'e2e/garbage-collection', // storage/gc
+  'e2e/history-from-backups', // commands/point-in-time-backups
   'e2e/hosts', // e2e/serve-record, e2e/failover-network
   'e2e/main-history', // e2e/restore-in-place, e2e/backup-chain
   'e2e/point-in-time-lsn', // e2e/point-in-time-computes

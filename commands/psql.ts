@@ -16,7 +16,7 @@ export default class Psql extends AuroraCommand {
     "Takes the options of PostgreSQL's psql: DBNAME may be a connection URI; without -h, and without PGHOST, the cluster of AURORA_HOME is used. " +
     'Exit status: 0 success, 1 fatal error of its own, 2 the connection was lost or failed, 3 a script error with ON_ERROR_STOP. ' +
     'At the prompt, \\? lists the backslash commands. ' +
-    'With --as-of the databases of the cluster are read as they were at that moment, passwords included, by a server that starts for this and ends with it, after 8 hours at the latest.';
+    'With --as-of the databases of the cluster are read as they were at that moment, passwords included, by a server that starts for this and ends with it, after 8 hours at the latest. A moment before the history window is read from the backups.';
   static override examples = [
     '<%= config.bin %> psql mydb',
     '<%= config.bin %> psql -d mydb -c "select 1"',

@@ -9,7 +9,7 @@ import { DbError } from '../../src/engine/errors.js';
 export default class TableRestore extends ClusterCommand {
   static override summary = 'Restore a table as it was at a point in time, next to the current one.';
   static override description =
-    'The new table has the columns, defaults, constraints, indexes, comments, owner and rows of that time, and its own sequences. It is created completely or not at all, and never replaces another table. Objects that refer to other tables or to code are not copied, and are listed at the end: foreign keys, triggers, policies, rules and privileges.';
+    'The new table has the columns, defaults, constraints, indexes, comments, owner and rows of that time, and its own sequences. It is created completely or not at all, and never replaces another table. Objects that refer to other tables or to code are not copied, and are listed at the end: foreign keys, triggers, policies, rules and privileges. A moment before the history window is read from the backups.';
   static override examples = [
     '<%= config.bin %> table restore mydb public.orders --as-of "10 minutes ago"',
     '<%= config.bin %> table restore mydb orders --as-of "2026-02-01 10:00" --as orders_before -D ./aurora-data',

@@ -85,7 +85,10 @@ async function chooseVolume(
   const period = !isOneMain || target.kind === 'lsn' ? undefined : periodOf(history, target);
   if (period && target.kind === 'time')
     for (const later of history.slice(history.indexOf(period) + 1).reverse())
-      if (later.volumeId !== null && (await hasCommitBy(store, later, target.micros, passphrase)))
+      if (
+        later.volumeId !== null &&
+        (await hasCommitBy(store, later, target.micros, (one) => volumeKey(one, passphrase)))
+      )
         return { id: later.volumeId, clockWarning: overlapWarning(period.volumeId) };
   const id = period?.volumeId ?? (ids.length === 1 ? ids[0]! : null);
   if (id !== null && ids.includes(id)) return { id };
@@ -100,17 +103,17 @@ async function chooseVolume(
 }
 
 /** Whether the first commit of a period is no later than a time, whatever the history says of the period's beginning. */
-async function hasCommitBy(
+export async function hasCommitBy(
   destination: ObjectStore,
   { volumeId, lsn }: MainPeriod,
   micros: bigint,
-  passphrase: string | null,
+  keyFor: (volume: VolumeFacts) => Promise<Buffer | null>,
 ): Promise<boolean> {
   if (volumeId === null || lsn === undefined) return false;
   try {
     const volume = await readVolumeFacts(destination, volumeId);
     if (!volume) return false;
-    const store = new VolumeStore(destination, volumeId, await volumeKey(volume, passphrase));
+    const store = new VolumeStore(destination, volumeId, await keyFor(volume));
     let first = Infinity;
     await walkEnds(store, volume, { lsn: parseLsn(lsn) }, (stamp) => {
       first = stamp;

@@ -38,6 +38,19 @@ export interface PointInTimeConfig {
   expiresAt: number;
   /** Ends with the process that started it. */
   session: boolean;
+  /** Set if it reads a temporary volume that was restored from backups. */
+  backups?: FromBackups;
+}
+
+/** The moment that a temporary volume was restored to, which users see in place of that volume's own. */
+export interface FromBackups {
+  url: string;
+  lsn: string;
+  /** ISO 8601. */
+  committedAt: string | null;
+  clockWarning: string | null;
+  /** The secret of the cluster that the compute belongs to. Its `secretFile` is the temporary volume's. */
+  clusterSecretFile: string;
 }
 
 /** The configuration of a compute daemon, read from a JSON file at its start. */

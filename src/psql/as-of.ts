@@ -10,12 +10,10 @@ import type { Session } from './session.js';
 export interface PointInTimeServer extends DefaultServer {
   /** Messages about the point in time, for an interactive user. */
   readonly about: readonly string[];
-  /** The messages that matter to a script too. */
-  readonly warnings: readonly string[];
 }
 
-/** Starts such a server. */
-export type StartPointInTime = (moment: string) => Promise<PointInTimeServer>;
+/** Starts such a server. `warn` receives the messages that matter to a script too. */
+export type StartPointInTime = (moment: string, warn: (line: string) => void) => Promise<PointInTimeServer>;
 
 /** For options that are about the cluster of AURORA_HOME. Throws USAGE_CONNECTION when a server is named as well. */
 export function assertNoServer(
@@ -40,9 +38,8 @@ export async function connectToPointInTime(
   start: StartPointInTime | null,
 ): Promise<PointInTimeServer> {
   if (!start) throw noCluster('--as-of');
-  const server = await start(moment);
+  const server = await start(moment, (line) => session.warning(line));
   session.isPast = true;
-  for (const line of server.warnings) session.warning(line);
   return server;
 }
 

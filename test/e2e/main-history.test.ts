@@ -112,7 +112,8 @@ describe("e2e: main's history", function () {
     const [first] = await history();
     await rig.aurora('branch', 'delete', first!.branch!);
     assert.ok(BranchRegistry.use(cluster.layout.root, ({ volumes }) => volumes.some((one) => one.isGivenUp)));
-    await rig.refuses(/has been given up/, ...ROWS, '--as-of', times['undone']!);
+    await rig.refuses(/has been given up/, 'compute', 'start', 'then', '--as-of', times['undone']!);
+    assert.equal(await rows('--as-of', times['undone']!), 'first mistake undone');
     await rig.aurora('backup', 'start', '--wait');
     assert.equal(await restored(`${url}/${first!.volumeId}`), 'first mistake undone');
   });

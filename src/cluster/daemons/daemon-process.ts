@@ -29,7 +29,7 @@ import { keepSpare, takeSpare } from './spare-process.js';
  * Local daemons, pg_ctl style: each runs detached, its pid in run/NAME.pid, its output in
  * log/NAME.log. A daemon reports over the IPC channel that it is ready, or why it is not.
  */
-export type DaemonKind = 'storage' | 'compute';
+export type DaemonKind = 'storage' | 'compute' | 'reader';
 
 export interface StartedDaemon {
   readonly pid: number;
@@ -84,6 +84,7 @@ export const NODE_FLAGS: Readonly<Record<DaemonKind, readonly string[]>> = {
     '--v8-pool-size=1',
   ],
   compute: ['--initial-old-space-size=64', '--v8-pool-size=1'],
+  reader: ['--max-semi-space-size=32', '--initial-old-space-size=64'],
 };
 
 /**
@@ -113,7 +114,8 @@ function entryPoint(kind: DaemonKind): string[] {
   if (!self.endsWith('.ts') || process.env['AURORA_COMPILED_DAEMONS'] === '1')
     return [...extra, path.join(packageRoot(), 'bin', 'daemon.js'), kind];
   const loader = pathToFileURL(createRequire(self).resolve('tsx')).href;
-  return [...extra, '--import', loader, path.join(packageRoot(), 'src', kind, 'main.ts')];
+  const main = kind === 'reader' ? 'cluster/point-in-time/reader-main.ts' : `${kind}/main.ts`;
+  return [...extra, '--import', loader, path.join(packageRoot(), 'src', main)];
 }
 
 type Spawned = Pick<DaemonSpec, 'kind' | 'name' | 'runDir' | 'logFile' | 'variables'>;
@@ -126,7 +128,7 @@ function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProce
       detached: true,
       cwd: '/',
       env: {
-        ...(spec.kind === 'storage' ? STORAGE_ENVIRONMENT : {}),
+        ...(spec.kind === 'compute' ? {} : STORAGE_ENVIRONMENT),
         ...serverEnvironment(),
         ...spec.variables,
         [PID_FILE_VARIABLE]: pidFile(spec.runDir, spec.name),

@@ -13,6 +13,7 @@ import { recordAutostart } from './autostart.js';
 import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon } from './daemon-process.js';
+import { forgetReader, readersIn } from '../directory/backup-readers.js';
 import { branchLayouts, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
@@ -93,6 +94,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
         : []),
     ]);
     if (options.wait) await Promise.all(past.map((compute) => forgetPointInTime(layout, compute)));
+    await Promise.all(readersIn(layout.run).map((name) => endReader(layout, name)));
     if (found && !options.wait) return;
     const nodes = manifest.storageNodes.filter((node) => isStorageActive(layout, node.id));
     if (nodes.length > 0)
@@ -119,6 +121,13 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     if (!found && nodes.length === 0)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`);
   });
+}
+
+/** A backup reader has nothing to lose, but removes its own files if it is given the time. */
+async function endReader({ run }: ClusterLayout, name: string): Promise<void> {
+  if (!(await endDaemon(run, name, 'SIGTERM', IMMEDIATE_MS)))
+    await endDaemon(run, name, 'SIGKILL', IMMEDIATE_MS);
+  await forgetReader(run, name);
 }
 
 /** Warns if a running compute of this directory, or the `only` one, has unlogged data, which its stop destroys. */

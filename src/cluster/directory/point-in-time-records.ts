@@ -9,6 +9,7 @@ import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
+import { clearUpReaders } from './backup-readers.js';
 import type { ClusterLayout } from './layout.js';
 import { realPath } from './place.js';
 import { computeDaemonName, computePid, configFile, forgetDaemon } from './running.js';
@@ -37,9 +38,10 @@ export function pointInTimeComputes(layout: ClusterLayout): PointInTimeCompute[]
   return names.flatMap((name) => {
     const file = configFile(layout.run, computeDaemonName(name));
     const config = jsonOrNull<ComputeConfig>(readIfThere(file));
+    if (!config?.past) return [];
+    const { port, dir, socketDir, past, secretFile } = config;
     // A copy of a cluster's directory must not touch the original's computes.
-    if (!config?.past || realPath(config.secretFile) !== realPath(layout.secret)) return [];
-    const { port, dir, socketDir, past } = config;
+    if (realPath(past.backups?.clusterSecretFile ?? secretFile) !== realPath(layout.secret)) return [];
     const pid = computePid(layout, name);
     const ended = pid === null ? jsonOrNull<EndReason>(readIfThere(endReasonFile(file))) : null;
     return [{ name, role: 'past', port, dir, socketDir, pid, session: past.session, ended }];
@@ -58,8 +60,9 @@ export async function forgetPointInTime(
   forgetDaemon(layout.run, computeDaemonName(name));
 }
 
-/** Cleans up after computes whose daemon was killed, and forgets those that ended long ago. */
+/** Cleans up after computes and backup readers that were killed, and forgets computes that ended long ago. */
 export async function clearUpPointInTime(layout: ClusterLayout): Promise<void> {
+  await clearUpReaders(layout.run);
   for (const compute of pointInTimeComputes(layout)) {
     if (compute.pid !== null) continue;
     const keptMs = compute.ended ? NOTED_MS : STARTING_MS;

@@ -83,8 +83,9 @@ export class Databases {
   }
 
   /**
-   * Copies a table as of a time or an LSN into a new table of the same database, in one transaction. Throws
-   * CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, MOMENT_*, SQL_FAILED.
+   * Copies a table as of a time or an LSN into a new table of the same database, in one transaction. A moment
+   * before the history window is restored from the backups, which can be cancelled, and has no time limit. Throws
+   * CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, MOMENT_*, BACKUP_*, SQL_FAILED.
    */
   async restoreTable(
     database: string,
@@ -94,8 +95,18 @@ export class Databases {
   ): Promise<RestoredTable> {
     const { root, timeoutMs, progress, warn } = begin(this.scope, options);
     const { restoreTable } = await import('../point-in-time/restore-table.js');
-    const { as } = options;
-    return restoreTable({ root, database, table, asOf, as, timeoutMs, progress, warn: prefixed(warn) });
+    const { as, signal } = options;
+    return restoreTable({
+      root,
+      database,
+      table,
+      asOf,
+      as,
+      signal,
+      timeoutMs,
+      progress,
+      warn: prefixed(warn),
+    });
   }
 }
 

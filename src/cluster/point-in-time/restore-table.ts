@@ -27,6 +27,8 @@ export interface RestoreTableOptions {
   timeoutMs: number;
   progress?: (line: string) => void;
   warn: (line: string) => void;
+  /** Cancels a restore from backups. */
+  signal?: AbortSignal | undefined;
 }
 
 export interface RestoredTable {
@@ -67,6 +69,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
       expiresMs: DEFAULT_EXPIRES_MS,
       warn,
       done: done.signal,
+      signal: options.signal,
     });
     const from = await open(server);
     const old = await readTable(from, options.table);

@@ -30,6 +30,7 @@ import { computeDaemonName, storagePid } from '../directory/running.js';
 import { assertPortFree, freePort } from '../ports.js';
 import { shellWord } from '../shell-word.js';
 import { memberTls } from '../tls/access.js';
+import type { Reader } from './from-backups.js';
 
 /**
  * The range of port numbers for sessions' computes, which listen only on a unix socket. No other server uses
@@ -55,6 +56,8 @@ export interface PointInTimeOptions {
   onSpawned?: () => void;
   /** Stops a session's compute before this process ends. */
   done?: AbortSignal;
+  /** Cancels a session's restore from backups. */
+  signal?: AbortSignal | undefined;
 }
 
 export interface StartedPointInTime {
@@ -106,8 +109,8 @@ export async function startNamedPointInTime(
 
 /**
  * Starts a read-only compute for a session. It stops when `done` fires, or when this process exits for any
- * reason. Throws USAGE_MOMENT, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, and its
- * daemon's error.
+ * reason. A moment that the storage nodes no longer have is read from the backups. Throws USAGE_MOMENT,
+ * MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, BACKUP_*, INTERRUPTED, and its daemon's error.
  */
 export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
   const moment = parseMoment(options.asOf, new Date());
@@ -117,13 +120,40 @@ export function startSessionPointInTime(options: PointInTimeOptions): Promise<St
       await whileStartingHere(clusterLayout(root), { timeoutMs: options.timeoutMs }, () => Promise.resolve());
     return startSession(root, moment, options);
   };
-  return inHistory(options.root, moment, startIn, options.warn);
+  return inHistory(options.root, moment, startIn, options.warn).catch((err: unknown) => {
+    if (!isDbError(err, 'MOMENT_TOO_OLD')) throw err;
+    return startFromBackups(moment, err, options);
+  });
+}
+
+/** The compute is an ordinary session's, with the same socket directory and settings, but reads another volume. */
+async function startFromBackups(
+  moment: Moment,
+  tooOld: DbError,
+  options: PointInTimeOptions,
+): Promise<StartedPointInTime> {
+  // The caller need not wait for a process any longer, and can show what is being done.
+  options.onSpawned?.();
+  const { startReader } = await import('./from-backups.js');
+  const ended = new AbortController();
+  options.done?.addEventListener('abort', () => ended.abort(), { once: true });
+  try {
+    const reader = await startReader(moment, tooOld, { ...options, done: ended.signal });
+    if (options.done?.aborted) ended.abort();
+    // Unencrypted backups lack private keys, and a socket needs none.
+    const settings = { ...options.settings, ssl: 'off' };
+    return await startSession(options.root, reader.moment, { ...options, settings }, reader);
+  } catch (err) {
+    ended.abort();
+    throw err;
+  }
 }
 
 function startSession(
   root: string,
   moment: Moment,
   options: PointInTimeOptions,
+  reader?: Reader,
 ): Promise<StartedPointInTime> {
   return Cluster.use(root, async (cluster) => {
     const { volume, computes } = cluster.manifest;
@@ -136,8 +166,8 @@ function startSession(
     ]);
     const started = await start(
       cluster,
-      { name, port, dir, moment },
-      { scratch: false, session: true },
+      { name, port, dir, moment, reader },
+      { scratch: false, session: true, ...(reader && { backups: reader.backups }) },
       options,
     );
     await clearing;
@@ -163,8 +193,8 @@ async function sessionDirectory(directory: string): Promise<{ port: number; dir:
 /** Starts the daemon. If that fails, all of its files are removed. */
 async function start(
   { layout, manifest }: Cluster,
-  compute: { name: string; port: number; dir: string; moment: Moment },
-  kind: Pick<PointInTimeConfig, 'scratch' | 'session'>,
+  compute: { name: string; port: number; dir: string; moment: Moment; reader?: Reader | undefined },
+  kind: Pick<PointInTimeConfig, 'scratch' | 'session' | 'backups'>,
   { timeoutMs, expiresMs, settings, cacheBytes, hooks, onSpawned, done }: PointInTimeOptions,
 ): Promise<StartedPointInTime> {
   const { name, port, dir, moment } = compute;
@@ -184,6 +214,7 @@ async function start(
     const config = {
       ...computeConfig(layout, manifest, volume, info, tls, { timeoutMs, ...(settings && { settings }) }),
       ...(cacheBytes !== undefined && { cacheBytes }),
+      ...compute.reader?.config,
       past,
     };
     const logFile = kind.session ? path.join(dir, 'daemon.log') : daemonLogFile(layout, daemon);
@@ -224,15 +255,19 @@ const ELSEWHERE = new Set(['h', 'p', 'V', '?', 'help']);
 /**
  * `onSpawned` is called as soon as the server's process exists. Throws what startSessionPointInTime throws.
  */
-async function sessionServer(root: string, asOf: string, onSpawned?: () => void): Promise<PointInTimeServer> {
-  const wishes = { root, asOf, timeoutMs: START_MS, expiresMs: DEFAULT_EXPIRES_MS };
-  const notes: string[] = [];
-  const options = { ...wishes, ...(onSpawned && { onSpawned }) };
+async function sessionServer(
+  root: string,
+  asOf: string,
+  warn: (line: string) => void,
+  onSpawned?: () => void,
+): Promise<PointInTimeServer> {
+  const wishes = { root, asOf, timeoutMs: START_MS, expiresMs: DEFAULT_EXPIRES_MS, warn };
   const { host, port, user, past } = await startSessionPointInTime({
-    ...options,
-    warn: (line) => notes.push(line),
+    ...wishes,
+    ...(onSpawned && { onSpawned }),
   });
-  return { host, port, user, about: aboutMoment(past), warnings: [...notes, ...warningsOf(past)] };
+  for (const line of warningsOf(past)) warn(line);
+  return { host, port, user, about: aboutMoment(past) };
 }
 
 /**
@@ -242,13 +277,20 @@ async function sessionServer(root: string, asOf: string, onSpawned?: () => void)
  */
 export async function pointInTimeStarter(root: string, argv: string[]): Promise<StartPointInTime> {
   const wanted = momentIn(argv);
-  if (wanted === null) return (asOf) => sessionServer(root, asOf);
+  if (wanted === null) return (asOf, warn) => sessionServer(root, asOf, warn);
   let server: Promise<PointInTimeServer>;
+  const early: string[] = [];
+  let print = (line: string): void => void early.push(line);
   await new Promise<void>((resolve) => {
-    server = sessionServer(root, wanted, resolve);
+    server = sessionServer(root, wanted, (line) => print(line), resolve);
     server.catch(() => resolve());
   });
-  return (asOf) => (asOf === wanted ? server : sessionServer(root, asOf));
+  return (asOf, warn) => {
+    if (asOf !== wanted) return sessionServer(root, asOf, warn);
+    for (const line of early) warn(line);
+    print = warn;
+    return server;
+  };
 }
 
 /**

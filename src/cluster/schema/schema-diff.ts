@@ -124,6 +124,7 @@ async function serverOf(
     expiresMs: DEFAULT_EXPIRES_MS,
     warn,
     done,
+    signal: cancellation === 'process' ? undefined : cancellation,
   });
   if (server.past.clockWarning !== undefined) warn(server.past.clockWarning);
   return server;

@@ -120,13 +120,19 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
 
 function pointInTimeStatus({ config }: RunContext, run: PointInTimeRun | null): PointInTimeStatus | null {
   if (config.past === null) return null;
-  const { scratch, expiresAt } = config.past;
-  return {
+  const { scratch, expiresAt, backups } = config.past;
+  const { lsn, committedAt, clockWarning } = backups ?? {
     lsn: run ? formatLsn(run.parts.lsn) : null,
     committedAt: run?.parts.committedAt
       ? new Date(Number(run.parts.committedAt / 1000n)).toISOString()
       : null,
-    ...(run?.parts.clockWarning && { clockWarning: run.parts.clockWarning }),
+    clockWarning: run?.parts.clockWarning,
+  };
+  return {
+    lsn,
+    committedAt,
+    ...(clockWarning && { clockWarning }),
+    ...(backups && { backups: backups.url }),
     scratch,
     expiresAt: new Date(expiresAt).toISOString(),
     preparedTransactions: run?.parts.prepared ?? 0,

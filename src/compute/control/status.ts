@@ -96,6 +96,8 @@ export interface PointInTimeStatus {
   committedAt: string | null;
   /** Absent unless a wrong clock affects the time that was asked for. */
   clockWarning?: string;
+  /** The URL of the backups that it reads. Absent if it reads the history of the storage nodes. */
+  backups?: string;
   /** Whether it accepts writes, which are discarded when it ends. */
   scratch: boolean;
   /** ISO 8601. */

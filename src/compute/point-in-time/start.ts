@@ -101,7 +101,8 @@ export async function startPointInTime(
     const readMs = sinceMs();
     const point = makeStartPoint(state, lsn, Math.floor(Date.now() / 1000));
     const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main, state);
-    const readsDir = past.session ? config.socketDir : null;
+    // The last session's reads may be of any table, and each could cost an object of the backups.
+    const readsDir = past.session && !past.backups ? config.socketDir : null;
     const source = new PointInTimeSource(reader, lsn, past.scratch, subscriptions, onGone, readsDir);
     const kept: VolumeContents = {
       frame: contents.frame,

@@ -1,0 +1,151 @@
+/** Finds the backups that have a moment of main or a branch, with the credentials and the key of the storage nodes. */
+import { hasCommitBy } from '../../archive/catalog.js';
+import { isKeyOf, readVolumeFacts, type VolumeFacts } from '../../archive/format/volume.js';
+import { keyOf } from '../../archive/settings.js';
+import { openStore, type StorePlace } from '../../archive/stores/open.js';
+import { volumeGone } from '../../archive/volumes.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { parseLsn } from '../../engine/lsn.js';
+import { overlapWarning, periodAt, type MainPeriod } from '../../engine/main-periods.js';
+import { microsOf, type Moment } from '../../engine/moment.js';
+import { backupsInUse } from '../backup/configure.js';
+import { formerStates } from '../branches/create/former.js';
+import { homeOf, nameOfRoot } from '../branches/registry/branch-directory.js';
+import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
+
+export interface BackupSource {
+  readonly place: StorePlace;
+  /** In hexadecimal; null: the backups are not encrypted. */
+  readonly key: string | null;
+  readonly volume: VolumeFacts;
+  /** The moment in that volume. */
+  readonly moment: Moment;
+  /** Its present name; null if it has been given up. */
+  readonly branch: string | null;
+  readonly clockWarning?: string;
+}
+
+/** A volume that has the wanted state, and where. */
+export interface Holder {
+  readonly volumeId: string;
+  readonly moment: Moment;
+}
+
+type Destination = Awaited<ReturnType<typeof backupsInUse>>;
+
+/**
+ * Returns null if no volume that has the moment has backups in a destination that is in use. Whether they reach back
+ * far enough is not checked. Throws BACKUP_KEY, BACKUP_NONE, INSPECT_NO_NODE, and the errors of ObjectStore.
+ */
+export async function findBackups(root: string, moment: Moment): Promise<BackupSource | null> {
+  const [home, name] = [homeOf(root), nameOfRoot(root)];
+  const { volumes, history, directories } = BranchRegistry.use(home, (registry) => ({
+    volumes: [registry.main, ...registry.volumes],
+    history: registry.history,
+    directories: new Map(
+      registry.all.flatMap((one) => (one.state === 'ready' ? [[one.volumeId, registry.directory(one)]] : [])),
+    ),
+  }));
+  const isByHistory = name === MAIN && moment.kind === 'time';
+  const then = isByHistory ? periodAt(history, moment.micros) : null;
+  const holders = then?.volumeId ? [{ volumeId: then.volumeId, moment }] : holdersOf(volumes, name, moment);
+  // The backups of a volume that has been replaced are closed, and lie beside those of its successor.
+  const roots = [...holders.flatMap(({ volumeId }) => directories.get(volumeId) ?? []), root, home];
+  const destinations = await destinationsOf([...new Set(roots)]);
+  const later = then ? history.slice(history.indexOf(then) + 1) : [];
+  for (const holder of holders)
+    for (const destination of destinations) {
+      const overlapping = await overlappingMain(destination, later, moment);
+      const volumeId = overlapping ?? holder.volumeId;
+      const volume = await factsIn(destination, volumeId);
+      if (!volume) continue;
+      const { place, key } = destination.settings;
+      const found = volumes.find((one) => one.volumeId === volumeId && !one.isGivenUp);
+      const source = { place, key, volume, moment: holder.moment, branch: found?.name ?? null };
+      return overlapping === null ? source : { ...source, clockWarning: overlapWarning(holder.volumeId) };
+    }
+  for (const { settings, volumeId } of destinations) {
+    const store = openStore(settings.place);
+    if (!(await readVolumeFacts(store, volumeId))) throw volumeGone(store, volumeId);
+  }
+  return null;
+}
+
+/**
+ * Lists the volumes that have a moment of the branch `name`, the nearest first. Before its branch point, a volume's
+ * history is that of its parent.
+ */
+export function holdersOf(volumes: readonly Branch[], name: string, moment: Moment): Holder[] {
+  const named = (wanted: string): Branch | undefined => volumes.find((one) => one.name === wanted);
+  const branch = named(name);
+  if (!branch) return [];
+  const parentOf = ({ parentId }: Branch): Branch | undefined =>
+    volumes.find(({ volumeId }) => volumeId === parentId);
+  const holders: Holder[] = [];
+  let volume: Branch | undefined = branch;
+  if (moment.kind === 'time') {
+    volume = named(formerStates(volumes, name, moment)[0] ?? name)!;
+    // The branch had another volume then, which a reset has discarded.
+    const existed = microsOfText(branch.existsSince ?? branch.createdAt) <= moment.micros;
+    if (name !== MAIN && existed && moment.micros < microsOfText(volume.createdAt)) return [];
+  }
+  for (let at = moment; volume; volume = parentOf(volume)) {
+    const point: Moment = { kind: 'lsn', lsn: parseLsn(volume.lsn) };
+    if (at.kind === 'time') {
+      if (volume.parentId === '' || at.micros >= microsOfText(volume.createdAt))
+        return [{ volumeId: volume.volumeId, moment: at }];
+      if (volume.committedAt === null) return [];
+      // The branch has none of its parent's later commits. That time is cut to milliseconds.
+      if (at.micros < microsOfText(volume.committedAt) + 1000n) continue;
+      at = point;
+    }
+    if (at.lsn >= point.lsn) holders.push({ volumeId: volume.volumeId, moment: at });
+    if (at.lsn > point.lsn) break;
+  }
+  return holders;
+}
+
+const microsOfText = (iso: string): bigint => microsOf(new Date(iso));
+
+async function destinationsOf(roots: readonly string[]): Promise<Destination[]> {
+  const found = await Promise.all(
+    roots.map((root) =>
+      backupsInUse(root).catch((err: unknown) => {
+        if (isDbError(err, 'BACKUP_OFF')) return [];
+        throw err;
+      }),
+    ),
+  );
+  return found.flat();
+}
+
+/** Throws BACKUP_KEY. */
+async function factsIn({ settings }: Destination, volumeId: string): Promise<VolumeFacts | null> {
+  const volume = await readVolumeFacts(openStore(settings.place), volumeId);
+  if (volume) assertKey(settings, volume);
+  return volume;
+}
+
+function assertKey(settings: Destination['settings'], volume: VolumeFacts): void {
+  if (isKeyOf(volume, keyOf(settings))) return;
+  const url = `${openStore(settings.place).url}/${volume.volumeId}`;
+  throw new DbError('BACKUP_KEY', `the cluster does not have the key of the backups in ${url}`, {
+    hint: `Set AURORA_BACKUP_PASSPHRASE, and restore them with: aurora restore ${url} -D DIRECTORY`,
+  });
+}
+
+/** The latest of these mains that has a commit by that time, which happens only after a wrong clock. */
+async function overlappingMain(
+  { settings }: Destination,
+  later: readonly MainPeriod[],
+  moment: Moment,
+): Promise<string | null> {
+  if (moment.kind !== 'time') return null;
+  const keyFor = async (volume: VolumeFacts): Promise<Buffer | null> => {
+    assertKey(settings, volume);
+    return keyOf(settings);
+  };
+  for (const period of later.toReversed())
+    if (await hasCommitBy(openStore(settings.place), period, moment.micros, keyFor)) return period.volumeId;
+  return null;
+}

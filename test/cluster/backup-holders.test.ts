@@ -1,0 +1,48 @@
+/** The volumes whose backups have an earlier moment of a branch. */
+import assert from 'node:assert/strict';
+import type { Branch } from '../../src/cluster/branches/registry/registry.js';
+import { holdersOf } from '../../src/cluster/point-in-time/backup-source.js';
+import { formatLsn } from '../../src/engine/lsn.js';
+import { parseMoment } from '../../src/engine/moment.js';
+
+const at = (time: string): string => `2026-02-01T${time}:00.000Z`;
+
+function volume(name: string, parentId: string, lsn: string, committed: string, created: string): Branch {
+  const times = { committedAt: at(committed), createdAt: at(created), expiresAt: null };
+  return { name, volumeId: name, parentId, lsn, ...times, isProtected: false, state: 'ready' };
+}
+
+const VOLUMES = [
+  volume('main', '', '0/0', '08:00', '08:00'),
+  volume('dev', 'main', '0/200', '10:00', '11:00'),
+  volume('child', 'dev', '0/300', '12:00', '13:00'),
+  { ...volume('reset', 'main', '0/400', '14:00', '15:00'), existsSince: at('12:00') },
+];
+
+const holders = (name: string, moment: string): string[] =>
+  holdersOf(VOLUMES, name, parseMoment(moment, new Date())).map(({ volumeId, moment: there }) =>
+    there.kind === 'lsn' ? `${volumeId}@${formatLsn(there.lsn)}` : volumeId,
+  );
+
+describe('the holders of a moment', () => {
+  it('are the volume that wrote an LSN, and both sides of a branch point', () => {
+    assert.deepEqual(holders('child', '0/301'), ['child@0/301']);
+    assert.deepEqual(holders('child', '0/300'), ['child@0/300', 'dev@0/300']);
+    assert.deepEqual(holders('child', '0/100'), ['main@0/100']);
+  });
+
+  it('are the ancestors for a time before the branch point', () => {
+    assert.deepEqual(holders('child', at('13:30')), ['child']);
+    assert.deepEqual(holders('child', at('11:30')), ['dev']);
+    assert.deepEqual(holders('child', at('09:00')), ['main']);
+  });
+
+  it("never have a parent's commits after the branch point", () => {
+    assert.deepEqual(holders('dev', at('10:30')), ['dev@0/200', 'main@0/200']);
+  });
+
+  it('are none for a state that a reset has discarded', () => {
+    assert.deepEqual(holders('reset', at('13:00')), []);
+    assert.deepEqual(holders('reset', at('11:00')), ['main']);
+  });
+});
