@@ -174,6 +174,7 @@ describe('an instant restore', function () {
       for (const { dir } of copy.storageNodes)
         assert.equal(existsSync(path.join(dir, PAGE_SOURCE_FILE)), false);
       await copy.killStorage('2');
+      await copy.stopPrimary();
       await copy.eraseCompute();
       await copy.start();
       await assertSame(copy);

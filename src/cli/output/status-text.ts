@@ -1,6 +1,6 @@
 /** The text of `aurora status`. Its tables leave out their least important columns to fit; --json has all. */
 import chalk from 'chalk';
-import { restoringLines } from '../../cluster/status/restoring.js';
+import { restoringLines } from '../../inspect/live/restoring-text.js';
 import type { ClusterReport } from '../../cluster/status/status.js';
 import { groupsText, placementLine } from '../../inspect/placement/summary-text.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';

@@ -91,3 +91,9 @@ export function answeredWith(err: unknown, code: string): boolean {
 export function isLasting(err: unknown): err is DbError {
   return isDbError(err, 'NODE_NONE_READABLE') && err.details?.['isLasting'] === true;
 }
+
+/** The error of a node that could not get a page from the backups of an instant restore, if that is the cause. */
+export function fetchFailure(err: unknown): DbError | null {
+  if (!isDbError(err)) return null;
+  return err.code === 'PAGE_FETCH_FAILED' || err.code === 'PAGE_NOT_FETCHED' ? err : fetchFailure(err.cause);
+}

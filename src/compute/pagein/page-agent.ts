@@ -21,7 +21,7 @@ import { lsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { LatencyHistogram } from '../nodes/latency-histogram.js';
 import type { ReadTiming, ReadTracer } from '../nodes/read-timing.js';
-import { isLasting } from '../nodes/read-errors.js';
+import { fetchFailure, isLasting } from '../nodes/read-errors.js';
 import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from './agent-connection.js';
 import type { DatabaseDirectories } from './database-directories.js';
 import { parseDataPath } from './page-path.js';
@@ -139,8 +139,10 @@ export const READ_BUCKETS_SECONDS = [
 const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
 /** A reply flag: the pages are only for the reader, and must not be cached. */
 const PASS = 1;
+/** The flag of an error whose message PostgreSQL is to show to the session. */
+const SHOW = 2;
 const RUN_MAX = 128;
-const MESSAGE_BYTES_MAX = 400;
+const MESSAGE_BYTES_MAX = 500;
 /** Errors that say that the request was wrong, so that a retry would not help. */
 const REFUSALS: ReadonlySet<string> = new Set(['COMPUTE_AGENT_REQUEST', 'COMPUTE_BAD_PATH']);
 /** How long a permanently failed read is reported unless it recurs. Its table may have been dropped. */
@@ -285,7 +287,9 @@ export class PageAgent {
       if (isDbError(err) && REFUSALS.has(err.code)) this.options.onRefused?.(err);
       else this.options.onError?.(err);
       status = statusOf(err);
-      parts = [Buffer.from(errorMessage(err)).subarray(0, MESSAGE_BYTES_MAX)];
+      const shown = fetchFailure(err);
+      flags = shown ? SHOW : 0;
+      parts = [Buffer.from(errorMessage(shown ?? err)).subarray(0, MESSAGE_BYTES_MAX)];
     }
     if (timing) timing.endMs = performance.now();
     connection.reply(status, flags, parts);

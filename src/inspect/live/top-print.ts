@@ -2,7 +2,7 @@
  * `aurora top` as lines of text. Everything important fits in 80 x 24; a larger terminal gets more columns
  * and charts.
  */
-import { restoringLines } from '../../cluster/status/restoring.js';
+import { restoringLines } from './restoring-text.js';
 import { stateText } from '../../net/node-problems.js';
 import { piece, tableLines, type Column, type Tone, type ToneLine } from '../../terminal/table.js';
 import { groupsText, placementLine } from '../placement/summary-text.js';

@@ -13,7 +13,7 @@ import type { Striping } from '../../../engine/placement/striping.js';
 import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
 import { addTlsMetrics } from '../../../net/metrics.js';
 import { nodeProblems, PROBLEM_KINDS } from '../../../net/node-problems.js';
-import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
+import type { BackupStatus, NodeStatus, RestoringStatus } from '../../../net/node-status.js';
 import type { TlsCredentials } from '../../../net/tls.js';
 import type { BackupService } from '../../volume/archive/backup-service.js';
 import type { GcService } from '../../volume/history/gc-service.js';
@@ -202,6 +202,12 @@ export const BACKUP_METRICS: Table<MeasuredBackups> = { prefix: 'aurora_backup_'
   counter('failures_total', 'Failed attempts on this node to archive WAL or to take a base backup', ({ backup }) => backup.failures),
 ] };
 
+// prettier-ignore
+const RESTORE_METRICS: Table<() => RestoringStatus | undefined> = { prefix: 'aurora_restore_', metrics: [
+  gauge('pages_left', 'Pages of an instant restore that this node has yet to fetch or pass over', (of) => (of()?.pagesTotal ?? 0) - (of()?.pagesDone ?? 0)),
+  gauge('waits', 'Whether the fill of an instant restore cannot continue', (of) => Number(Boolean(of()?.problem))),
+] };
+
 interface MeasuredPlacement {
   placement(): Placement | null;
   status(): Pick<NodeStatus, 'id' | 'moves'> & HolderStatus;
@@ -233,6 +239,7 @@ export function metricsRegistry(measured: Measured): Registry {
   addMetrics(registry, GC_METRICS, volume.history.gc);
   addMetrics(registry, DISK_METRICS, volume.history.gc);
   addMetrics(registry, BACKUP_METRICS, { backup: volume.backup, commitLsn: () => commitLsnOf(volume) });
+  addMetrics(registry, RESTORE_METRICS, () => volume.status().restoring);
   addMetrics(registry, PLACEMENT_METRICS, {
     placement: () => node.placement.current,
     status: () => volume.status(),

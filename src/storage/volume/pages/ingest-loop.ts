@@ -95,7 +95,7 @@ export class IngestLoop {
   busyMs = 0;
   error: NodeStatus['ingestError'] = null;
   /** Why the copy of a database cannot get its pages from the backups of an instant restore. */
-  stall: DbError | null = null;
+  private stall: DbError | null = null;
   private decoder: WalStreamDecoder | null = null;
   /** WAL that is read from the disk while what precedes it is ingested. */
   private ahead: { readonly begin: Lsn; readonly pieces: Promise<Buffer[]> } | null = null;

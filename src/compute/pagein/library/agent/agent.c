@@ -33,7 +33,7 @@ enum {
 };
 /* Added to the op of a request for a traced read. Its id follows the name. */
 enum { OP_TRACED = 0x80 };
-enum { FLAG_PASS = 1 };
+enum { FLAG_PASS = 1, FLAG_SHOW = 2 };
 enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4, STATUS_NAMED = 5 };
 
 #define REQUEST_MAGIC 0x4950414fu /* "OAPI" */
@@ -46,6 +46,7 @@ enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4, S
 #define GROUP_PAUSE_MS 1000
 /* A session reports an I/O worker's failure within this time. */
 #define REPORT_MS 5000
+#define REASON_BYTES 512
 
 /* Both structs are the wire format: little-endian, 16 bytes, no padding. */
 struct request {
@@ -67,8 +68,16 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the protocol is littl
 
 static char socket_path[sizeof(((struct sockaddr_un *) 0)->sun_path)];
 static int timeout_ms = 60000;
-/* When a process of this server last timed out. Shared by all of them. */
-static int64_t *gave_up_ms;
+/*
+ * When a process of this server last gave up, and why. It is shared by all of them, because an I/O worker
+ * passes only an errno to its session.
+ */
+static struct failure {
+    int64_t at_ms;
+    char reason[REASON_BYTES];
+} *last_failure;
+/* The reason in the last reply to the current call that had one for the session; empty without any. */
+static char reason[REASON_BYTES];
 
 static int connection = -1;
 static pid_t connection_pid; /* the process that made it: a forked child must not share a stream */
@@ -83,16 +92,28 @@ void agent_configure(const char *path, int operation_ms)
     snprintf(socket_path, sizeof socket_path, "%s", path);
     if (strlen(path) >= sizeof socket_path) socket_path[0] = '\0'; /* fail rather than reach a wrong socket */
     if (operation_ms > 0) timeout_ms = operation_ms;
-    void *shared = mmap(NULL, sizeof *gave_up_ms, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (shared != MAP_FAILED) gave_up_ms = shared; /* otherwise only the server log has the reason */
+    void *shared =
+        mmap(NULL, sizeof *last_failure, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared != MAP_FAILED) last_failure = shared; /* otherwise only the server log has the reason */
 }
 
 const char *agent_socket_path(void) { return socket_path; }
 
-bool agent_timed_out(void)
+char *agent_failure(void)
 {
-    int64_t at = gave_up_ms ? __atomic_load_n(gave_up_ms, __ATOMIC_RELAXED) : 0;
-    return at != 0 && agent_now_ms() - at < REPORT_MS;
+    static char copy[REASON_BYTES];
+    int64_t at = last_failure ? __atomic_load_n(&last_failure->at_ms, __ATOMIC_ACQUIRE) : 0;
+    if (at == 0 || agent_now_ms() - at >= REPORT_MS) return NULL;
+    memcpy(copy, last_failure->reason, sizeof copy - 1);
+    return copy[0] ? copy : "the storage nodes did not answer in time (see \"aurora status\", and try again)";
+}
+
+static int give_up(void)
+{
+    if (!last_failure) return -1;
+    memcpy(last_failure->reason, reason, sizeof reason);
+    __atomic_store_n(&last_failure->at_ms, agent_now_ms(), __ATOMIC_RELEASE);
+    return -1;
 }
 
 int64_t agent_now_ms(void)
@@ -272,6 +293,7 @@ static int attempt(struct request *req, const char *name, const char *content, i
         return -1;
     }
     snprintf(why, why_size, "%.*s", (int) rep.size, pages);
+    if (rep.flags & FLAG_SHOW) snprintf(reason, sizeof reason, "%.*s", (int) rep.size, pages);
     errno = rep.status == STATUS_READ_ONLY ? EROFS : rep.status == STATUS_GONE ? HISTORY_GONE : EIO;
     return rep.status == STATUS_RETRY ? 1 : -1;
 }
@@ -284,15 +306,13 @@ static int call_until(struct request *req, const char *name, const char *content
         snprintf(why, why_size, "out of memory");
         return -1;
     }
+    reason[0] = '\0';
     for (int pause_ms = BACKOFF_MS_MIN;;
          pause_ms = pause_ms * 2 < BACKOFF_MS_MAX ? pause_ms * 2 : BACKOFF_MS_MAX) {
         int outcome = attempt(req, name, content, deadline_ms, why, why_size);
-        if (outcome <= 0) return outcome;
+        if (outcome <= 0) return outcome < 0 && reason[0] ? give_up() : outcome;
         int64_t left = deadline_ms - agent_now_ms();
-        if (left <= 0) {
-            if (gave_up_ms) __atomic_store_n(gave_up_ms, agent_now_ms(), __ATOMIC_RELAXED);
-            return -1;
-        }
+        if (left <= 0) return give_up();
         /*
          * No agent will come back for this server. An error, unlike an exit, releases the locks that other
          * sessions wait for.

@@ -19,8 +19,9 @@ void agent_configure(const char *socket_path, int timeout_ms);
 
 const char *agent_socket_path(void);
 
-/* Whether an operation of this server has just timed out. */
-bool agent_timed_out(void);
+/* If an operation of this server has just timed out, or failed for a reason that sessions are to see: that
+ * text. */
+char *agent_failure(void);
 
 /* Monotonic clock, milliseconds. */
 int64_t agent_now_ms(void);
