@@ -165,7 +165,7 @@ export const BENCHMARKS = {
   headline: HEADLINE,
   large: { program: 'lab/benchmarks/headline/large.ts' },
   ...Object.fromEntries(
-    `bandwidth beside branch branch-cost cache cold-read cold-start far follow idle migrations pages pool redo releases replicas scale serverless size sleep startup steady throughput tracing upgrade`
+    `bandwidth beside branch branch-cost cache cold-read cold-start far follow idle migrations pages pool redo releases replicas restore scale serverless size sleep startup steady throughput tracing upgrade`
       .split(' ')
       .map((name) => [
         name,

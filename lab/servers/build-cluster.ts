@@ -40,6 +40,10 @@ export interface BuildOptions {
   readonly storage?: DaemonSettings;
   /** Runs after initdb, with the cluster's directory. */
   beforeStart?(root: string): Promise<void>;
+  /** Runs as soon as the first start has returned, with the primary's port. */
+  afterStart?(root: string, port: number): Promise<void>;
+  /** The cluster is made by `aurora restore` with these arguments, instead of initdb. */
+  readonly restore?: readonly string[];
 }
 
 export class BuildCluster {
@@ -73,11 +77,11 @@ export class BuildCluster {
     const cluster = new BuildCluster(build, root, options, signal, say);
     const { postgresMajor } = options;
     try {
-      await cluster.aurora(
+      const port = await freePort();
+      const common = [`--port=${port}`, `--pg-bindir=${(await findPostgres({ postgresMajor })).bindir}`];
+      const initdb = [
         'initdb',
-        `--port=${await freePort()}`,
         ...(postgresMajor ? [`--pg-version=${postgresMajor}`] : []),
-        `--pg-bindir=${(await findPostgres({ postgresMajor })).bindir}`,
         `--username=${cluster.user}`,
         '--auth-local=trust',
         // Only through the socket, which is in a private directory.
@@ -86,9 +90,14 @@ export class BuildCluster {
         '--locale=C',
         ...Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`),
         ...(options.initdb ?? []),
+      ];
+      await cluster.aurora(
+        ...(options.restore ? ['restore', ...options.restore, '-D', root] : initdb),
+        ...common,
       );
       await options.beforeStart?.(root);
       await cluster.startAll();
+      await options.afterStart?.(root, port);
       await cluster.findProcesses();
       return cluster;
     } catch (err) {
@@ -321,7 +330,7 @@ export class BuildCluster {
     return storage.every(({ applied }) => applied === volume.commitLsn);
   }
 
-  private async status(...flags: string[]): Promise<ClusterReport> {
+  async status(...flags: string[]): Promise<ClusterReport> {
     return JSON.parse(await this.aurora('status', '--json', ...flags)) as ClusterReport;
   }
 
