@@ -157,7 +157,7 @@ describe('fetching ahead', function () {
   });
 
   describe('of pages', () => {
-    const rel = { spcOid: 1663, dbOid: 5, relNumber: 100, fork: 0, nblocks: 12 * 512 };
+    const rel = { spcOid: 1663, dbOid: 5, relNumber: 100, fork: 0, nblocks: 46 * 128 };
     const steps = Array.from({ length: rel.nblocks / 128 }, (_, i): RebuildStep => ({
       kind: 'pages',
       rel,
@@ -166,35 +166,51 @@ describe('fetching ahead', function () {
     }));
     const imageOf = (blkno: number): Buffer => Buffer.alloc(8192, `${blkno} `);
     let base: BaseManifest;
+    const source: BaseSource = {
+      lsn: lsn(200),
+      control: { lastRecordLsn: lsn(100) } as BaseSource['control'],
+      committedAt: 0,
+      fileSecret: null,
+      archived: async () => undefined,
+      rows: async () => [],
+      parts: async () => [{ kind: 'pages', rel, first: 0, count: rel.nblocks }],
+      images: async ({ first, count }) =>
+        Array.from({ length: count }, (_, i) => ({
+          blkno: first + i,
+          version: lsn(1),
+          image: imageOf(first + i),
+        })),
+    };
     beforeEach(async () => {
-      const source: BaseSource = {
-        lsn: lsn(200),
-        control: { lastRecordLsn: lsn(100) } as BaseSource['control'],
-        committedAt: 0,
-        fileSecret: null,
-        archived: async () => undefined,
-        rows: async () => [],
-        parts: async () => [{ kind: 'pages', rel, first: 0, count: rel.nblocks }],
-        images: async ({ first, count }) =>
-          Array.from({ length: count }, (_, i) => ({
-            blkno: first + i,
-            version: lsn(1),
-            image: imageOf(first + i),
-          })),
-      };
       base = await new BaseWriter(store, source, null).write();
     });
 
-    it('reads each pack once, eight at a time', async () => {
+    it('reads each pack once, those of 4,096 pages at a time', async () => {
       const reader = await BaseReader.open(store, base);
       place.gets = [];
       let next = 0;
       for await (const { images } of reader.allPages(steps)) {
-        if (next === 0) assert.equal(place.gets.length, 1 + 8);
+        // The index and eight packs. The last pages ahead are in a ninth, which follows the eighth.
+        if (next === 0) assert.ok([9, 10].includes(place.gets.length), String(place.gets));
         for (const { image } of images) assert.ok(image.equals(imageOf(next++)));
       }
       assert.equal(next, rel.nblocks);
       assert.equal(place.gets.length, 1 + 12);
+    });
+
+    it('is matched by a writer that keeps several uploads under way', async () => {
+      const { put } = place;
+      const held: (() => void)[] = [];
+      place.put = async (name, bytes) => {
+        // A writer that waits for one of these before it begins the eighth never ends.
+        if (name.includes('/packs/') && held.length < 8)
+          await new Promise<void>((resolve) => {
+            if (held.push(resolve) === 8) for (const release of held) release();
+          });
+        return put.call(place, name, bytes);
+      };
+      const next = await new BaseWriter(new VolumeStore(place, 'other', null), source, null).write();
+      assert.deepEqual([next.pages, held.length], [rel.nblocks, 8]);
     });
 
     it('names a missing object, and reads it when it is back', async () => {

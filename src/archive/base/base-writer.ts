@@ -43,6 +43,8 @@ export interface BaseSource {
    * Resolves when the WAL up to `lsn` is in the archive: without it the base backup could not be restored.
    */
   archived(): Promise<void>;
+  /** Whether clients need the machine just now. Default: never. */
+  isBusy?(): boolean;
 }
 
 /** Number of pages compared or read at a time. */
@@ -72,7 +74,7 @@ export class BaseWriter {
     // At the same LSN the ids decide which is the newer one, and the clock may have been set back.
     const earliestMs = previous?.lsn === source.lsn ? baseTimeMs(previous.id) + 1000 : 0;
     this.id = baseId(new Date(Math.max(this.startedAt.getTime(), earliestMs)), source.lsn);
-    this.packs = new PackWriter(store, this.id);
+    this.packs = new PackWriter(store, this.id, () => source.isBusy?.() ?? false);
     this.index = new IndexWriter(store, `${BASES}${this.id}`);
   }
 
@@ -81,6 +83,15 @@ export class BaseWriter {
    * backup, so retention removes them.
    */
   async write(): Promise<BaseManifest> {
+    try {
+      return await this.writeAll();
+    } catch (err) {
+      await this.packs.abandon();
+      throw err;
+    }
+  }
+
+  private async writeAll(): Promise<BaseManifest> {
     const { source, store, id } = this;
     const rows = await store.write(`${BASES}${id}/rows`, await encodeBaseRows(await source.rows()));
     const former = await Former.open(store, this.previous);

@@ -17,9 +17,10 @@ import type { BaseImage } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { decodeLongList, encodeLongList } from '../../net/long-list.js';
 import { bytes, list, lsn as lsnField, str, struct, u32 } from '../../net/wire.js';
+import { compress } from '../format/compression.js';
 import { baseLsn, BASES, PACKS } from '../format/names.js';
 import type { VolumeStore, Written } from '../format/volume.js';
-import { awaitedLater } from '../stores/ahead.js';
+import { awaitedLater, REQUESTS_AT_ONCE } from '../stores/ahead.js';
 
 export const CHUNK_PAGES = 65_536;
 const ENTRY = 20;
@@ -193,8 +194,11 @@ export class PageEntries {
 const image = struct('PackedPage', { blkno: u32, version: lsnField, image: bytes });
 /** A pack: a few hundred pages in one object, in the volume's order. */
 const pack = struct('Pack', { images: list(image) });
-/** Uncompressed size of a pack: small enough to encode without blocking the event loop. */
-const PACK_BYTES = 4 * 1024 * 1024;
+/**
+ * Uncompressed size of a pack: small enough to encode without blocking the event loop. Its buffers stay below 4 MiB, from
+ * which on a storage node maps new memory for each.
+ */
+const PACK_BYTES = 4_100_000;
 /** Overhead of one image in a pack. A page of zeros takes only this much. */
 const IMAGE_HEAD = 16;
 /**
@@ -202,6 +206,9 @@ const IMAGE_HEAD = 16;
  * contributes pages.
  */
 const KEPT_BYTES = 256 * 1024 * 1024;
+
+/** Node.js has four threads for such work, and the WAL is synced in them too. */
+const COMPRESSED_AT_ONCE = 2;
 
 export interface PackInfo extends Written {
   readonly pages: number;
@@ -216,11 +223,15 @@ export class PackWriter {
   private filling = 0;
   private images: BaseImage[] = [];
   private imageBytes = 0;
-  private writing: Promise<void> = Promise.resolve();
+  /** The packs that are being compressed, and all that are not known to be stored; the oldest first. */
+  private readonly compressing: Promise<unknown>[] = [];
+  private readonly writing: Promise<void>[] = [];
 
+  /** While `isBusy` says so, one pack is compressed at a time. */
   constructor(
     private readonly store: VolumeStore,
     id: string,
+    private readonly isBusy: () => boolean,
   ) {
     this.directory = `${PACKS}${id}`;
   }
@@ -243,21 +254,30 @@ export class PackWriter {
   /** Writes the last pack, and waits until all are stored. */
   async finish(): Promise<PackInfo[]> {
     await this.flush();
-    await this.writing;
+    await Promise.all(this.writing);
     return this.packs.map((written) => written!);
   }
 
-  /** Closes the pack. It is written while the next one fills; an error shows at the next flush. */
+  /** Waits until nothing is being written. For a base backup that has failed already, so it reports no error. */
+  async abandon(): Promise<void> {
+    await Promise.allSettled(this.writing);
+  }
+
+  /** Closes the pack. It is written while the next ones fill; an error shows at a later flush. */
   private async flush(): Promise<void> {
-    await this.writing;
-    const { images, filling: at } = this;
+    const { images, filling: at, compressing, writing } = this;
     if (images.length === 0) return;
+    while (writing.length >= REQUESTS_AT_ONCE) await writing.shift();
+    while (compressing.length >= (this.isBusy() ? 1 : COMPRESSED_AT_ONCE)) await compressing.shift();
     this.images = [];
     this.imageBytes = 0;
-    this.writing = this.store.write(`${this.directory}/${at}`, pack.encode({ images })).then((written) => {
-      this.packs[at] = { ...written, pages: images.length };
+    const pages = images.length;
+    const compressed = compress(pack.encode({ images }));
+    compressing.push(compressed);
+    const stored = compressed.then(async (packed) => {
+      this.packs[at] = { ...(await this.store.writeCompressed(`${this.directory}/${at}`, packed)), pages };
     });
-    this.writing.catch(() => undefined);
+    writing.push(awaitedLater(stored));
   }
 }
 

@@ -95,10 +95,19 @@ export class VolumeStore {
 
   /** `ifAbsent`: for objects whose bytes are the same from every node. */
   async write(name: string, bytes: Buffer, options: { ifAbsent?: boolean } = {}): Promise<Written> {
-    const packed = await compress(bytes);
+    return this.writeCompressed(name, await compress(bytes), options);
+  }
+
+  /** Like write(), for a result of compress(). */
+  async writeCompressed(
+    name: string,
+    packed: Buffer,
+    options: { ifAbsent?: boolean } = {},
+  ): Promise<Written> {
     const body = await this.seal(name, packed);
-    await this.objects.put(name + this.ending, body, options);
-    return { name, bytes: body.length, sha256: await sha256(body) };
+    const checksum = await sha256(body);
+    await this.objects.put(name + this.ending, body, { ...options, checksum });
+    return { name, bytes: body.length, sha256: checksum };
   }
 
   /** `written`: the size and checksum to check against. */

@@ -12,6 +12,11 @@ export interface StoredObject {
   readonly modified: Date;
 }
 
+export interface PutOptions {
+  readonly ifAbsent?: boolean;
+  readonly checksum?: string;
+}
+
 /**
  * The objects of one destination: a prefix in a bucket, or a directory. Names consist of letters, digits and
  * `._=-`, in parts separated by `/`. Every method retries for a while if the store is unreachable or busy,
@@ -23,9 +28,9 @@ export interface ObjectStore {
   readonly url: string;
   /**
    * Stores an object, atomically and durably. With `ifAbsent` an existing object stays and the result is
-   * false; a store without conditional writes replaces it.
+   * false; a store without conditional writes replaces it. `checksum`: sha256() of the bytes, if the caller has it.
    */
-  put(name: string, bytes: Buffer, options?: { ifAbsent?: boolean }): Promise<boolean>;
+  put(name: string, bytes: Buffer, options?: PutOptions): Promise<boolean>;
   /** Throws BACKUP_NO_OBJECT. `range`: `end` is exclusive. */
   get(name: string, range?: { begin: number; end: number }): Promise<Buffer>;
   /** Null when the object does not exist. */
@@ -81,5 +86,7 @@ export function below(store: ObjectStore, directory: string): ObjectStore {
 
 /** Hashes in another thread, because 16 MB take tens of milliseconds. */
 export async function sha256(bytes: Buffer): Promise<string> {
-  return Buffer.from(await webcrypto.subtle.digest('SHA-256', new Uint8Array(bytes))).toString('hex');
+  return Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes as Uint8Array<ArrayBuffer>)).toString(
+    'hex',
+  );
 }

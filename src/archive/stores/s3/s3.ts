@@ -11,7 +11,14 @@ import { unlessAborted } from '../../../net/time/waiting.js';
 import { HostKeys, type EndingKeys, type Environment, type S3Access } from './credentials.js';
 import { agentTrusting, exchange, failureOf, isUntrusted, type HttpAnswer } from './http.js';
 import { answerCode, listedObjects, type ListedPage } from './answers.js';
-import { assertName, noObject, sha256, type ObjectStore, type StoredObject } from '../object-store.js';
+import {
+  assertName,
+  noObject,
+  sha256,
+  type ObjectStore,
+  type PutOptions,
+  type StoredObject,
+} from '../object-store.js';
 
 export interface S3Options {
   readonly bucket: string;
@@ -79,11 +86,11 @@ export class S3Store implements ObjectStore {
     this.base = bucketAddress(bucket, access);
   }
 
-  async put(name: string, body: Buffer, { ifAbsent = false } = {}): Promise<boolean> {
+  async put(name: string, body: Buffer, { ifAbsent = false, checksum }: PutOptions = {}): Promise<boolean> {
     const conditional = ifAbsent && this.knowsConditions;
     const headers: Record<string, string> = {
       // This makes the server refuse a body that was truncated or corrupted in transit.
-      'x-amz-content-sha256': await sha256(body),
+      'x-amz-content-sha256': checksum ?? (await sha256(body)),
       // Buckets with Object Lock demand a checksum beside it, and this is the one that all servers know.
       'content-md5': await md5(body),
       ...(conditional ? { 'if-none-match': '*' } : {}),

@@ -10,6 +10,7 @@ import type { RelFileLocator } from '../../wal/types.js';
 import { FactClass } from '../rows/facts.js';
 import { oldestVisible } from '../versions/forks.js';
 import type { PageBuilder } from '../versions/builder.js';
+import type { BulkRead } from '../versions/origin.js';
 import {
   spaceKey,
   FORK_KEY,
@@ -45,6 +46,8 @@ export interface BaseImage {
 
 export const FACT_CLASS_AT = 5;
 const BASE = 'a base';
+/** A copy builds its pages here, so that it does not evict those that clients read from the cache. */
+const SINGLY: BulkRead = { rows: null, page: Buffer.alloc(BLCKSZ) };
 
 /**
  * All forks and facts as of `at`, and the rows of those dropped after the horizon; not the control state.
@@ -120,10 +123,17 @@ export function basePages(
   const key = new PageVersionKey().setPage(rel, fork, first);
   const { spcOid, dbOid, relNumber } = rel;
   const images: BaseImage[] = [];
-  for (let blkno = first; blkno < Math.min(first + count, version.nblocks); blkno++) {
+  const end = Math.min(first + count, version.nblocks);
+  // If the caller knows versions, most pages need not be read.
+  const isRun = end - first > 1 && known.length === 0;
+  const rows = isRun
+    ? builder.chainReader(Buffer.from(key.setBlock(end - 1).endOf(OLDEST)), end - first)
+    : null;
+  const bulk = { ...SINGLY, rows };
+  for (let blkno = first; blkno < end; blkno++) {
     const page = { spcOid, dbOid, relNumber, fork, blkno };
     const oldest = oldestVisible(version, blkno);
-    putImage(images, builder, key.setBlock(blkno), page, blkno, at, oldest, known[blkno - first]);
+    putImage(images, builder, key.setBlock(blkno), page, blkno, at, oldest, bulk, known[blkno - first]);
   }
   return images;
 }
@@ -141,7 +151,7 @@ export function baseSlruPages(
   const images: BaseImage[] = [];
   for (let pageno = first; pageno < first + count; pageno++) {
     key.setPage(slru, pageno);
-    putImage(images, builder, key, null, pageno, at, OLDEST, known[pageno - first]);
+    putImage(images, builder, key, null, pageno, at, OLDEST, SINGLY, known[pageno - first]);
   }
   return images;
 }
@@ -154,10 +164,11 @@ function putImage(
   blkno: number,
   at: Lsn,
   oldest: Lsn,
+  bulk: BulkRead,
   known: Lsn = INVALID_LSN,
 ): void {
   if (known !== INVALID_LSN && builder.newestVersion(key, at, oldest) === known) return;
-  const { version, page } = builder.build(key, target, at, oldest);
+  const { version, page } = builder.build(key, target, at, oldest, bulk);
   if (version > 0) images.push({ blkno, version, image: imageOf(page) });
   else if (known !== INVALID_LSN) images.push({ blkno, version, image: EMPTY_VALUE });
 }

@@ -1,8 +1,8 @@
 /**
- * Reads a volume's pages as of one LSN for a base backup, at a pace that leaves time for other work. In a spread
+ * Reads a volume's pages as of one LSN for a base backup, with pauses while clients need the node. In a spread
  * cluster, the stripes that this node cannot read come from their holders (holder-pages.ts).
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { BaseSource } from '../../../archive/base/base-writer.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
@@ -13,6 +13,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import { isStriped, stripesOf } from '../../../engine/placement/striping.js';
 import type { PageRun } from '../../../net/storage-client.js';
 import type { BaseService } from '../pages/page-service.js';
+import { clientReads } from '../giving-way.js';
 import { takeSteps } from '../take-steps.js';
 import type { HolderPages } from './holder-pages.js';
 
@@ -20,6 +21,8 @@ import type { HolderPages } from './holder-pages.js';
  * A timer takes at least a millisecond, ten times the work on a small table, so small tables share a pause.
  */
 const PAUSE_MS_MIN = 2;
+/** Clients count as writing for this long after the WAL has grown. */
+const WRITING_MS = 200;
 
 export interface NodeStateOptions {
   readonly committedAt: number;
@@ -28,6 +31,8 @@ export interface NodeStateOptions {
   readonly request?: number | undefined;
   readonly holders: Pick<HolderPages, 'fetch'>;
   archived(): Promise<void>;
+  /** The end of the committed WAL. Default: it does not grow. */
+  committedLsn?(): Lsn;
   /** Called at each step. Throws if the base backup is no longer wanted. */
   onStep(): void;
 }
@@ -40,6 +45,8 @@ export class NodeState implements BaseSource {
   readonly request: number | undefined;
   readonly archived: () => Promise<void>;
   private owedMs = 0;
+  private seenLsn: Lsn | undefined;
+  private grownAtMs = -Infinity;
   private listed: readonly RebuildStep[] | null = null;
 
   /** `lsn` must be applied, leased, and the last of its batch. Throws NODE_NO_PAGES. */
@@ -57,6 +64,14 @@ export class NodeState implements BaseSource {
     this.copies = options.copies;
     this.request = options.request;
     this.archived = options.archived;
+    this.seenLsn = options.committedLsn?.();
+  }
+
+  isBusy(): boolean {
+    const [committed, nowMs] = [this.options.committedLsn?.(), performance.now()];
+    if (committed !== this.seenLsn) this.grownAtMs = nowMs;
+    this.seenLsn = committed;
+    return nowMs - this.grownAtMs < WRITING_MS || clientReads.areFrequent;
   }
 
   async rows(): Promise<readonly BaseRow[]> {
@@ -108,14 +123,14 @@ export class NodeState implements BaseSource {
     return takeSteps(steps, () => this.options.onStep());
   }
 
-  /** Pauses for as long as the work took, so the pauses grow on a busy machine. */
+  /** While clients need the node, pauses for as long as the work took, so the pauses grow on a busy machine. */
   private async paced<T>(work: () => Promise<T>): Promise<T> {
     this.options.onStep();
     const begun = performance.now();
     const result = await work();
     this.owedMs += performance.now() - begun;
     if (this.owedMs < PAUSE_MS_MIN) return result;
-    await sleep(this.owedMs);
+    await (this.isBusy() ? sleep(this.owedMs) : turn());
     this.owedMs = 0;
     return result;
   }
