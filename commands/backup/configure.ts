@@ -2,6 +2,7 @@ import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import {
+  baseEveryFlag,
   maxLagFlag,
   passphrase,
   PASSPHRASE_VARIABLE,
@@ -34,6 +35,7 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
       description: 'schedule of base backups, in cron syntax; never: only on request (default: 0 3 * * *)',
       helpValue: 'CRON',
     }),
+    'base-every': baseEveryFlag(),
     retention: retentionFlag(),
     encrypt: Flags.boolean({
       description: 'encrypt all objects with a passphrase (default: as before, also in a new destination)',
@@ -46,7 +48,7 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
     'max-lag': maxLagFlag(),
     off: Flags.boolean({
       description: 'stop making backups; existing ones are kept',
-      exclusive: ['to', 'schedule', 'retention', 'encrypt', 'max-lag'],
+      exclusive: ['to', 'schedule', 'base-every', 'retention', 'encrypt', 'max-lag'],
     }),
   };
   static override enableJsonFlag = true;
@@ -62,6 +64,7 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
     const { url, notes, settings } = await backups.configure({
       to: flags.to,
       schedule: flags.schedule === 'never' ? null : flags.schedule,
+      baseEvery: flags['base-every'],
       retentionMs: flags.retention,
       maxLagBytes: flags['max-lag'],
       encrypt: flags.encrypt,

@@ -1,10 +1,14 @@
 /** The backup settings of a volume. Storage nodes store them and pass them on to each other. */
 import { DbError } from '../engine/errors.js';
 import type { MainPeriod } from '../engine/main-periods.js';
+import { BLCKSZ } from '../engine/page/constants.js';
 import type { SegmentForm } from './format/names.js';
 import { NOT_CLOSED, type VolumeFacts } from './format/volume.js';
 import { openStore, type StorePlace } from './stores/open.js';
 import { lastDue } from './schedule.js';
+
+/** The bytes of WAL after which a base backup is due. `auto`: see hasWalGathered(). */
+export type BaseEvery = number | 'auto' | 'never';
 
 export interface BackupSettings {
   /**
@@ -16,7 +20,11 @@ export interface BackupSettings {
   readonly place: StorePlace | null;
   /** The encryption key, in hexadecimal; null: objects are not encrypted. */
   readonly key: string | null;
-  readonly form: SegmentForm;
+  /**
+   * `baseEvery` is in here because nodes of releases up to 0.9 store and pass on this object as it is, but drop other
+   * fields that they do not know. Read it with baseEveryOf().
+   */
+  readonly form: SegmentForm & { readonly baseEvery?: BaseEvery | undefined };
   /**
    * A copy of volume.json: a lifecycle rule removes that first, and with it the key's salt. Earlier releases
    * kept none.
@@ -55,6 +63,29 @@ export function answers(
 /** With less, a busy cluster would drop WAL before its next segment is archived. */
 export const MAX_LAG_MIN = 64 * 1024 * 1024;
 export const RETENTION_MS_MIN = 3_600_000;
+export const BASE_EVERY_MIN = 64 * 1024 * 1024;
+
+const AUTO_BYTES_MIN = 1024 ** 3;
+/** A base backup may write every page again. With this share of the database, that is at most twice the WAL. */
+const AUTO_SHARE = 1 / 2;
+/** Each restore examines all base backups that the retention keeps, so they must not become thousands. */
+const AUTO_AGE_MS_MIN = 3_600_000;
+
+export function baseEveryOf({ form }: Pick<BackupSettings, 'form'>): BaseEvery {
+  return form.baseEvery ?? 'auto';
+}
+
+/** Whether the WAL since the newest base backup, which has this many pages and this age, calls for another. */
+export function hasWalGathered(
+  settings: Pick<BackupSettings, 'form' | 'schedule'>,
+  { walBytes, pages, ageMs }: { walBytes: number; pages: number; ageMs: number },
+): boolean {
+  const every = baseEveryOf(settings);
+  if (every !== 'auto') return every !== 'never' && walBytes >= every;
+  // Without a schedule, the user has asked for base backups on request only.
+  if (settings.schedule === null || ageMs < AUTO_AGE_MS_MIN) return false;
+  return walBytes >= Math.max(AUTO_BYTES_MIN, AUTO_SHARE * pages * BLCKSZ);
+}
 
 /** Throws USAGE_BACKUP_SETTINGS, USAGE_BACKUP_URL, USAGE_SCHEDULE. */
 export function parseBackupSettings(value: unknown): BackupSettings {
@@ -75,6 +106,11 @@ export function parseBackupSettings(value: unknown): BackupSettings {
   check(
     maxLagBytes === null || (isCount(maxLagBytes) && maxLagBytes >= MAX_LAG_MIN),
     'the maximum lag must be at least 64 MB',
+  );
+  const every = baseEveryOf(given);
+  check(
+    every === 'auto' || every === 'never' || (isCount(every) && every >= BASE_EVERY_MIN),
+    'the WAL between base backups must be at least 64 MB, auto or never',
   );
   check(isCount(baseAfterMs), 'no time for the next base backup');
   if (schedule !== null) lastDue(schedule, new Date());

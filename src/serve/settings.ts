@@ -2,6 +2,7 @@
 import { isIP } from 'node:net';
 import type { GivenKey } from '../api/server/keyring.js';
 import type { RestoreTarget } from '../archive/catalog.js';
+import type { BaseEvery } from '../archive/settings.js';
 import { nameOfHost, networkOf, type Network } from '../cluster/network.js';
 import { DbError } from '../engine/errors.js';
 import type { Endpoint } from '../net/storage-client.js';
@@ -71,6 +72,7 @@ export interface BackupWish {
   readonly to: string;
   /** Null: base backups are made only on request. */
   readonly schedule: string | null | undefined;
+  readonly baseEvery?: BaseEvery | undefined;
   readonly retentionMs: number | undefined;
   /** Null: they are not encrypted. */
   readonly passphrase: string | null;

@@ -18,6 +18,7 @@ describe('invalid input to the backup commands', function () {
     [['restore', 'file:///nonesuch', '--target-lsn', 'x'], /invalid WAL location: "x"/],
     [['backup', 'configure', '--retention', '5'], /option --retention: invalid retention "5"/],
     [['backup', 'configure', '--max-lag', '1MB'], /option --max-lag: invalid size "1MB": use 64MB or more/],
+    [['backup', 'configure', '--base-every', '1MB'], /invalid size "1MB": use 64MB or more, auto or never/],
     [['backup', 'verify', 'file:///nonesuch'], /there are no backups in/],
   ];
   for (const [args, says] of cases)

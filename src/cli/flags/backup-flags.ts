@@ -1,6 +1,6 @@
 /** Flags and arguments of the backup commands, and the backups that they name. */
 import { Args, Flags } from '@oclif/core';
-import { MAX_LAG_MIN, RETENTION_MS_MIN } from '../../archive/settings.js';
+import { BASE_EVERY_MIN, MAX_LAG_MIN, RETENTION_MS_MIN, type BaseEvery } from '../../archive/settings.js';
 import { BackupArchive } from '../../cluster/manager/backups.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { bytesOf } from './flags.js';
@@ -27,6 +27,19 @@ export const maxLagFlag = Flags.custom<number>({
   parse: async (input) => {
     const bytes = bytesOf(input);
     if (!(bytes >= MAX_LAG_MIN)) throw new Error(`invalid size "${input}": use 64MB or more`);
+    return bytes;
+  },
+});
+
+export const baseEveryFlag = Flags.custom<BaseEvery>({
+  description:
+    'also take a base backup after this much WAL, e.g. 4GB, or never; auto: half the size of the database, at least 1GB, at most hourly, and only with a schedule (default: auto)',
+  helpValue: 'SIZE',
+  parse: async (input) => {
+    if (input === 'auto' || input === 'never') return input;
+    const bytes = bytesOf(input);
+    if (!(Number.isSafeInteger(bytes) && bytes >= BASE_EVERY_MIN))
+      throw new Error(`invalid size "${input}": use 64MB or more, auto or never`);
     return bytes;
   },
 });

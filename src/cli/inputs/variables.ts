@@ -112,7 +112,12 @@ const VARIABLES: readonly Variables[] = [
     about: 'For `aurora serve`: TLS for clients, as with the flags of those names.',
   },
   {
-    names: ['AURORA_BACKUP_TO', 'AURORA_BACKUP_SCHEDULE', 'AURORA_BACKUP_RETENTION'],
+    names: [
+      'AURORA_BACKUP_TO',
+      'AURORA_BACKUP_SCHEDULE',
+      'AURORA_BACKUP_BASE_EVERY',
+      'AURORA_BACKUP_RETENTION',
+    ],
     kind: 'setting',
     about: 'For `aurora serve`: backups, as with the flags of those names.',
   },

@@ -9,7 +9,7 @@ import { microsOf, parseMoment } from '../../engine/moment.js';
 import { certificateLifetimeMs } from '../../net/renewal.js';
 import type { BackupWish, RestoreWish, ServeSettings } from '../../serve/settings.js';
 import { readGiven } from '../../serve/upkeep/given-certificate.js';
-import { passphrase, retentionFlag } from '../flags/backup-flags.js';
+import { baseEveryFlag, passphrase, retentionFlag } from '../flags/backup-flags.js';
 import { passwordIn } from '../flags/input-files.js';
 
 const HOST_NAME = /^(\*\.)?[a-z\d_]([\w.-]{0,251}[a-z\d])?$/i;
@@ -45,6 +45,11 @@ export const upkeepFlags = {
     env: 'AURORA_BACKUP_SCHEDULE',
     helpValue: 'CRON',
     description: 'schedule of base backups, or never (default: as before, or 0 3 * * *)',
+  }),
+  'backup-base-every': baseEveryFlag({
+    env: 'AURORA_BACKUP_BASE_EVERY',
+    description:
+      'also take a base backup after this much WAL: 4GB, auto, never (default: as before, or auto)',
   }),
   'backup-retention': retentionFlag({
     env: 'AURORA_BACKUP_RETENTION',
@@ -99,7 +104,10 @@ export function sslSettings(
 export function backupWish(flags: UpkeepFlags): BackupWish | null {
   const { 'backup-to': to, 'backup-retention': retentionMs, 'backup-passphrase-file': file } = flags;
   const schedule = flags['backup-schedule'] || undefined;
+  const baseEvery = flags['backup-base-every'];
   if (!to) {
+    if (baseEvery !== undefined)
+      throw new DbError('USAGE_BACKUP_SETTINGS', '--backup-base-every needs --backup-to');
     if (schedule === undefined && retentionMs === undefined) return null;
     throw new DbError('USAGE_BACKUP_SETTINGS', '--backup-schedule and --backup-retention need --backup-to');
   }
@@ -108,6 +116,7 @@ export function backupWish(flags: UpkeepFlags): BackupWish | null {
   return {
     to,
     schedule: schedule === 'never' ? null : schedule,
+    baseEvery,
     retentionMs,
     passphrase: file ? passwordIn(file) : passphrase(),
   };

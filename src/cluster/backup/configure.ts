@@ -8,11 +8,13 @@ import type { Catalog } from '../../archive/catalog.js';
 import { withAncestors } from '../../archive/inherited.js';
 import { ownerOf } from '../../archive/ownership.js';
 import {
+  baseEveryOf,
   keyOf,
   nextStamp,
   parseBackupSettings,
   withHistory,
   type BackupSettings,
+  type BaseEvery,
 } from '../../archive/settings.js';
 import type { StoreCheck } from '../../archive/stores/check.js';
 import { openStore, storePlace, type StorePlace } from '../../archive/stores/open.js';
@@ -31,6 +33,8 @@ export interface BackupChoice {
   readonly to?: string | undefined;
   /** Null: base backups are made only on request. */
   readonly schedule?: string | null | undefined;
+  /** The bytes of WAL after which a base backup is taken, besides the schedule. */
+  readonly baseEvery?: BaseEvery | undefined;
   readonly retentionMs?: number | undefined;
   readonly maxLagBytes?: number | undefined;
   /** Undefined: a new destination is encrypted if the last one was. */
@@ -43,6 +47,18 @@ export interface BackupChoice {
    * become empty, take no backups over, since a copy has the same settings, and are not sent to nodes that have them.
    */
   readonly isRepeated?: boolean;
+}
+
+export interface ShownBackupSettings {
+  to: string;
+  encrypted: boolean;
+  /** Null: there is none. */
+  schedule: string | null;
+  /** The bytes of WAL after which a base backup is taken. */
+  baseEvery: number | 'auto' | 'never';
+  retentionMs: number;
+  /** Null: the default. */
+  maxLagBytes: number | null;
 }
 
 /** Every night at 03:00. */
@@ -115,7 +131,7 @@ export async function configureBackup(
       place,
       key: key && key.toString('hex'),
       // An existing archive keeps its way of naming segments.
-      form: { segmentSize, timeline: facts.timeline },
+      form: { segmentSize, timeline: facts.timeline, baseEvery: choice.baseEvery ?? before?.form.baseEvery },
       volume: facts,
       schedule,
       retentionMs: choice.retentionMs ?? before?.retentionMs ?? RETENTION_MS,
@@ -179,6 +195,14 @@ export function backupsInUse(root: string): Promise<{ settings: InUse; volumeId:
     settings: await settingsInUse(nodes),
     volumeId: nodes.members().volume.volumeId,
   }));
+}
+
+/** Throws BACKUP_OFF, INSPECT_NO_NODE. */
+export async function shownSettings(root: string): Promise<ShownBackupSettings> {
+  const { settings } = await backupsInUse(root);
+  const { place, key, schedule, retentionMs, maxLagBytes } = settings;
+  const baseEvery = baseEveryOf(settings);
+  return { to: place.url, encrypted: key !== null, schedule, baseEvery, retentionMs, maxLagBytes };
 }
 
 type InUse = BackupSettings & { place: NonNullable<BackupSettings['place']> };

@@ -10,7 +10,7 @@ import type { Restorable, Survey } from '../../archive/survey.js';
 import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { BackupCheck } from '../backup/check.js';
-import type { BackupChoice } from '../backup/configure.js';
+import type { BackupChoice, ShownBackupSettings } from '../backup/configure.js';
 import type { TriedRestore, Verified } from '../backup/verify.js';
 import type { BackupReport } from '../status/backup.js';
 import { assertNotCancelled, begin, type OperationOptions, type Scope } from './operation.js';
@@ -27,6 +27,11 @@ export class Backups {
     const configured = await (await import('../backup/configure.js')).configureBackup(root, choice, history);
     await this.closeGivenUp();
     return configured;
+  }
+
+  /** The settings of the running cluster, without its credentials and key. Throws BACKUP_OFF. */
+  async settings(): Promise<ShownBackupSettings> {
+    return (await import('../backup/configure.js')).shownSettings(this.scope.root);
   }
 
   /** Stops making backups. Existing ones are kept. */

@@ -10,7 +10,7 @@ import { withAncestors } from '../../../archive/inherited.js';
 import { claimVolume } from '../../../archive/ownership.js';
 import { applyRetention } from '../../../archive/retention.js';
 import { lastDue } from '../../../archive/schedule.js';
-import { answers, keyOf, type BackupSettings } from '../../../archive/settings.js';
+import { answers, hasWalGathered, keyOf, type BackupSettings } from '../../../archive/settings.js';
 import { BRIEFLY } from '../../../archive/stores/check.js';
 import { openStore } from '../../../archive/stores/open.js';
 import type { ObjectStore } from '../../../archive/stores/object-store.js';
@@ -267,8 +267,12 @@ export class BackupRun {
     if (this.parts.pages.appliedLsn < Math.max(newest?.lsn ?? 0, this.gap?.end ?? 0)) return false;
     if (!whole || !isSound) return true;
     if (!answers(whole, settings) || whole.lsn < (this.gap?.end ?? 0)) return true;
-    if (settings.schedule === null) return false;
     const [begunMs, now] = [Date.parse(whole.startedAt), new Date()];
+    // Only archived WAL counts, because a base backup has to wait for the archive.
+    const walBytes = Math.min(this.parts.pages.appliedLsn, this.archivedLsn) - whole.lsn;
+    if (hasWalGathered(settings, { walBytes, pages: whole.pages, ageMs: now.getTime() - begunMs }))
+      return true;
+    if (settings.schedule === null) return false;
     return begunMs < lastDue(settings.schedule, now).getTime() || begunMs > now.getTime() + FUTURE_MS;
   }
 
@@ -355,6 +359,7 @@ export class BackupRun {
         request: settings.baseAfterMs,
         holders,
         archived: () => this.archived(at),
+        committedLsn: parts.committedLsn,
         onStep: () => signal.throwIfAborted(),
       });
       this.writer = new BaseWriter(this.opened.store, source, this.destination.newest);

@@ -1,0 +1,61 @@
+/** A cluster takes a base backup when the configured amount of WAL has gathered. */
+import assert from 'node:assert/strict';
+import { clusterCatalog, configureBackup, startBase } from '../../src/cluster/backup/configure.js';
+import { restorable } from '../../src/archive/catalog.js';
+import { parseLsn } from '../../src/engine/lsn.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
+import { eventually, TestCluster } from '../helpers/cluster.js';
+
+const EVERY = 64 * 1024 * 1024;
+
+describe('backup configure --base-every', function () {
+  this.timeout(300_000);
+  let cluster: TestCluster;
+  let directory: Awaited<ReturnType<typeof tempDirectory>>;
+  before(async () => {
+    directory = await tempDirectory();
+    cluster = await TestCluster.start({ storageNodes: 1 });
+  });
+  after(async () => {
+    await cluster?.destroy();
+    await directory?.remove();
+  });
+
+  it('is kept by other changes, and brings a base backup after that much WAL', async () => {
+    const { root } = cluster.layout;
+    const to = `file://${directory.dir}`;
+    const configured = await aurora([
+      'backup',
+      'configure',
+      '-D',
+      root,
+      '--to',
+      to,
+      '--schedule=never',
+      '--base-every=64MB',
+    ]);
+    assert.equal(configured.status, 0, configured.stderr);
+    await configureBackup(root, { retentionMs: 86_400_000 });
+    const shown = await aurora(['backup', 'show', '-D', root, '--json']);
+    assert.deepEqual(JSON.parse(shown.stdout), {
+      to,
+      encrypted: false,
+      schedule: null,
+      baseEvery: EVERY,
+      retentionMs: 86_400_000,
+      maxLagBytes: null,
+    });
+
+    const catalog = await clusterCatalog(root);
+    const bases = async (): Promise<number[]> => (await restorable(catalog)).map(({ base }) => base.lsn);
+    const fillSegment = async (): Promise<number> => {
+      await cluster.sql(`select pg_logical_emit_message(true, 'test', '')`);
+      return parseLsn(String((await cluster.sql('select pg_switch_wal() as at'))[0]!['at']));
+    };
+    const first = await eventually('the first base backup', async () => (await bases())[0]);
+    while ((await fillSegment()) < first + EVERY);
+    const second = await eventually('the second base backup', async () => (await bases())[1]);
+    assert.ok(second >= first + EVERY);
+    assert.equal((await startBase(root)).form.baseEvery, EVERY);
+  });
+});
