@@ -1,10 +1,11 @@
 /** Checks that a cluster's backups are being made, and that every one of them restores what the model has. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
+import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually } from '../helpers/cluster.js';
 import { RECOVERY_MS, type Cluster } from './cluster.js';
-import type { Volume } from './model.js';
+import type { Moment, Volume } from './model.js';
 import { assertOneOf, type State } from './state.js';
 import type { World } from './world.js';
 import { write } from './writes.js';
@@ -54,6 +55,31 @@ async function basesOf(cluster: Cluster, volume: Volume): Promise<Base[]> {
   return bases;
 }
 
+const covers = (base: Base, { lsn }: Moment): boolean =>
+  parseLsn(base.lsn) <= parseLsn(lsn) && parseLsn(lsn) <= parseLsn(base.upTo);
+
+/** The moments of a volume that the cluster says its backups can restore. */
+export async function restorableMoments(cluster: Cluster, volume: Volume): Promise<Moment[]> {
+  const bases = await basesOf(cluster, volume);
+  return volume.moments.filter((moment) => bases.some((base) => covers(base, moment)));
+}
+
+/** Undefined unless the cluster depends on the backups that it was restored from. It need not run. */
+export async function restoringOf(cluster: Cluster): Promise<ClusterReport['restoring']> {
+  return (JSON.parse((await cluster.attempt(['status', '--json'])).stdout) as ClusterReport).restoring;
+}
+
+export async function awaitFill(cluster: Cluster): Promise<void> {
+  await eventually('the fill ends', async () => !(await restoringOf(cluster)), RECOVERY_MS).catch(
+    async (cause: unknown) => {
+      throw new Error(
+        `the fill of ${cluster.name} does not end: ${(await cluster.attempt(['status'])).text}`,
+        { cause },
+      );
+    },
+  );
+}
+
 /** Creates and starts a cluster from backups, which must have one of the states. */
 async function restore(copy: Cluster, args: readonly string[], states: readonly State[]): Promise<void> {
   await copy.run('restore', ...args, '-D', copy.root, '-p', String(copy.port));
@@ -67,11 +93,12 @@ async function restore(copy: Cluster, args: readonly string[], states: readonly 
 const statesSince = (volume: Volume, first: number): State[] =>
   volume.moments.slice(Math.max(first, 0)).map(({ state }) => state);
 
-/** Restores the latest state of main's backups into a cluster of the episode's shape. */
+/** Restores the latest state of main's backups into a cluster of the episode's shape, whose fill may still go on. */
 export async function restoreLatest(world: World, cluster: Cluster): Promise<Cluster> {
   const { volume, state } = cluster.model.main;
   const copy = await world.place();
-  await restore(copy, [urlOfVolume(cluster, volume), ...world.setting.shape], [state]);
+  const instant = world.random.chance(0.5) ? ['--instant'] : [];
+  await restore(copy, [urlOfVolume(cluster, volume), ...instant, ...world.setting.shape], [state]);
   return copy;
 }
 
@@ -95,8 +122,7 @@ async function checkBase(
   toEnd: boolean,
 ): Promise<void> {
   const { random } = world;
-  const [from, to] = [parseLsn(base.lsn), parseLsn(base.upTo)];
-  const covered = volume.moments.filter(({ lsn }) => parseLsn(lsn) >= from && parseLsn(lsn) <= to);
+  const covered = volume.moments.filter((moment) => covers(base, moment));
   const args = [urlOfVolume(cluster, volume), '--base', base.id, '--storage-nodes', '1'];
   let states: State[];
   if (!toEnd && covered.length > 0) {
@@ -107,7 +133,7 @@ async function checkBase(
   } else {
     // A full disk can leave a gap in the archive, where a restore without a target fails.
     if (cluster.hadFullDisk) args.push('--target-lsn', base.upTo);
-    const reached = volume.moments.findLastIndex(({ lsn }) => parseLsn(lsn) <= to);
+    const reached = volume.moments.findLastIndex(({ lsn }) => parseLsn(lsn) <= parseLsn(base.upTo));
     states = statesSince(volume, toEnd ? Math.max(reached, volume.archived - 1) : reached);
   }
   const copy = await world.place();

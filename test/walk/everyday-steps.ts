@@ -28,8 +28,11 @@ export async function readMoment(world: World, cluster: Cluster, branch: Branch)
   }
 }
 
-async function restoreTable(world: World, cluster: Cluster): Promise<void> {
-  const { moment, text, excuses } = someMoment(world, cluster, cluster.model.main);
+export async function restoreTable(
+  world: World,
+  cluster: Cluster,
+  { moment, text, excuses } = someMoment(world, cluster, cluster.model.main),
+): Promise<void> {
   const [table, copy] = [world.random.pick(TABLE_NAMES), `restored_${world.next()}`];
   const args = ['table', 'restore', DATABASE, table, '--as', copy, '--as-of', text];
   const attempt = await world.attempt(cluster, args, world.mishap());

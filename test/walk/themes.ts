@@ -4,10 +4,11 @@
  */
 import { BRANCH_STEPS } from './branch-steps.js';
 import { EVERYDAY_STEPS } from './everyday-steps.js';
+import { INSTANT_STEPS } from './instant-steps.js';
 import { MAIN_STEPS } from './main-steps.js';
 import { MOVE_STEPS } from './move-steps.js';
 
-export const STEPS = { ...EVERYDAY_STEPS, ...BRANCH_STEPS, ...MAIN_STEPS, ...MOVE_STEPS };
+export const STEPS = { ...EVERYDAY_STEPS, ...BRANCH_STEPS, ...MAIN_STEPS, ...MOVE_STEPS, ...INSTANT_STEPS };
 export type StepName = keyof typeof STEPS;
 
 export interface Theme {
@@ -22,7 +23,13 @@ export interface Theme {
 const COSTLY = { export: 0.3, 'lose the cluster': 0.4, 'follow a cluster': 0.4 };
 /** For a walk that has left its theme's servers, these lead back. */
 const BACK_TO_ONE_CLUSTER = { import: 60, 'follow promote': 30, 'drop the standby': 30, ...COSTLY };
-const LOOKING_BACK = { '--as-of': 10, 'table restore': 6, 'use a branch': 4, 'give up': 8 };
+const LOOKING_BACK = {
+  '--as-of': 10,
+  'table restore': 6,
+  'use a branch': 4,
+  'give up': 8,
+  'before the window': 5,
+};
 
 export const THEMES = {
   upgrades: {
@@ -52,6 +59,7 @@ export const THEMES = {
       'branch delete': 3,
       'backup start': 3,
       'stop and restore': 5,
+      'restore --instant': 6,
       'config set': 3,
       promote: 2,
     },
@@ -64,6 +72,8 @@ export const THEMES = {
       crash: 20,
       'backup start': 20,
       'stop and restore': 6,
+      'restore --instant': 14,
+      'before the window': 4,
       nodes: 8,
       'branch create': 6,
       '--as-of': 5,

@@ -1,4 +1,4 @@
-/** The short form of `npm run soak -- walk`: two episodes on fixed routes, whose seeds choose the data and the mishaps. */
+/** The short form of `npm run soak -- walk`: three episodes on fixed routes, whose seeds choose the data and the mishaps. */
 import { Episode } from './episode.js';
 
 describe('the random walk', function () {
@@ -9,6 +9,9 @@ describe('the random walk', function () {
       seed: 5,
       route: ['table restore', 'upgrade', 'restore --to MOMENT', 'upgrade --undo', 'give up'],
     }).run());
+
+  it('reads back every state from backups that are not copied first', () =>
+    new Episode({ seed: 1, route: ['backup start', 'restore --instant', 'before the window'] }).run());
 
   it('reads back every state after a move into a cluster, and back', () =>
     new Episode({

@@ -58,7 +58,12 @@ async function commit(world: World, session: Session, target: Target, change: Ch
   await session(change.afterwards ?? []);
 }
 
-function writeTo(world: World, port: number, target: Target, writers: readonly Writer[]): Promise<void> {
+export function writeTo(
+  world: World,
+  port: number,
+  target: Target,
+  writers: readonly Writer[],
+): Promise<void> {
   // A mishap draws from the step's generator meanwhile.
   const random = new Random(world.random.below(2 ** 32));
   return connected(port, async (session) => {
