@@ -6,7 +6,7 @@ import path from 'node:path';
 import { readersIn } from '../../src/cluster/directory/backup-readers.js';
 import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
-import { FROM_BACKUPS, SHORT_HISTORY, ShortHistory, type Past } from '../helpers/short-history.js';
+import { FROM_BACKUPS, SHORT_HISTORY, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 
 const ROWS = ['psql', 'postgres', '-XAtc', `select string_agg(id::text, ' ' order by id) from item`];
@@ -71,11 +71,7 @@ describe('a moment before the history window', function () {
       assert.ok(Date.parse(past.committedAt!) <= new Date(three.time).getTime());
       assert.deepEqual(await cluster.sql('select sum(id)::int from item_restored'), [{ sum: 6 }]);
       await history.tidy();
-      const written = await fs.readdir(backups, { recursive: true });
-      assert.deepEqual(
-        written.filter((name) => /(timeline|pin)[^/]*\/./.test(name)),
-        [],
-      );
+      assert.deepEqual(await tracesIn(backups), []);
     });
 
     it('is refused if the backups begin later', async () => {
@@ -96,6 +92,7 @@ describe('a moment before the history window', function () {
       child!.kill('SIGKILL');
       await session;
       await history.tidy();
+      assert.deepEqual(await tracesIn(backups), []);
     });
   });
 });

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import pg from 'pg';
 import { readersIn } from '../../src/cluster/directory/backup-readers.js';
 import { readPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -13,7 +14,7 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
 import { tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
-import { FROM_BACKUPS, ShortHistory, type Past } from '../helpers/short-history.js';
+import { FROM_BACKUPS, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';
 import { OLD, UPGRADE } from '../helpers/upgrade.js';
 
 const ROWS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
@@ -82,7 +83,11 @@ describe('e2e: history from the backups', function () {
       await passwordFile(),
     );
     await history.said('start');
-    await history.write(`create table item (id serial, v text); create role ann login password 'then'`);
+    await history.write(
+      `create table item (id serial, v text); create role ann login password 'then' in role pg_read_all_data`,
+    );
+    await history.write(`create table large (v text); alter table large alter v set storage plain;
+      insert into large select (select string_agg(md5(random()::text || g), '') from generate_series(1, 200)) from generate_series(1, 12000) g`);
     await history.said('backup', 'configure', '--to', `file://${dir}/backups`);
     await history.said('backup', 'start', '--wait');
     first = await insert('first');
@@ -123,6 +128,7 @@ describe('e2e: history from the backups', function () {
       child.kill(signal);
       await ended;
       await history.tidy();
+      assert.deepEqual(await tracesIn(path.join(dir, 'backups')), []);
     }
     const interrupt = (child: ChildProcess): void =>
       void child.stderr!.on(
@@ -131,6 +137,32 @@ describe('e2e: history from the backups', function () {
       );
     const args = ['table', 'restore', 'postgres', 'item', '--as-of', first.time];
     assert.notEqual((await history.run(args, { started: interrupt })).status, 0);
+  });
+
+  it('fetches only what is read, under a pin, and fails while the backups are away', async () => {
+    const backups = path.join(dir, 'backups');
+    const { child, ended, report } = await openSession();
+    const client = new pg.Client({
+      host: report.socketDir,
+      port: report.past[0]!.port,
+      user: 'ann',
+      password: 'then',
+      database: 'postgres',
+    });
+    const count = async (table: string): Promise<unknown> =>
+      (await client.query(`select count(*)::int from ${table}`)).rows[0].count;
+    try {
+      await client.connect();
+      assert.equal(await count('item'), 1);
+      assert.equal((await tracesIn(backups)).length, 1);
+      await fs.rename(backups, `${backups}.away`);
+      await assert.rejects(count('large'), /backups/).finally(() => fs.rename(`${backups}.away`, backups));
+      assert.equal(await count('large'), 12000);
+    } finally {
+      await client.end();
+      child.kill('SIGKILL');
+      await ended;
+    }
   });
 
   it('ends with the cluster', async () => {

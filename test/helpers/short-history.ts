@@ -20,6 +20,13 @@ export interface Past {
   readonly time: string;
 }
 
+/** Lists the pins and the claims of timelines in a backup directory. */
+export async function tracesIn(backups: string): Promise<string[]> {
+  const entries = await fs.readdir(backups, { recursive: true, withFileTypes: true });
+  const files = entries.filter((one) => one.isFile()).map((one) => path.join(one.parentPath, one.name));
+  return files.filter((file) => /(^|\/)(pins|timelines)\//.test(path.relative(backups, file)));
+}
+
 /** Commands for a cluster whose nodes have SHORT_HISTORY. */
 export class ShortHistory {
   constructor(

@@ -12,6 +12,7 @@ import type { VolumeFacts } from '../../archive/format/volume.js';
 import { withAncestors } from '../../archive/inherited.js';
 import { openStore, type StorePlace } from '../../archive/stores/open.js';
 import { momentOf } from '../../compute/point-in-time/moment.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { parseMoment } from '../../engine/moment.js';
@@ -19,15 +20,19 @@ import type { Configuration } from '../../engine/quorum/index.js';
 import { daemonLogger, logCrashes, LogOutput } from '../../net/daemon/daemon-log.js';
 import { writeOwnPid } from '../../net/daemon/pid-file.js';
 import { STORAGE_DEFAULTS, storageConfig, type StorageConfigInput } from '../../storage/config.js';
+import { loadPageSource } from '../../storage/fetch/source-file.js';
+import { openSource } from '../../storage/fetch/source-store.js';
 import { StorageNode } from '../../storage/node/node.js';
 import { restoreCluster, type RestoredCluster } from '../create/restore.js';
 import { storageConfig as nodeConfig } from '../daemons/start.js';
 import { forgetReader, readerDirectory } from '../directory/backup-readers.js';
 import { Cluster } from '../directory/cluster.js';
+import { clusterLayout, storageDir } from '../directory/layout.js';
 import { freePort } from '../ports.js';
 
-/** The time that an interrupted restore gets to undo its work, and that the node gets to stop. */
-const END_MS = 5000;
+/** The time that an interrupted restore gets to undo its work or the node to stop, and then the removal of the pin. */
+const END_MS = 2000;
+const CLUSTER = 'cluster';
 
 export interface ReaderConfig {
   readonly place: StorePlace;
@@ -76,11 +81,23 @@ export async function run([configFile = '']: readonly string[]): Promise<number>
   const err: unknown = await Promise.race([serving, stopped]).catch((reason: unknown) => reason);
   // Neither the replay of WAL nor a request to the destination can be interrupted.
   await Promise.race([Promise.allSettled([serving]), sleep(END_MS)]);
+  await unpin(readerDirectory(runDir, name)).catch((cause: unknown) =>
+    log.warn(`the pin stays until it expires: ${errorMessage(cause)}`),
+  );
   await forgetReader(runDir, name);
   if (err === undefined) return 0;
   const { code = 'INTERNAL', hint } = isDbError(err) ? err : {};
   await send({ type: 'failed', code, message: errorMessage(err), hint });
   return code === 'INTERRUPTED' ? 0 : 1;
+}
+
+/** A node that has stopped has removed its pin, but the pin is written when the restore begins. */
+async function unpin(dir: string): Promise<void> {
+  const nodes = storageDir(clusterLayout(path.join(dir, CLUSTER)), '');
+  for (const node of await unlessAbsent(fs.readdir(nodes), [])) {
+    const source = loadPageSource(path.join(nodes, node));
+    if (source) await openSource(source, AbortSignal.timeout(END_MS)).delete(source.pin);
+  }
 }
 
 /** Returns when it has expired or was stopped. */
@@ -122,13 +139,14 @@ async function restore(
 ): Promise<RestoredCluster> {
   const store = await withAncestors(openStore(place), volume, key === null ? null : Buffer.from(key, 'hex'));
   const restored = await restoreCluster({
-    root: path.join(dir, 'cluster'),
+    root: path.join(dir, CLUSTER),
     scratchIn: dir,
     port: await freePort(),
     storageNodes: 1,
     catalog: { volume, store, isNamed: true },
     target: momentOf(moment),
     isTrial: true,
+    instant: 'on-demand',
     pgBindir: pgBindir ?? undefined,
     runAs: runAs ?? undefined,
     signal,
