@@ -87,7 +87,7 @@ describe('e2e: history from the backups', function () {
       `create table item (id serial, v text); create role ann login password 'then' in role pg_read_all_data`,
     );
     await history.write(`create table large (v text); alter table large alter v set storage plain;
-      insert into large select (select string_agg(md5(random()::text || g), '') from generate_series(1, 200)) from generate_series(1, 12000) g`);
+      insert into large select repeat(md5(g::text), 200) from generate_series(1, 6000) g`);
     await history.said('backup', 'configure', '--to', `file://${dir}/backups`);
     await history.said('backup', 'start', '--wait');
     first = await insert('first');
@@ -157,7 +157,7 @@ describe('e2e: history from the backups', function () {
       assert.equal((await tracesIn(backups)).length, 1);
       await fs.rename(backups, `${backups}.away`);
       await assert.rejects(count('large'), /backups/).finally(() => fs.rename(`${backups}.away`, backups));
-      assert.equal(await count('large'), 12000);
+      assert.equal(await count('large'), 6000);
     } finally {
       await client.end();
       child.kill('SIGKILL');

@@ -24,7 +24,7 @@ export interface Past {
 export async function tracesIn(backups: string): Promise<string[]> {
   const entries = await fs.readdir(backups, { recursive: true, withFileTypes: true });
   const files = entries.filter((one) => one.isFile()).map((one) => path.join(one.parentPath, one.name));
-  return files.filter((file) => /(^|\/)(pins|timelines)\//.test(path.relative(backups, file)));
+  return files.filter((file) => /(^|\/)(pins\/|timeline-)/.test(path.relative(backups, file)));
 }
 
 /** Commands for a cluster whose nodes have SHORT_HISTORY. */
@@ -48,9 +48,9 @@ export class ShortHistory {
   /** Commits `sql`, and returns the moment after it. */
   async write(sql: string, ...flags: string[]): Promise<Past> {
     const now = 'select pg_current_wal_flush_lsn(), now()';
-    const [lsn, time] = (await this.said('psql', 'postgres', '-XAtq', '-c', sql, '-c', now, ...flags)).split(
-      '|',
-    );
+    const [lsn, time] = (
+      await this.said('psql', 'postgres', '-XAtq', '-vON_ERROR_STOP=1', '-c', sql, '-c', now, ...flags)
+    ).split('|');
     return { lsn: lsn!, time: time! };
   }
 

@@ -46,7 +46,7 @@ export async function restoreTable(
   await cluster.session([`drop table ${copy}`]);
 }
 
-async function takeBackup(world: World, cluster: Cluster): Promise<void> {
+export async function takeBackup(world: World, cluster: Cluster): Promise<void> {
   // As after a nightly import, when the base backup has much to copy.
   if (world.random.chance(0.6)) await write(world, [load]);
   const mishap = world.mishap([...OF_DAEMONS, 'the command is killed'], world.setting.mishapRate * 1.5);

@@ -9,7 +9,7 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually } from '../helpers/cluster.js';
 import { awaitBackups, awaitFill, restorableMoments, restoringOf } from './backups.js';
 import { RECOVERY_MS, type Cluster } from './cluster.js';
-import { restoreTable } from './everyday-steps.js';
+import { restoreTable, takeBackup } from './everyday-steps.js';
 import { during, OF_DAEMONS } from './mishaps.js';
 import { Model, type Moment } from './model.js';
 import { isDisconnection } from './session.js';
@@ -43,11 +43,11 @@ class InstantCopy {
   async start(): Promise<void> {
     const { world, copy } = this;
     // A fill that has failed pauses, so more of what follows happens before it ends.
-    if (world.random.chance(0.7))
+    if (world.random.chance(0.8))
       await this.whileAway(async () => {
         await copy.run('storage', 'start');
         await eventually('the fill waits', async () => (await restoringOf(copy))?.problem, RECOVERY_MS);
-        await sleep(world.random.between(0, 8000));
+        await sleep(world.random.between(4000, 10_000));
       });
     await copy.run('start', '-t', String(RECOVERY_MS / 1000));
   }
@@ -95,9 +95,8 @@ class InstantCopy {
 
   private async compare(): Promise<void> {
     const { copy, world } = this;
-    const when = (await restoringOf(copy)) ? 'during its fill' : 'after its fill';
-    world.note(`${copy.name} is read ${when}`);
-    this.states = [await assertOneOf(`${copy.name}, ${when}`, copy.session, this.states)];
+    world.note(`${copy.name} is read`);
+    this.states = [await assertOneOf(`${copy.name}, restored instantly`, copy.session, this.states)];
   }
 
   private write(): Promise<void> {
@@ -136,10 +135,14 @@ async function unless(work: Promise<void>, isExcused: (err: Error) => boolean, w
 
 async function restoreInstantly(world: World, cluster: Cluster): Promise<void> {
   const { random, setting } = world;
+  // Otherwise most rows would come from the WAL.
+  if (random.chance(0.7)) await takeBackup(world, cluster);
+  if (cluster === world.primary) await world.checkPrimary();
+  else await world.checkStandby();
   await awaitBackups(cluster);
   const { volume, state: latest } = cluster.model.main;
   const moments = await restorableMoments(cluster, volume);
-  const moment = moments.length > 0 && random.chance(0.6) ? random.pick(moments) : null;
+  const moment = moments.length > 0 && random.chance(0.5) ? random.pick(moments) : null;
   const target = moment
     ? random.pick([
         ['--target-lsn', moment.lsn],
