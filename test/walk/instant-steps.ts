@@ -1,11 +1,12 @@
 /** Steps that read backups without copying them first: instant restores, and moments before the history window. */
 import assert from 'node:assert/strict';
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readersIn } from '../../src/cluster/directory/backup-readers.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
+import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
 import { eventually } from '../helpers/cluster.js';
 import { awaitBackups, awaitFill, restorableMoments, restoringOf } from './backups.js';
 import { RECOVERY_MS, type Cluster } from './cluster.js';
@@ -27,6 +28,8 @@ const NAMES_BACKUPS = /backups/;
 class InstantCopy {
   /** The states that it may have. There are two after a commit without an answer. */
   private states: State[];
+  /** A node that gets its last page while the backups are away leaves its pin to expire. */
+  private mayLeavePins = false;
 
   constructor(
     private readonly world: World,
@@ -38,6 +41,12 @@ class InstantCopy {
 
   get link(): string {
     return `${this.copy.root}-source`;
+  }
+
+  /** Asking `aurora status` would take longer than many a fill. */
+  private get isFilling(): boolean {
+    const nodes = path.join(this.copy.root, 'storage');
+    return readdirSync(nodes).some((id) => existsSync(path.join(nodes, id, PAGE_SOURCE_FILE)));
   }
 
   async start(): Promise<void> {
@@ -59,6 +68,8 @@ class InstantCopy {
       world.random.pick(['none', 'away', 'away', 'mishap', 'mishap']),
       world.random.pick(OF_DAEMONS),
     ];
+    world.note(`${copy.name} ${this.isFilling ? 'is being filled' : 'is full'}`);
+    this.mayLeavePins ||= trouble === 'away' && this.isFilling;
     if (trouble === 'none') return work();
     if (trouble === 'away')
       await this.whileAway(() => unless(work(), (err) => NAMES_BACKUPS.test(err.message), world));
@@ -84,7 +95,7 @@ class InstantCopy {
     const { volume } = await copy.healthy();
     const stored = await fs.readdir(`${this.link}/`, { recursive: true });
     assert.deepEqual(
-      stored.filter((name) => name.includes(volume.id)),
+      stored.filter((name) => name.includes(volume.id) && !this.mayLeavePins),
       [],
       'pins are left',
     );
