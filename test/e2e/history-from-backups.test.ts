@@ -12,7 +12,7 @@ import { readPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
-import { tempDirectory, type CliResult } from '../commands/cli.js';
+import { processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { FROM_BACKUPS, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';
 import { OLD, UPGRADE } from '../helpers/upgrade.js';
@@ -130,13 +130,15 @@ describe('e2e: history from the backups', function () {
       await history.tidy();
       assert.deepEqual(await tracesIn(path.join(dir, 'backups')), []);
     }
-    const interrupt = (child: ChildProcess): void =>
-      void child.stderr!.on(
-        'data',
-        (text: unknown) => FROM_BACKUPS.test(String(text)) && child.kill('SIGINT'),
-      );
-    const args = ['table', 'restore', 'postgres', 'item', '--as-of', first.time];
-    assert.notEqual((await history.run(args, { started: interrupt })).status, 0);
+    let command: ChildProcess | undefined;
+    const args = ['table', 'restore', 'postgres', 'large', '--as-of', first.time];
+    const restoring = history.run(args, { started: (one) => (command = one) });
+    await eventually(
+      'its reader exists',
+      async () => (await processesWith(path.join(run, 'reader-'))).length > 0,
+    );
+    command!.kill('SIGINT');
+    assert.notEqual((await restoring).status, 0);
   });
 
   it('fetches only what is read, under a pin, and fails while the backups are away', async () => {

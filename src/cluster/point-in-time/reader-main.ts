@@ -3,7 +3,7 @@
  * storage node, for one point-in-time compute. Its one argument is its configuration file. It removes all of its files
  * and exits when the process that started it does, for whatever reason, and on SIGTERM.
  */
-import { promises as fs, readFileSync } from 'node:fs';
+import { promises as fs, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -88,6 +88,8 @@ export async function run([configFile = '']: readonly string[]): Promise<number>
   if (err === undefined) return 0;
   const { code = 'INTERNAL', hint } = isDbError(err) ? err : {};
   await send({ type: 'failed', code, message: errorMessage(err), hint });
+  // A restore that is still running may have made its directories again. It gets no further turn.
+  rmSync(readerDirectory(runDir, name), { recursive: true, force: true });
   return code === 'INTERRUPTED' ? 0 : 1;
 }
 
