@@ -17,6 +17,8 @@ const VOLUMES = [
   volume('dev', 'main', '0/200', '10:00', '11:00'),
   volume('child', 'dev', '0/300', '12:00', '13:00'),
   { ...volume('reset', 'main', '0/400', '14:00', '15:00'), existsSince: at('12:00') },
+  { ...volume('init', 'main', '0/200', '10:00', '11:00'), isInitVolume: true, isGivenUp: true },
+  volume('masked', 'init', '0/280', '11:01', '11:02'),
 ];
 
 const holders = (name: string, moment: string): string[] =>
@@ -39,6 +41,10 @@ describe('the holders of a moment', () => {
 
   it("never have a parent's commits after the branch point", () => {
     assert.deepEqual(holders('dev', at('10:30')), ['dev@0/200', 'main@0/200']);
+  });
+
+  it("are none from before a branch's init SQL", () => {
+    for (const moment of [at('09:00'), '0/100', '0/240']) assert.deepEqual(holders('masked', moment), []);
   });
 
   it('are none for a state that a reset has discarded', () => {

@@ -79,8 +79,9 @@ export function holdersOf(volumes: readonly Branch[], name: string, moment: Mome
   const named = (wanted: string): Branch | undefined => volumes.find((one) => one.name === wanted);
   const branch = named(name);
   if (!branch) return [];
+  // A branch has no history from before its init SQL, which may have masked data.
   const parentOf = ({ parentId }: Branch): Branch | undefined =>
-    volumes.find(({ volumeId }) => volumeId === parentId);
+    volumes.find(({ volumeId, isInitVolume }) => volumeId === parentId && (name === MAIN || !isInitVolume));
   const holders: Holder[] = [];
   let volume: Branch | undefined = branch;
   if (moment.kind === 'time') {
