@@ -98,6 +98,7 @@ export const SOAKS = {
   ),
   hostile: tests({ SEED: '1', HOSTILE_SECONDS: '300' }, 'e2e/hostile.test'),
   hour: { program: 'test/soak/hour.ts' },
+  logical: { program: 'test/logical/soak.ts' },
   mixed: { program: 'test/chaos/soak.ts' },
   past: tests({ TEST_TIMEOUT_MS: '1200000', WORKLOADS: 'each' }, 'e2e/point-in-time-lsn.test'),
   policies: { env: { POLICIES: '1' }, program: 'test/answers/soak.ts' },
@@ -147,6 +148,7 @@ export const LONG_TIER = {
   forming: tests({ KILLS: '50' }, 'e2e/serve-kills.test'),
   'rolling-update': { env: { EARLIER: '7648d646' }, program: 'test/hosts/rolling.ts' },
   regions: { program: 'test/hosts/regions.ts' },
+  'logical-versions': { program: 'test/logical/versions.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
   tools: { program: 'test/gateway/tools.ts' },
@@ -165,7 +167,7 @@ export const BENCHMARKS = {
   headline: HEADLINE,
   large: { program: 'lab/benchmarks/headline/large.ts' },
   ...Object.fromEntries(
-    `bandwidth beside branch branch-cost cache cold-read cold-start far follow idle migrations pages pool redo releases replicas restore scale serverless size sleep startup steady throughput tracing upgrade`
+    `bandwidth beside branch branch-cost cache cold-read cold-start far follow idle logical migrations pages pool redo releases replicas restore scale serverless size sleep startup steady throughput tracing upgrade`
       .split(' ')
       .map((name) => [
         name,

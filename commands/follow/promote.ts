@@ -10,7 +10,9 @@ export default class FollowPromote extends ClusterCommand {
 
 It also refuses if the superuser could not log in, or this host lacks a locale, library or extension. Run it with --check before you stop the source: that makes only these checks, and names the settings that differ.
 
---force promotes with the WAL that has arrived, and with warnings instead of those refusals. It cannot stop the source, so make sure that clients no longer write there.`;
+--force promotes with the WAL that has arrived, and with warnings instead of those refusals. It cannot stop the source, so make sure that clients no longer write there.
+
+With logical replication, stop the source's applications and leave the source running. The command copies what replication does not carry, refuses if the source is still written or differs, and removes its slot and publication. --check compares all tables, as "aurora follow verify" does.`;
   static override examples = [
     '<%= config.bin %> follow promote -D ./copy --check',
     '<%= config.bin %> follow promote -D ./copy --create-slot',

@@ -16,9 +16,8 @@ export default class FollowStatusCommand extends ClusterCommand {
     const status = await this.cluster(flags.pgdata).follow.status();
     for (const line of followLines(status)) this.log(line);
     const { receivedLsn, replayedLsn, sourceLsn, slot } = status;
-    this.log(
-      `received ${receivedLsn}  source ${sourceLsn ?? '-'}  slot ${slot ?? '-'}  replayed ${replayedLsn ?? '-'}`,
-    );
+    const replayed = status.logical ? '' : `  replayed ${replayedLsn ?? '-'}`;
+    this.log(`received ${receivedLsn}  source ${sourceLsn ?? '-'}  slot ${slot ?? '-'}${replayed}`);
     if (status.state !== 'streaming') process.exitCode = 1;
     return status;
   }

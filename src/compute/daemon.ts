@@ -33,6 +33,8 @@ import { OtherComputes } from './failover/other-computes.js';
 import { assertDemotable, assertPromotable, changeMode, type PromotionTerms } from './follow/mode-change.js';
 import { checkPromotion } from './follow/promotion-checks.js';
 import { FollowingRun } from './follow/run.js';
+import type { LogicalFollower } from './logical/follower.js';
+import { disownLogicalSource, readLogicalSource } from './replication/logical-source.js';
 import { readSource, writeSource } from './replication/source.js';
 import { pageinOf } from './run/start-paging.js';
 import { hotRuns } from './warm/prewarm.js';
@@ -80,6 +82,8 @@ export class ComputeDaemon {
   private replica: ReplicaRun | null = null;
   /** Takes the place of `primary` while the volume follows another server. */
   private following: FollowingRun | null = null;
+  /** Runs beside `primary` while the volume follows a database by logical replication. */
+  private logicalFollower: LogicalFollower | null = null;
   /** The configuration for the new volume, once main has changed. */
   private nextConfig: ComputeConfig | null = null;
   private checkpointAfter: Lsn = INVALID_LSN;
@@ -117,7 +121,7 @@ export class ComputeDaemon {
     this.others = new OtherComputes(context, this.beacon);
     this.sleeper = new Sleeper(context, activator, this.beacon, {
       role: () => this.lifecycle.role,
-      isFollower: () => this.following !== null,
+      isFollower: () => this.following !== null || this.logical !== null,
       status: () => this.status(),
       goToSleep: () => this.dispatch({ type: 'sleep', at: new Date().toISOString() }),
     });
@@ -177,7 +181,7 @@ export class ComputeDaemon {
           },
           source: {
             isKnown: async () => (await readSource(config.followDir)) !== null,
-            restart: async () => daemon.following?.follower.restart(),
+            restart: async () => (daemon.following?.follower ?? daemon.logical)?.restart(),
             forget: () => daemon.forgetSource(),
             promote: (terms, keepsSlot) => daemon.promoteVolume(terms, keepsSlot),
             check: async () => {
@@ -185,6 +189,10 @@ export class ComputeDaemon {
               return checkPromotion(context, daemon.following, 'rehearsal');
             },
             demote: () => daemon.demoteVolume(),
+          },
+          logical: () => {
+            if (!daemon.logical) throw notServing('following');
+            return daemon.logical;
           },
           sleep: {
             activity: () => daemon.sleeper.activity(),
@@ -285,10 +293,14 @@ export class ComputeDaemon {
     };
   }
 
+  private get logical(): LogicalFollower | null {
+    return this.logicalFollower?.isOver ? null : this.logicalFollower;
+  }
+
   private get present(): Present {
     const { role, phase, problem } = this.lifecycle;
-    const { primary, following } = this;
-    if (!following) return { role, state: phase, primary, replica: this.replica, problem };
+    const { primary, following, logical } = this;
+    if (!following) return { role, state: phase, primary, replica: this.replica, logical, problem };
     const { replica } = following;
     const state = phase === 'running' && !replica ? 'starting' : phase;
     return { role, state, primary, replica, following, problem: problem ?? following.problem };
@@ -297,7 +309,10 @@ export class ComputeDaemon {
   private async forgetSource(): Promise<void> {
     const { followDir } = this.context.config;
     if (followDir !== null) await writeSource(followDir, null);
-    await this.following?.follower.restart();
+    // The command's own host keeps the address until it has cleaned up the source.
+    const logical = await readLogicalSource(followDir);
+    if (logical && !logical.isStopped) await disownLogicalSource(followDir!);
+    await (this.following?.follower ?? this.logical)?.restart();
   }
 
   /** Returns lines for the user. Throws FOLLOW_INCOMPLETE, FOLLOW_OBSTACLE, COMPUTE_NOT_READY. */
@@ -466,7 +481,7 @@ export class ComputeDaemon {
         this.sleeper.ended();
         return this.stopRun(effect.mode, effect.withinMs);
       case 'forget-run':
-        this.primary = this.replica = this.following = null;
+        this.primary = this.replica = this.following = this.logicalFollower = null;
         return;
       case 'request-switchover':
         return void this.handOver(effect.successor).catch((err: unknown) =>
@@ -478,7 +493,9 @@ export class ComputeDaemon {
   /** Returns the epoch. The storage nodes refuse a primary while the volume follows, and fence nobody for it. */
   private async startWriter(stop: AbortSignal): Promise<number> {
     try {
-      this.primary = await PrimaryRun.start(this.context, stop);
+      const run = await PrimaryRun.start(this.context, stop);
+      await this.startLogical(run);
+      this.primary = run;
       return this.primary.parts.writer.epoch;
     } catch (err) {
       if (!isDbError(err, 'VOLUME_FOLLOWING')) throw err;
@@ -492,6 +509,25 @@ export class ComputeDaemon {
     }
   }
 
+  /** Ends the run if it fails, because the volume would be neither followed nor an ordinary one. */
+  private async startLogical(run: PrimaryRun): Promise<void> {
+    const { logical, dirs } = run.parts;
+    if (logical === null) return;
+    try {
+      const { LogicalFollower } = await import('./logical/follower.js');
+      this.logicalFollower = await LogicalFollower.start(this.context, dirs, logical);
+    } catch (err) {
+      await run.stop('immediate');
+      throw err;
+    }
+  }
+
+  private closeLogical(): Promise<void> | undefined {
+    return this.logicalFollower
+      ?.close()
+      .catch((err: unknown) => this.context.log.warn({ err: errorMessage(err) }, 'could not end following'));
+  }
+
   private admitClients({ parts: { postgres, dirs } }: PrimaryRun | ReplicaRun): void {
     void this.sleeper.started(postgres.pid, dirs).then(this.onReady);
     this.onReady = () => undefined;
@@ -500,6 +536,7 @@ export class ComputeDaemon {
   private stopRun(mode: StopMode, withinMs: number | undefined): void {
     const run = (this.primary ?? this.following ?? this.replica)!;
     const { stopMode, nextMode } = this.lifecycle;
+    void this.closeLogical();
     if (stopMode === null) (this.primary ?? this.present.replica)?.parts.warmer.expectNextRun();
     if (this.primary && nextMode === 'following') this.primary.endsAtCheckpoint = true;
     const stop = (how: StopMode): Promise<void> =>
@@ -528,6 +565,7 @@ export class ComputeDaemon {
     this.sleeper.ended();
     isolation.close();
     duties.close();
+    await this.closeLogical();
     return { type: 'ended', reason };
   }
 

@@ -182,6 +182,11 @@ async function removeEntries(directory: string, goes: (name: string) => boolean)
  */
 export const MAX_SOCKET_DIR = 107 - '/.s.agent-'.length - 32;
 
+/** While this file exists, applications cannot write (pagein/library/calls/read-only.h). */
+export function readOnlyMarker({ data }: RunDirs): string {
+  return path.join(path.dirname(data), 'read-only');
+}
+
 /** The file that names the server which main follows. `directory`: ClusterLayout.follow. */
 export function sourceFileIn(directory: string): string {
   return path.join(directory, 'source.json');

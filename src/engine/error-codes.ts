@@ -219,7 +219,7 @@ export const ERROR_CODES = {
     DOCUMENT_TOO_FEW: "Too few voters take part in a change of the cluster's shared metadata.",
     FABRIC_BUILD: 'The program for remote memory could not be compiled (in logs only).',
     FABRIC_FAILED: 'A page pool cannot be served or read as remote memory (in logs only).',
-    FOLLOW_COPY_FAILED: 'The base backup of the source has failed.',
+    FOLLOW_COPY_FAILED: 'The copy of the source has failed.',
     FOLLOW_NO_SOURCE: 'No server of the source is a primary that accepts the connection.',
     INSPECT_NO_NODE: 'No storage node that has the requested information can be reached.',
     MEMBER_TOO_FEW: 'Too few storage nodes are available, or would remain, for the change.',

@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import type pg from 'pg';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { Sessions } from '../../lab/servers/sessions.js';
+import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { majorOf } from '../../src/engine/majors.js';
 import { newDataDir } from './data-template.js';
@@ -38,6 +39,8 @@ export interface PlainPostgres {
 
 export interface PlainOptions {
   postgresMajor?: number;
+  /** The programs of a version that no cluster can have. Needs `checksums`. */
+  bindir?: string;
   /** For a server that also listens on TCP. Default: 5432. */
   port?: number;
   settings?: Record<string, string>;
@@ -52,7 +55,7 @@ export interface PlainOptions {
 
 export async function startPlainPostgres(options: PlainOptions = {}): Promise<PlainPostgres> {
   const major = majorOf({ postgresMajor: options.postgresMajor ?? TEST_MAJOR.postgresMajor });
-  const install = await testPostgres(major);
+  const install = { ...(await testPostgres(major)), ...(options.bindir && { bindir: options.bindir }) };
   const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-pg-'));
   await giveTo(install, root);
   const dataDir = path.join(root, 'data');
@@ -77,7 +80,7 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
 
   try {
     if (options.copyOf === undefined) {
-      await newDataDir(install, dataDir, [
+      await (options.bindir ? runInitdb : newDataDir)(install, dataDir, [
         ...(options.initdbArgs ?? []),
         '-U',
         'postgres',

@@ -4,6 +4,7 @@ import type { ComputeReport } from '../../cluster/status/status.js';
 import type { FollowStatus, SlotStatus } from '../../compute/control/status.js';
 import { lagText } from '../../engine/computes/types.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';
+import { someNames } from '../../engine/copies/logical-state.js';
 import { printable } from '../../engine/printable.js';
 import { shortBytes } from '../../terminal/units.js';
 import { piece, tableText, type Column, type TonePiece } from '../../terminal/table.js';
@@ -27,12 +28,25 @@ export function orDash(value: string | number | null | undefined): string {
 export function followLines(follow: FollowStatus): string[] {
   const { state, source, lagBytes, lagMs, problem, hint, warning } = follow;
   const lag = `${shortBytes(lagBytes)} and ${lagText(lagMs)} behind`;
-  const paint = state === 'connecting' ? chalk.yellow : chalk.red;
+  const paint = state === 'connecting' || state === 'copying' ? chalk.yellow : chalk.red;
   return [
-    `following ${printable(source ?? 'no server')}: ${state}, ${state === 'stalled' ? `stored WAL ${lag}` : lag}`,
+    `following ${printable(source ?? 'no server')}: ${state}, ${state === 'stalled' && !follow.logical ? `stored WAL ${lag}` : lag}`,
     ...(problem === null ? [] : [paint(`  ${printable(problem)}`)]),
     ...(hint === null ? [] : [`  hint: ${printable(hint)}`]),
     ...(warning ? [chalk.yellow(`  warning: ${printable(warning)}`)] : []),
+    ...(follow.logical ? logicalLines(follow.logical).map((line) => `  ${printable(line)}`) : []),
+  ];
+}
+
+function logicalLines(logical: NonNullable<FollowStatus['logical']>): string[] {
+  const { isConsistent, consistentAt, refreshed, refreshedAt, leftOut } = logical;
+  if (consistentAt === null) return ['main is not a consistent copy yet, and cannot be branched'];
+  return [
+    ...(isConsistent
+      ? []
+      : [`main is not a consistent copy; new branches have the state of ${consistentAt}`]),
+    ...(refreshed.length > 0 ? [`refreshed at ${refreshedAt}: ${someNames(refreshed)}`] : []),
+    ...(leftOut.length > 0 ? [`not as at the source: ${someNames(leftOut, '; ')}`] : []),
   ];
 }
 

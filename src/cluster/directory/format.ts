@@ -15,6 +15,7 @@
  * 8: the cluster has a placement. An older release would give page nodes a vote, and remove nodes that have the only
  *    copies of pages.
  * 9: main follows another server, or has done so. An older release would start a primary in it.
+ * 10: main follows a database by logical replication, or has done so. An older release would let applications write.
  */
 export const FORMAT = 1;
 export const FORMAT_SECRETS = 2;
@@ -25,6 +26,7 @@ export const FORMAT_TIMELINE = 6;
 export const FORMAT_SET_UP = 7;
 export const FORMAT_SPREAD = 8;
 export const FORMAT_FOLLOW = 9;
+export const FORMAT_LOGICAL = 10;
 export const FORMATS: readonly (number | undefined)[] = [
   FORMAT,
   FORMAT_SECRETS,
@@ -35,4 +37,5 @@ export const FORMATS: readonly (number | undefined)[] = [
   FORMAT_SET_UP,
   FORMAT_SPREAD,
   FORMAT_FOLLOW,
+  FORMAT_LOGICAL,
 ];

@@ -24,6 +24,7 @@ import path from 'node:path';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
 import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { markCopied } from '../../compute/primary/copied-marker.js';
+import { disownLogicalSource } from '../../compute/replication/logical-source.js';
 import { writeSource } from '../../compute/replication/source.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
@@ -125,6 +126,7 @@ async function settleInPlace(
       await markCopied(layout.copied);
       // Two followers would take turns with one slot, and each would lose WAL to the other.
       if (existsSync(layout.follow)) await writeSource(layout.follow, null);
+      await disownLogicalSource(layout.follow);
       say(
         'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
       );

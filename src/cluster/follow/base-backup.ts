@@ -5,8 +5,7 @@ import path from 'node:path';
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { DbError } from '../../engine/errors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
-import { parseConnectionString } from '../../pgwire/client/connection-string.js';
-import { connectionString } from './source-url.js';
+import { connectionString, parseConnectionString } from '../../pgwire/client/connection-string.js';
 
 const PROGRESS = /^ *(\d+)\/(\d+) kB /;
 const SAID_LINES_MAX = 10;

@@ -8,7 +8,7 @@ import type { ReplicationClient } from '../../compute/replication/client.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { loadSecret } from '../../net/secret.js';
-import { isConnectionString, type ConnectionParameters } from '../../pgwire/client/connection-string.js';
+import { connectionString, isConnectionString } from '../../pgwire/client/connection-string.js';
 import { resolveConnection } from '../../pgwire/client/options.js';
 import { passwordFromFile } from '../../pgwire/client/passfile.js';
 import { revocationFile } from '../../pgwire/client/tls-options.js';
@@ -65,14 +65,6 @@ export async function resolveSource(url: string, options: SourceOptions): Promis
   if (parameters.password !== undefined || !askPassword || !(await wantsPassword(connection)))
     return connection;
   return connectionString({ ...parameters, password: await askPassword(user) });
-}
-
-export function connectionString(parameters: {
-  [Name in keyof ConnectionParameters]: string | undefined;
-}): string {
-  return Object.entries(parameters)
-    .flatMap(([name, value]) => (value === undefined ? [] : `${name}='${value.replace(/['\\]/g, '\\$&')}'`))
-    .join(' ');
 }
 
 async function wantsPassword(connection: string): Promise<boolean> {

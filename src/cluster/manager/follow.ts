@@ -1,18 +1,28 @@
 /** The operations of a ClusterManager with which main follows another server. */
 import { existsSync } from 'node:fs';
 import type { FollowStatus } from '../../compute/control/status.js';
+import { DbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import type { FirstCopyOptions } from '../follow/first-copy.js';
 import type { Promoted, PromotionCheck } from '../follow/mode-change.js';
 import type { Rewound } from '../follow/rewind.js';
 import type { SourceOptions } from '../follow/source-url.js';
+import type { Verified } from '../logical/operations.js';
+import type { LogicalOptions } from '../logical/start.js';
 import { begin, type Operation, type OperationOptions, type Scope } from './operation.js';
 
-/** Apart from `rewinds` and the source's own, they apply only to a first copy. */
+export type { Verified };
+
+/** Apart from `rewinds`, the source's own and those of logical replication, they apply only to a first copy. */
 export interface FollowOptions
-  extends OperationOptions, Partial<Omit<FirstCopyOptions, 'root' | 'url' | keyof OperationOptions>> {
+  extends
+    OperationOptions,
+    LogicalOptions,
+    Partial<Omit<FirstCopyOptions, 'root' | 'url' | keyof OperationOptions>> {
   /** Return main to the last point that it has in common with the source. */
   readonly rewinds?: boolean;
+  /** Follow one database, by logical replication. */
+  readonly isLogical?: boolean;
 }
 
 export interface Following extends FollowStatus {
@@ -29,6 +39,8 @@ export interface FollowPromoteOptions extends OperationOptions {
   readonly createsSlot?: boolean;
 }
 
+const NEW_CLUSTER = { port: 5432, storageNodes: 3 };
+
 export class Follow {
   constructor(private readonly scope: Scope) {}
 
@@ -39,31 +51,64 @@ export class Follow {
   async start(url: string, options: FollowOptions = {}): Promise<Following> {
     const operation = await this.begin(options);
     const { root, timeoutMs, progress, warn } = operation;
+    if (options.isLogical) {
+      const { startLogical } = await import('../logical/start.js');
+      return {
+        ...(await startLogical({ ...NEW_CLUSTER, ...options, root, url, timeoutMs, progress, warn })),
+        rewound: null,
+      };
+    }
+    await assertPhysical(root, 'physical replication', 'Add --logical.');
     const { clusterLayout } = await import('../directory/layout.js');
     const { awaitStreaming, resumeFollowing } = await import('../follow/start-stop.js');
     const { rewinds = false } = options;
     let rewound: Rewound | null = null;
     if (rewinds || existsSync(clusterLayout(root).manifest))
       rewound = await resumeFollowing({ ...options, root, url, rewinds, timeoutMs, progress, warn });
-    else await copyAndStart(operation, { port: 5432, storageNodes: 3, ...options, root, url });
+    else await copyAndStart(operation, { ...NEW_CLUSTER, ...options, root, url });
     return { ...(await awaitStreaming(root, timeoutMs)), rewound };
+  }
+
+  /** Makes the checks of a start with `isLogical`, and returns its notes and warnings. Throws FOLLOW_OBSTACLE. */
+  async checkLogical(url: string, options: FollowOptions = {}): Promise<PromotionCheck> {
+    const { root, timeoutMs, progress } = await this.begin(options);
+    const { examineSource } = await import('../logical/start.js');
+    return {
+      notice: (await examineSource({ ...NEW_CLUSTER, ...options, root, url, timeoutMs, progress })).notice,
+    };
+  }
+
+  /** Compares main with the database that it follows by logical replication. Throws FOLLOW_*, VOLUME_NOT_FOLLOWING. */
+  async verify(options: OperationOptions = {}): Promise<Verified> {
+    const { root, timeoutMs } = await this.begin(options);
+    const logical = await logicalOperations(root);
+    if (logical) return logical.verifyLogical(root, timeoutMs);
+    throw new DbError('VOLUME_NOT_FOLLOWING', 'main does not follow a database by logical replication', {
+      reaction: 'usage',
+    });
   }
 
   /** Throws VOLUME_NOT_FOLLOWING, CLUSTER_NOT_RUNNING. */
   async status(): Promise<FollowStatus> {
-    const { root } = await this.begin({});
+    const { root, timeoutMs } = await this.begin({});
+    const logical = await logicalOperations(root);
+    if (logical) return logical.logicalStatus(root, timeoutMs);
     return (await import('../follow/follower.js')).followStatus(root);
   }
 
   /** Ends the stream, and drops the slot on the source. Main stays read-only. Throws FOLLOW_NO_SOURCE. */
   async stop(options: OperationOptions = {}): Promise<{ source: string; slot: string }> {
     const { root, timeoutMs } = await this.begin(options);
+    const logical = await logicalOperations(root);
+    if (logical) return logical.stopLogical(root, timeoutMs);
     return (await import('../follow/start-stop.js')).stopFollowing(root, timeoutMs);
   }
 
   /** Checks, while the source still runs, that main would work after a promotion. Throws FOLLOW_OBSTACLE if not. */
   async checkPromotion(options: OperationOptions = {}): Promise<PromotionCheck> {
     const { root, timeoutMs } = await this.begin(options);
+    const logical = await logicalOperations(root);
+    if (logical) return logical.rehearseLogical(root, timeoutMs);
     return (await import('../follow/mode-change.js')).rehearsePromotion(root, timeoutMs);
   }
 
@@ -71,6 +116,10 @@ export class Follow {
   async promote(options: FollowPromoteOptions = {}): Promise<Promoted> {
     const { root, timeoutMs } = await this.begin(options);
     const { force = false, createsSlot = false } = options;
+    if (createsSlot || options.after !== undefined)
+      await assertPhysical(root, '--after or --create-slot', 'Leave that option out.');
+    const logical = await logicalOperations(root);
+    if (logical) return logical.promoteLogical(root, force, timeoutMs);
     const after = options.after === undefined ? null : parseLsn(options.after);
     const { promoteMain } = await import('../follow/mode-change.js');
     return promoteMain({ root, force, after, createsSlot, timeoutMs });
@@ -79,6 +128,7 @@ export class Follow {
   /** Stops the primary, and follows the cluster at `url`. Returns the LSN for that cluster's promote(). */
   async demote(url: string, options: OperationOptions & SourceOptions = {}): Promise<{ lsn: string }> {
     const { root, timeoutMs } = await this.begin(options);
+    await assertPhysical(root, 'a demotion', 'Promote it first.');
     return (await import('../follow/mode-change.js')).demoteMain({ ...options, root, url, timeoutMs });
   }
 
@@ -87,8 +137,9 @@ export class Follow {
     const { follow } = (await import('../directory/layout.js')).clusterLayout(this.scope.root);
     if (!existsSync(follow)) return null;
     const { readSource, sourceName } = await import('../../compute/replication/source.js');
-    const source = await readSource(follow);
-    return source && sourceName(source);
+    const { readLogicalSource } = await import('../../compute/replication/logical-source.js');
+    const { connection } = (await readSource(follow)) ?? (await readLogicalSource(follow)) ?? {};
+    return connection ? sourceName({ connection }) : null;
   }
 
   /** Only main follows, so a branch's manager acts on its cluster. */
@@ -99,6 +150,21 @@ export class Follow {
     const { homeOf } = await import('../branches/registry/branch-directory.js');
     return { ...operation, root: existsSync(manifest) ? homeOf(root) : root };
   }
+}
+
+/** Null unless main follows a database by logical replication. */
+async function logicalOperations(root: string): Promise<typeof import('../logical/operations.js') | null> {
+  const { clusterLayout } = await import('../directory/layout.js');
+  const { followsLogically } = await import('../status/mode.js');
+  const isLogical = existsSync(clusterLayout(root).manifest) && (await followsLogically(root));
+  return isLogical ? import('../logical/operations.js') : null;
+}
+
+async function assertPhysical(root: string, what: string, hint: string): Promise<void> {
+  if (await logicalOperations(root))
+    throw new DbError('USAGE_ARGUMENTS', `main follows by logical replication, which rules out ${what}`, {
+      hint,
+    });
 }
 
 async function copyAndStart(operation: Operation, options: FirstCopyOptions): Promise<void> {

@@ -10,7 +10,7 @@ export async function dataAgeNotice(root: string): Promise<string[]> {
     if (!follow) return [];
     const behind = `${lagText(follow.lagMs)} behind ${follow.source ?? 'the source'}`;
     // A branch is made from storage, whatever delays the replay on main.
-    return follow.state === 'streaming' || follow.state === 'stalled'
+    return ['streaming', 'stalled', 'copying'].includes(follow.state)
       ? [`note: the data is ${behind}`]
       : [`warning: the data is ${behind}, which is not being followed: ${follow.problem ?? follow.state}`];
   } catch (err) {

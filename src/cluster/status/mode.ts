@@ -1,9 +1,14 @@
 /** The mode of a volume as the storage nodes report it, for commands that must know it before they change anything. */
+import { readLogicalSource } from '../../compute/replication/logical-source.js';
 import { notWhileFollowing } from '../../compute/replication/source.js';
 import type { ControlState } from '../../engine/control/index.js';
+import { isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { hasModes, modeSince, newestMode, type VolumeMode } from '../../engine/quorum/index.js';
+import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
 import { ASK_TIMEOUT_MS, withNodes } from './node-clients.js';
+import { withWriter } from './writer.js';
 
 const APPLIED_MS = 60_000;
 
@@ -41,7 +46,18 @@ export async function volumeMode(root: string): Promise<ModeReport> {
   };
 }
 
+/** Whether main follows a database by logical replication. Its volume then has the mode "primary". */
+export async function followsLogically(root: string): Promise<boolean> {
+  if (await readLogicalSource(clusterLayout(root).follow)) return true;
+  if (!Cluster.use(root, ({ manifest }) => manifest.volume.network)) return false;
+  return withWriter(root, (writer) => writer?.status?.follow?.logical !== undefined).catch((err: unknown) => {
+    if (isDbError(err, 'INSPECT_NO_NODE')) return false;
+    throw err;
+  });
+}
+
 /** `what` completes "cannot". Throws VOLUME_FOLLOWING, INSPECT_NO_NODE. */
 export async function assertNotFollowing(root: string, what: string): Promise<void> {
-  if ((await volumeMode(root)).mode === 'following') throw notWhileFollowing(what);
+  if ((await volumeMode(root)).mode === 'following' || (await followsLogically(root)))
+    throw notWhileFollowing(what);
 }

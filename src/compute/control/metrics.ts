@@ -14,6 +14,7 @@ import type { ReplicaRun } from '../replica/run.js';
 import { COMMIT_BUCKETS_SECONDS } from '../shipping/commit-latency.js';
 import type { RunContext } from '../run/context.js';
 import type { FollowingRun } from '../follow/run.js';
+import type { FollowStatus } from '../follow/status.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { PrimaryRun } from '../primary/run.js';
@@ -25,6 +26,7 @@ export interface CurrentRuns {
   primary: PrimaryRun | null;
   replica: ReplicaRun | null;
   following?: FollowingRun | null;
+  logical?: { readonly status: FollowStatus } | null;
   past?: PointInTimeRun | null;
 }
 
@@ -47,19 +49,19 @@ const GAUGES: Metrics = {
   primary: { help: '1 while it is the writer', value: (now) => (writer(now) ? 1 : 0) },
   following: {
     help: '1 while it is the writer of a volume that follows another server',
-    value: ({ following }) => (following ? 1 : 0),
+    value: ({ following, logical }) => ((following ?? logical) ? 1 : 0),
   },
   follow_streaming: {
     help: "1 while it receives that server's WAL",
-    value: ({ following }) => Number(following?.status.state === 'streaming'),
+    value: ({ following, logical }) => Number((following ?? logical)?.status.state === 'streaming'),
   },
   follow_lag_bytes: {
     help: 'WAL that the followed server is known to have, and no write quorum has yet',
-    value: ({ following }) => following?.follower.status.lagBytes ?? 0,
+    value: ({ following, logical }) => (following?.follower ?? logical)?.status.lagBytes ?? 0,
   },
   follow_lag_seconds: {
     help: 'Age of the data of the followed server; it grows while that is not reached',
-    value: ({ following }) => (following?.follower.status.lagMs ?? 0) / 1000,
+    value: ({ following, logical }) => ((following?.follower ?? logical)?.status.lagMs ?? 0) / 1000,
   },
   epoch: {
     help: "The writer's epoch",

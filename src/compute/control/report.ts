@@ -14,7 +14,13 @@ import type { RunParts } from '../primary/start.js';
 import type { PrimaryRun } from '../primary/run.js';
 import type { ReplicaRun } from '../replica/run.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
-import type { ComputeState, ComputeStatus, PointInTimeStatus, ReplicaStatus } from './status.js';
+import type {
+  ComputeState,
+  ComputeStatus,
+  FollowStatus,
+  PointInTimeStatus,
+  ReplicaStatus,
+} from './status.js';
 
 /** The compute is stalled when commits have been waiting for this long and none has completed. */
 const STALLED_MS = 3000;
@@ -28,6 +34,8 @@ export interface Present {
   /** Also the standby of a follower. */
   replica: ReplicaRun | null;
   following?: FollowingRun | null;
+  /** Beside a primary that follows a database by logical replication. */
+  logical?: { readonly status: FollowStatus } | null;
   problem: string | null;
 }
 
@@ -102,6 +110,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     },
     replica: replica ? replicaStatus(context, replica) : null,
     ...(present.following && { follow: present.following.status }),
+    ...(present.logical && { follow: present.logical.status }),
     past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,

@@ -2,6 +2,7 @@
 import type { Logger } from 'pino';
 import { MAPPINGS_FILE, SLOTS_FILE } from '../../engine/control/slots.js';
 import { EARLIER_WAL_FILE } from '../../engine/copies/earlier-wal.js';
+import { LOGICAL_STATE_FILE } from '../../engine/copies/logical-state.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 import { packFiles, unpackFiles, writeFiles } from './file-bundle.js';
@@ -18,6 +19,7 @@ const APART: readonly string[] = [
   SLOTS_FILE,
   MAPPINGS_FILE,
   EARLIER_WAL_FILE,
+  LOGICAL_STATE_FILE,
 ];
 
 type VolumeFiles = DataDirManifest['files'];

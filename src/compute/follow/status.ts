@@ -1,11 +1,27 @@
 /** What a follower reports about itself. */
+import type { Exclusions } from '../../engine/copies/logical-state.js';
+
+export interface LogicalStatus {
+  readonly database: string;
+  readonly exclusions: Exclusions;
+  /** False while tables are copied. A new branch then begins at `consistentAt`. */
+  readonly isConsistent: boolean;
+  /** The time of the source's state that main has, or last had, in ISO 8601; null during the first copy. */
+  readonly consistentAt: string | null;
+  /** What replication does not carry, and the time of its contents. */
+  readonly refreshed: readonly string[];
+  readonly refreshedAt: string | null;
+  /** What the source has and main lacks, each with the reason. */
+  readonly leftOut: readonly string[];
+}
 
 export interface FollowStatus {
   /**
    * streaming: the source's commits become readable; stalled: they arrive, but do not; connecting: it keeps trying;
-   * failed: it cannot continue unless something is changed; stopped: it has no source.
+   * failed: it cannot continue unless something is changed; stopped: it has no source; copying: with logical
+   * replication, main is not a consistent copy at the moment.
    */
-  state: 'streaming' | 'stalled' | 'connecting' | 'failed' | 'stopped';
+  state: 'streaming' | 'stalled' | 'connecting' | 'failed' | 'stopped' | 'copying';
   /** The source's hosts and ports. */
   source: string | null;
   /** The replication slot on the source. */
@@ -25,4 +41,6 @@ export interface FollowStatus {
   code: string | null;
   problem: string | null;
   hint: string | null;
+  /** Only with logical replication. All positions are then in the source's WAL. */
+  logical?: LogicalStatus;
 }

@@ -1,4 +1,5 @@
 /** The start of a primary's run, from the election to a PostgreSQL that accepts queries. */
+import type { LogicalState } from '../../engine/copies/logical-state.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { RunDirs } from '../dirs.js';
@@ -16,6 +17,7 @@ import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { SlotKeeper } from '../slots/slot-keeper.js';
 import type { RunContext } from '../run/context.js';
 import { prepareDataDir } from './data-dir.js';
+import { markIfFollowing } from './read-only.js';
 import { recover } from './recovery.js';
 import { startPageServices, startServer, type PageServices, type ServerServices } from './services.js';
 
@@ -28,6 +30,8 @@ export interface RunParts extends PageServices, ServerServices {
   files: ConfigFiles;
   slots: SlotKeeper;
   warmer: CacheWarmer;
+  /** Null unless the volume follows a database by logical replication, or is a new copy of such a volume. */
+  logical: LogicalState | null;
 }
 
 /**
@@ -47,6 +51,8 @@ export async function startPrimaryRun(
     const recovery = await recover(context, onFailure, stop);
     await onDisk(context, () => forgetPosition(context.dirs));
     const dataDir = await prepareDataDir(context, local, recovery, onFailure, stop);
+    const { files: volumeFiles } = recovery.beginning.contents.frame;
+    const logical = await onDisk(context, () => markIfFollowing(config, dataDir.dirs, volumeFiles));
     const start = { ...recovery, ...dataDir, onFailure, stop };
     const pages = await startPageServices(context, start);
     const server = await startServer(context, start, pages, onStreamLost);
@@ -72,6 +78,6 @@ export async function startPrimaryRun(
       },
       'PostgreSQL is ready',
     );
-    return { dirs, lease, writer, point, files, slots, warmer, ...pages, ...server };
+    return { dirs, lease, writer, point, files, slots, warmer, logical, ...pages, ...server };
   });
 }

@@ -8,6 +8,7 @@ import type { DataDirFrame } from '../pages/types.js';
 import { Rmgr } from '../wal/types.js';
 import { encodeLogicalMessage } from '../wal/writer.js';
 import type { CatalogSource } from './catalog.js';
+import { LOGICAL_SUBSCRIPTION, logicalNotice, logicalStateOf } from './logical-state.js';
 import { disablingRecords, listSubscriptions, subscriptionNotice } from './subscriptions.js';
 
 const ALTERED_FILE = 'postgresql.auto.conf';
@@ -61,7 +62,16 @@ export async function inheritedNotice(copy: Copy): Promise<string[]> {
     "warning: pg_cron's jobs are turned off here: each connects to the server in cron.job's nodename and nodeport, which may be the original.",
     '  To turn them on: ALTER SYSTEM RESET cron.launch_active_jobs; SELECT pg_reload_conf();',
   ];
-  return [...subscriptionNotice(await listSubscriptions(copy.catalogs)), ...(hasCron(copy) ? cron : [])];
+  const logical = logicalStateOf(copy.files);
+  // The one by which main follows a database leads nowhere, and is dropped at the copy's first start.
+  const subscriptions = (await listSubscriptions(copy.catalogs)).filter(
+    ({ name }) => logical === null || name !== LOGICAL_SUBSCRIPTION,
+  );
+  return [
+    ...logicalNotice(logical, Date.now()),
+    ...subscriptionNotice(subscriptions),
+    ...(hasCron(copy) ? cron : []),
+  ];
 }
 
 /** A cluster fresh from initdb may load the library, but has no user objects yet, and so no job. */

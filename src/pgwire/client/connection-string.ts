@@ -193,3 +193,12 @@ function decode(text: string): string {
     throw refuse(`not UTF-8 when its percent-encoding is undone: "${text}"`);
   }
 }
+
+/** The opposite of parseConnectionString(). */
+export function connectionString(parameters: {
+  [Name in keyof ConnectionParameters]: string | undefined;
+}): string {
+  return Object.entries(parameters)
+    .flatMap(([name, value]) => (value === undefined ? [] : `${name}='${value.replace(/['\\]/g, '\\$&')}'`))
+    .join(' ');
+}

@@ -27,6 +27,7 @@ import {
   type BranchAt,
 } from '../registry/branch-directory.js';
 import { discardBranch, removeExpired, removeRemains } from '../delete/delete.js';
+import { lastConsistent } from './consistent.js';
 import { firstVoters, moveVotes } from './first-voters.js';
 import { inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
@@ -117,7 +118,11 @@ export async function makeFrom(
     const fillers = isAwaited ? poolFillers(nodes, statuses) : [];
     const hotBlocks = fillers.length > 0 ? primary?.hotBlocks() : undefined;
     const lease = `branch ${volumeId}`;
-    const { lsn, committedAt, clockWarning } = await momentOf(nodes, from.moment, lease);
+    const { lsn, committedAt, clockWarning } = await lastConsistent(
+      { home, nodes, warn: options.progress },
+      await momentOf(nodes, from.moment, lease),
+      (at) => momentOf(nodes, { kind: 'lsn', lsn: at }, lease),
+    );
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);
     const found = Cluster.use(parent, ({ manifest }) => originOf(manifest, manifest.served));
     await assertNotRefused(clusterLayout(home).follow, found.volume.volumeId, lsn);

@@ -56,6 +56,7 @@ const char *server_find_symbols(void)
     FIND(_bt_mkscankey), FIND(_bt_search), FIND(_bt_freestack), FIND(_bt_relbuf);
     FIND(ConditionalLockRelationOid), FIND(superuser);
     FIND(BufferDescriptors), FIND(NBuffers), FIND(GetDatabasePath), FIND(on_shmem_exit);
+    FIND(ExecutorStart_hook), FIND(standard_ExecutorStart), FIND(XactReadOnly);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
     if (missing) return missing;

@@ -15,6 +15,7 @@
 
 typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params,
                              void *env, void *dest, void *completion);
+typedef void (*executor_hook)(void *query, int flags);
 typedef void (*authentication_hook)(void *port, int status);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
 
@@ -44,6 +45,8 @@ struct server {
     utility_hook *ProcessUtility_hook;
     access_hook *object_access_hook;
     utility_hook standard_ProcessUtility;
+    executor_hook *ExecutorStart_hook, standard_ExecutorStart;
+    bool *XactReadOnly;
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);
     const char *(*GetConfigOption)(const char *name, bool may_be_missing, bool is_restricted);

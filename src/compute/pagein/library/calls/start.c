@@ -37,6 +37,7 @@
 #include "last-buffers.h"
 #include "logins.h"
 #include "prewarm.h"
+#include "read-only.h"
 #include "refusals.h"
 #include "tablespaces.h"
 #include "zero-pages.h"
@@ -133,6 +134,7 @@ static void join(void)
     messages_join();
     sequence_locks_join();
     refusals_join();
+    read_only_join();
     tablespaces_join();
     logins_join();
     session_state_join();

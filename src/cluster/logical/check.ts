@@ -1,0 +1,226 @@
+/** Examines a database before it is followed by logical replication: what prevents that, and what its owner must know first. */
+import {
+  readingObstacles,
+  readRelations,
+  like,
+  scopeOf,
+  split,
+  type Relation,
+  type Scope,
+} from '../../compute/logical/catalog.js';
+import { Connections } from '../../compute/logical/connections.js';
+import { createGuard, UNGUARDED } from '../../compute/logical/publication.js';
+import { matches } from '../../compute/logical/services.js';
+import { identifier, isFrom, textArray, type Session } from '../../compute/logical/session.js';
+import type { PgInstall } from '../../compute/postgres/install.js';
+import { inventoryOf, LIBC_LOCALE } from '../../compute/postgres/inventory.js';
+import { mayWaitForFollower } from '../../compute/replication/source.js';
+import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
+import { errorMessage } from '../../engine/errors.js';
+import { assertNoObstacles } from '../follow/survey.js';
+
+const OLDEST_MAJOR = 14;
+/** One for the stream, and one for a snapshot. */
+const SLOTS = 2;
+
+export interface CheckOptions {
+  readonly connection: string;
+  /** Of what is created at the source. */
+  readonly name: string;
+  readonly exclusions: Exclusions;
+  readonly install: PgInstall;
+  /** False if the cluster exists, and so has its locale. */
+  readonly isNew: boolean;
+  readonly ignoresCollations: boolean;
+}
+
+export interface Checked {
+  readonly systemId: string;
+  readonly database: string;
+  /** They give a new cluster the database's encoding and locale. */
+  readonly initdbArgs: string[];
+  /** Lines about risks, and about what main will lack. */
+  readonly notice: string[];
+}
+
+interface Facts {
+  readonly major: number;
+  readonly walLevel: string;
+  readonly standbys: string;
+  readonly walLimit: string;
+  readonly freeSlots: number;
+  readonly freeSenders: number;
+  readonly mayCreate: boolean;
+  /** Its row of pg_database, whose columns differ between versions. */
+  readonly database: Readonly<Record<string, string | null | undefined>>;
+}
+
+const facts = (name: string): string => `select current_setting('server_version_num')::int / 10000 as major,
+  current_setting('wal_level') as "walLevel", current_setting('synchronous_standby_names') as standbys,
+  current_setting('max_slot_wal_keep_size', true) as "walLimit",
+  current_setting('max_replication_slots')::int -
+    (select count(*) from pg_replication_slots where slot_name::text !~ '^${name}') as "freeSlots",
+  current_setting('max_wal_senders')::int -
+    (select count(*) from pg_stat_replication where application_name <> '${name}') as "freeSenders",
+  has_database_privilege(current_database(), 'create') as "mayCreate",
+  (select to_json(d) from pg_database d where datname = current_database()) as database`;
+
+/** Leaves the source as it was. Throws FOLLOW_OBSTACLE, FOLLOW_NO_SOURCE. */
+export function checkSource(options: CheckOptions): Promise<Checked> {
+  const { connection, name, exclusions, install } = options;
+  return new Connections({ source: { connection, name } }).during(async (over) => {
+    const source = await over.source();
+    const found = (await source.objects<Facts>(facts(name)))[0]!;
+    const newest = Number.parseInt(install.version, 10);
+    if (found.major < OLDEST_MAJOR || found.major > newest)
+      assertNoObstacles([
+        `it has PostgreSQL ${found.major}, and ${OLDEST_MAJOR} to ${newest} can be followed`,
+      ]);
+    const scope = await scopeOf(source, name, exclusions);
+    const relations = await readRelations(source, scope);
+    const obstacles = settingObstacles(found, scope);
+    const systemId = await over
+      .source(true)
+      .then((sender) => sender.value('IDENTIFY_SYSTEM'))
+      .catch((err: unknown) => {
+        if (!isFrom('the source', err)) throw err;
+        obstacles.push(
+          `the role cannot replicate: ${scope.service.allowReplication(scope.role)} (${errorMessage(err)})`,
+        );
+        return null;
+      });
+    const host = await checkHost(source, { ...options, scope, relations, found });
+    obstacles.push(...(await readingObstacles(source, relations, scope)), ...host.obstacles);
+    assertNoObstacles([...obstacles, ...(await unmatched(source, exclusions))]);
+    const risks = [
+      !(await createGuard(source, name, 'rollback')) && UNGUARDED,
+      found.walLimit === '-1' &&
+        `while this cluster is stopped or behind, the slot keeps WAL without a limit, and can fill the source's disk: ${scope.service.changeSetting('max_slot_wal_keep_size')}`,
+    ].flatMap((risk) => (risk ? `warning: ${risk}` : []));
+    const notice = [...risks, ...host.notice, ...(await describe(source, scope, relations))];
+    return { systemId: systemId!, database: found.database['datname']!, initdbArgs: host.initdbArgs, notice };
+  });
+}
+
+function settingObstacles(found: Facts, { service, role }: Scope): string[] {
+  const database = found.database['datname']!;
+  return [
+    found.walLevel !== 'logical' && `wal_level is ${found.walLevel}: ${service.enableLogical}`,
+    found.freeSlots < SLOTS &&
+      `${SLOTS} free replication slots are needed: ${service.changeSetting('max_replication_slots')}`,
+    found.freeSenders < SLOTS &&
+      `${SLOTS} free WAL senders are needed: ${service.changeSetting('max_wal_senders')}`,
+    mayWaitForFollower(found.standbys) &&
+      `its commits could wait for this cluster: name the standbys instead of "*", and ${service.changeSetting('synchronous_standby_names')}`,
+    !found.mayCreate &&
+      `the role cannot create a publication: run GRANT CREATE ON DATABASE ${identifier(database)} TO ${identifier(role)}`,
+    /^template[01]$|[\n\r]/.test(database) &&
+      `a database with the name ${JSON.stringify(database)} cannot be created here`,
+  ].filter((line) => line !== false);
+}
+
+/** A misspelt exclusion would copy what was to stay at the source. */
+async function unmatched(source: Session, { schemas, tables }: Exclusions): Promise<string[]> {
+  const lines: string[] = [];
+  const check = async (option: string, pattern: string, rows: string): Promise<void> => {
+    if ((await source.value(`select exists (select from ${rows})`)) === 'f')
+      lines.push(`--exclude-${option} ${JSON.stringify(pattern)} matches nothing`);
+  };
+  for (const pattern of schemas)
+    await check('schema', pattern, `pg_namespace where ${like('nspname', [pattern])}`);
+  for (const pattern of tables) {
+    const [schema, name] = split(pattern);
+    const where = `${like('nspname', [schema])} and ${like('relname', [name])}`;
+    await check('table', pattern, `pg_class join pg_namespace n on n.oid = relnamespace where ${where}`);
+  }
+  return lines;
+}
+
+/** Looks for the database's locale and extensions on this host. */
+async function checkHost(
+  source: Session,
+  options: CheckOptions & { scope: Scope; relations: readonly Relation[]; found: Facts },
+): Promise<{ obstacles: string[]; notice: string[]; initdbArgs: string[] }> {
+  const { scope, relations, found, install, isNew, ignoresCollations } = options;
+  const {
+    datcollate,
+    datctype,
+    datlocprovider: provider,
+    datlocale,
+    daticulocale,
+    daticurules,
+  } = found.database;
+  const libc = [datcollate!, datctype!];
+  const inventory = await inventoryOf(install, isNew ? libc.map((locale) => LIBC_LOCALE + locale) : []);
+  const isMissing = (locale: string): boolean => isNew && !(LIBC_LOCALE + locale in inventory.collations);
+  const instead = scope.encoding === 'UTF8' ? 'C.UTF-8' : 'C';
+  const [collate, ctype] = libc.map((locale) => (isMissing(locale) ? instead : locale));
+  const initdbArgs = [
+    ...[`--encoding=${scope.encoding}`, `--locale=${ctype}`, `--lc-collate=${collate}`, '--lc-messages=C'],
+    ...(provider === 'i' ? ['--locale-provider=icu', `--icu-locale=${datlocale ?? daticulocale}`] : []),
+    ...(provider === 'b' ? ['--locale-provider=builtin', `--builtin-locale=${datlocale}`] : []),
+    ...(daticurules ? [`--icu-rules=${daticurules}`] : []),
+  ];
+  const [obstacles, notice]: [string[], string[]] = [[], []];
+  for (const locale of new Set(libc.filter(isMissing)))
+    if (ignoresCollations)
+      notice.push(`warning: this host lacks the locale ${locale}, so text sorts as in ${instead}`);
+    else
+      obstacles.push(
+        `this host lacks the locale ${locale}: install it, or use ${instead} with --ignore-collations`,
+      );
+  const extensions = await source.objects<{ name: string; users: string[] }>(`select extname as name, array(
+      select distinct attrelid::regclass::text from pg_depend join pg_type t on classid = t.tableoid and objid = t.oid
+        join pg_attribute on atttypid in (t.oid, t.typarray)
+      where refobjid = e.oid and deptype = 'e'
+        and attrelid = any ('{${relations.flatMap(({ kind, oid }) => (kind === 'r' ? oid : [])).join()}}')) as users
+    from pg_extension e where extname <> all (${textArray(inventory.extensions)}) order by 1`);
+  for (const { name, users } of extensions)
+    if (users.length > 0)
+      obstacles.push(
+        `this host lacks extension ${name}, whose types are in ${someNames(users)}: install it, or exclude them`,
+      );
+    else if (!matches(scope.service.extensions, name))
+      notice.push(`warning: this host lacks extension ${name}; it is left out, with all that needs it`);
+  return { obstacles, notice, initdbArgs };
+}
+
+async function describe(source: Session, scope: Scope, relations: readonly Relation[]): Promise<string[]> {
+  const { service, role } = scope;
+  const tables = (is: (table: Relation) => boolean): string[] =>
+    relations.filter((one) => one.kind === 'r' && is(one)).map(({ name }) => name);
+  const named = async (catalog: string, column: string, patterns: readonly string[]): Promise<string[]> =>
+    (await source.query(`select ${column} from ${catalog} where ${like(column, patterns)} order by 1`)).map(
+      ([name]) => name!,
+    );
+  const line = (text: string, names: readonly string[]): string[] =>
+    names.length > 0 ? [`${text}: ${someNames(names)}`] : [];
+  const refreshed = 'copied again at intervals instead of being streamed';
+  return [
+    ...line(
+      `note: ${refreshed}, for lack of a key`,
+      tables(({ canStream, isUnlogged }) => !canStream && !isUnlogged),
+    ),
+    ...line(
+      `note: ${refreshed}, and logged here`,
+      tables(({ isUnlogged }) => isUnlogged),
+    ),
+    ...line(
+      `warning: ${refreshed}, because only a member of their owners can publish them`,
+      tables(({ canStream, isOwned, isPublished }) => canStream && !isOwned && !isPublished),
+    ),
+    ...line(
+      `note: these roles of ${service.name} are left out, and what they own goes to ${identifier(role)}`,
+      await named('pg_roles', 'rolname', service.roles),
+    ),
+    ...line(
+      `note: these extensions of ${service.name} are left out`,
+      await named('pg_extension', 'extname', service.extensions),
+    ),
+    ...line(
+      `note: these schemas of ${service.name} are left out`,
+      await named('pg_namespace', 'nspname', service.schemas),
+    ),
+    'note: while a table is copied, VACUUM at the source keeps dead rows, and a statement that locks the table waits up to 0.2 s for the copy to give way',
+  ];
+}

@@ -1,0 +1,138 @@
+/** Verifies, stops and promotes a cluster that follows a database by logical replication. */
+import type { FollowStatus } from '../../compute/control/status.js';
+import { Connections } from '../../compute/logical/connections.js';
+import type { LogicalPromotion } from '../../compute/logical/follower.js';
+import { removalAdvice, removeAll } from '../../compute/logical/publication.js';
+import { differing, type Verified } from '../../compute/logical/verify.js';
+import {
+  disownLogicalSource,
+  readLogicalSource,
+  writeLogicalSource,
+  type LogicalSource,
+} from '../../compute/replication/logical-source.js';
+import { sourceName } from '../../compute/replication/source.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { retrying } from '../../net/time/waiting.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileChanging } from '../directory/lock.js';
+import { awaitWriter, notFollowing } from '../follow/follower.js';
+import type { Promoted, PromotionCheck } from '../follow/mode-change.js';
+import { ownSlot } from '../follow/source-url.js';
+import { withWriter } from '../status/writer.js';
+import { awaitConsistent } from './start.js';
+
+export type { Verified };
+
+const RETRY_MS = 250;
+/** The daemon's answer may take this much longer than its work. */
+const ANSWER_MS = 30_000;
+
+/** Throws VOLUME_NOT_FOLLOWING, CLUSTER_*. */
+export function logicalStatus(root: string, timeoutMs: number): Promise<FollowStatus> {
+  return awaitWriter(root, timeoutMs, 'the compute is not ready', ({ follow, state }) => {
+    if (!follow && state !== 'starting') throw notFollowing();
+    return follow ?? null;
+  });
+}
+
+/** Gives an order that needs the source, again if following is interrupted meanwhile. */
+function order<T>(root: string, path: string, timeoutMs: number): Promise<T> {
+  const give = async (): Promise<T> => {
+    await awaitConsistent(root, timeoutMs, () => undefined);
+    return withWriter(root, async (writer) => {
+      if (!writer) throw new DbError('COMPUTE_NOT_READY', 'no primary is running');
+      return (await writer.order(path, timeoutMs + ANSWER_MS)) as T;
+    });
+  };
+  return retrying(give, (err) => isDbError(err, 'COMPUTE_NOT_READY'), timeoutMs, RETRY_MS);
+}
+
+/** Throws FOLLOW_*, COMPUTE_BUSY, CLUSTER_*. */
+export const verifyLogical = (root: string, timeoutMs: number): Promise<Verified> =>
+  order(root, '/logical/verify', timeoutMs);
+
+const NO_PASSWORDS =
+  'note: roles have no passwords here. Set them with ALTER ROLE before applications connect';
+
+/** Compares all tables, for which a promotion has no time. Throws FOLLOW_OBSTACLE if any differ. */
+export async function rehearseLogical(root: string, timeoutMs: number): Promise<PromotionCheck> {
+  const verified = await verifyLogical(root, timeoutMs);
+  if (!verified.isEqual)
+    throw new DbError('FOLLOW_OBSTACLE', `main differs from the source in ${differing(verified)}`, {
+      hint: 'That is being copied again. Then repeat the command.',
+    });
+  return {
+    notice: [...verified.leftOut.map((line) => `warning: not as at the source: ${line}`), NO_PASSWORDS],
+  };
+}
+
+/** Throws FOLLOW_NO_SOURCE. */
+async function cleanSource({ connection, slot }: LogicalSource): Promise<void> {
+  await new Connections({ source: { connection: connection!, name: slot } })
+    .during(async (over) => removeAll(await over.source(), slot))
+    .catch((cause: unknown) => {
+      throw new DbError(
+        'FOLLOW_NO_SOURCE',
+        `slot and publication "${slot}" may be left: ${errorMessage(cause)}`,
+        {
+          cause,
+          hint: `The slot keeps WAL until you repeat the command, or run there: ${removalAdvice(slot)}`,
+        },
+      );
+    });
+}
+
+/** Removes all that was created at the source. Main stays read-only. May be repeated. Throws FOLLOW_NO_SOURCE. */
+export function stopLogical(root: string, timeoutMs: number): Promise<{ source: string; slot: string }> {
+  const layout = clusterLayout(root);
+  return whileChanging(layout, async () => {
+    const source = await readLogicalSource(layout.follow);
+    if (!source?.connection)
+      throw new DbError('FOLLOW_NO_SOURCE', 'this host has no source', {
+        reaction: 'usage',
+        hint: `Following was stopped before, or was started on another host. If anything is left at the source: ${removalAdvice(ownSlot(layout))}`,
+      });
+    // A follower that continues would create everything again.
+    await writeLogicalSource(layout.follow, { ...source, isStopped: true });
+    await withWriter(root, (writer) => writer?.order('/source/forget', timeoutMs));
+    await cleanSource(source);
+    await disownLogicalSource(layout.follow);
+    return { source: sourceName({ connection: source.connection }), slot: source.slot };
+  });
+}
+
+/** May be repeated until it has returned. Throws FOLLOW_INCOMPLETE, and as verifyLogical(). */
+export function promoteLogical(root: string, force: boolean, timeoutMs: number): Promise<Promoted> {
+  const layout = clusterLayout(root);
+  return whileChanging(layout, async () => {
+    const running = (late: string): Promise<{ follow?: FollowStatus }> =>
+      awaitWriter(root, timeoutMs, late, (status) =>
+        ['running', 'throttled'].includes(status.state) ? status : null,
+      );
+    const path = `/logical/promote?ms=${timeoutMs}`;
+    let promoted: LogicalPromotion = { lsn: '0/0', notice: [] };
+    const { follow } = await running('the compute is not ready');
+    if (follow && force)
+      promoted = await withWriter(
+        root,
+        async (writer) => (await writer!.order(`${path}&force`, timeoutMs)) as LogicalPromotion,
+      );
+    else if (follow) promoted = await order(root, path, timeoutMs);
+    if ((await running('main is not writable yet')).follow)
+      throw new DbError('FOLLOW_INCOMPLETE', 'the promotion has not taken place', {
+        hint: 'Run the command again.',
+      });
+    const notice = [...promoted.notice, NO_PASSWORDS];
+    const source = await readLogicalSource(layout.follow);
+    if (source?.connection)
+      await cleanSource(source).catch((err: unknown) =>
+        notice.push(`warning: ${errorMessage(err)}. Run there: ${removalAdvice(source.slot)}`),
+      );
+    await writeLogicalSource(layout.follow, null);
+    return {
+      lsn: promoted.lsn,
+      lastCommitAt: force ? (follow?.logical?.consistentAt ?? null) : null,
+      notice,
+    };
+  });
+}

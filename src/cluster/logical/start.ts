@@ -1,0 +1,164 @@
+/** Creates a cluster that follows one database by logical replication, or gives such a cluster its source again. */
+import { existsSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { FollowStatus } from '../../compute/control/status.js';
+import { findPostgres, postgresOf } from '../../compute/postgres/install.js';
+import { readLogicalSource, writeLogicalSource } from '../../compute/replication/logical-source.js';
+import { sourceName } from '../../compute/replication/source.js';
+import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
+import type { Exclusions } from '../../engine/copies/logical-state.js';
+import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { createCluster, type ClusterOptions } from '../create/create.js';
+import { startCluster } from '../daemons/start.js';
+import { Cluster } from '../directory/cluster.js';
+import { FORMAT_LOGICAL } from '../directory/format.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileChanging } from '../directory/lock.js';
+import { assertEmpty } from '../directory/new-directory.js';
+import { awaitWriter, notFollowing } from '../follow/follower.js';
+import { ownSlot, resolveSource, type SourceOptions } from '../follow/source-url.js';
+import { assertPortFree } from '../ports.js';
+import { followsLogically } from '../status/mode.js';
+import { withWriter } from '../status/writer.js';
+import { checkSource, type Checked } from './check.js';
+
+/** Not "postgres": at most services that is an ordinary role, which owns the application's tables. */
+const SUPERUSER = 'aurora_admin';
+const REFRESH_MS = 300_000;
+const PROGRESS_MS = 250;
+/** The pause before PostgreSQL starts another apply worker. */
+const SETTINGS = ['-c', 'wal_retrieve_retry_interval=500ms'];
+
+export interface LogicalOptions {
+  /** If either is given, both replace the exclusions of a cluster that exists. */
+  readonly excludedSchemas?: readonly string[] | undefined;
+  readonly excludedTables?: readonly string[] | undefined;
+  /** The interval at which what replication does not carry is copied again. Default: as before, or 5 minutes. */
+  readonly refreshMs?: number | undefined;
+  /** Use the locale C.UTF-8 if this host lacks the database's. */
+  ignoresCollations?: boolean | undefined;
+}
+
+export interface StartOptions extends LogicalOptions, ClusterOptions, Omit<SourceOptions, 'warn'> {
+  readonly url: string;
+  readonly timeoutMs: number;
+}
+
+interface Examined extends Checked {
+  readonly connection: string;
+  readonly exclusions: Exclusions;
+}
+
+/** Changes nothing. Throws FOLLOW_OBSTACLE, FOLLOW_NO_SOURCE, VOLUME_NOT_FOLLOWING, USAGE_*. */
+export async function examineSource(options: StartOptions): Promise<Examined> {
+  const { root, progress, excludedSchemas, excludedTables, ignoresCollations = false } = options;
+  const layout = clusterLayout(root);
+  const isNew = !existsSync(layout.manifest);
+  if (!isNew && !(await followsLogically(root)))
+    throw new DbError('VOLUME_NOT_FOLLOWING', 'main does not follow a database by logical replication', {
+      reaction: 'usage',
+      hint: 'For a new copy, give an empty directory.',
+    });
+  const before = isNew
+    ? null
+    : ((await readLogicalSource(layout.follow)) ??
+      (await withWriter(root, (writer) => writer?.status?.follow?.logical)));
+  const given = { schemas: excludedSchemas ?? [], tables: excludedTables ?? [] };
+  if ([...given.schemas, ...given.tables].some((pattern) => /^$|^\.|\.$/.test(pattern)))
+    throw new DbError('USAGE_ARGUMENTS', 'an exclusion needs a name, such as "audit" or "public.log_*"');
+  const exclusions = before && !excludedSchemas && !excludedTables ? before.exclusions : given;
+  const connection = await resolveSource(options.url, options);
+  progress?.(`checking ${sourceName({ connection })}`);
+  const install = await (isNew
+    ? findPostgres({ bindir: options.pgBindir, user: options.runAs, progress })
+    : postgresOf(Cluster.use(root, ({ manifest }) => manifest.volume)));
+  const name = isNew ? `${FOLLOWER_SLOT_PREFIX}check` : ownSlot(layout);
+  const checked = await checkSource({ connection, name, exclusions, install, isNew, ignoresCollations });
+  if (before && before.database !== checked.database)
+    throw new DbError(
+      'USAGE_CONNECTION',
+      `main follows database "${before.database}", not "${checked.database}"`,
+      {
+        hint: 'For another database, give an empty directory.',
+      },
+    );
+  return { ...checked, connection, exclusions };
+}
+
+/** Returns when main is a consistent copy. The daemon makes it, and continues if this process ends. */
+export async function startLogical(options: StartOptions): Promise<FollowStatus> {
+  const { root, timeoutMs, progress = () => undefined, warn } = options;
+  const layout = clusterLayout(root);
+  const isNew = !existsSync(layout.manifest);
+  if (isNew) {
+    assertEmpty(layout.root);
+    await assertPortFree(options.port, 'Choose another one with -p.');
+  }
+  const { connection, exclusions, systemId, database, initdbArgs, notice } = await examineSource(options);
+  for (const line of notice) warn?.(line);
+  if (isNew)
+    await createCluster({
+      ...options,
+      superuser: SUPERUSER,
+      authLocal: 'trust',
+      authHost: 'scram-sha-256',
+      password: null,
+      initdbArgs: [...initdbArgs, ...SETTINGS],
+      database: database === 'postgres' ? undefined : database,
+    });
+  const slot = ownSlot(layout);
+  await whileChanging(layout, async () => {
+    const { volumeId } = Cluster.use(root, ({ manifest }) => {
+      manifest.markFormat(FORMAT_LOGICAL);
+      return manifest.volume;
+    });
+    const refreshMs = options.refreshMs ?? (await readLogicalSource(layout.follow))?.refreshMs ?? REFRESH_MS;
+    const source = {
+      volumeId,
+      connection,
+      isStopped: false,
+      systemId,
+      database,
+      slot,
+      exclusions,
+      refreshMs,
+    };
+    await writeLogicalSource(layout.follow, source);
+  });
+  progress(`the source gets a replication slot and a publication "${slot}", until "aurora follow stop"`);
+  await startCluster({ root, timeoutMs, wait: true, progress }).catch(async (err: unknown) => {
+    if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+    await withWriter(root, async (writer) => {
+      if (writer?.compute.isHere) await writer.order('/source/restart', timeoutMs);
+      else if (writer) warn?.(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
+    });
+  });
+  return awaitConsistent(root, timeoutMs, progress);
+}
+
+/** The time of a copy does not count. Throws the reason why main cannot follow, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
+export async function awaitConsistent(
+  root: string,
+  timeoutMs: number,
+  progress: (line: string) => void,
+): Promise<FollowStatus> {
+  for (let said: string | null = null; ;) {
+    const status = await awaitWriter(
+      root,
+      timeoutMs,
+      'main is not a consistent copy yet',
+      ({ follow, state }) => {
+        if (state === 'starting') return null;
+        if (!follow?.logical) throw notFollowing();
+        if (follow.state === 'failed' || follow.state === 'stopped')
+          throw new DbError(follow.code as ErrorCode, follow.problem!, {
+            hint: follow.hint ?? 'The cluster keeps trying, until "aurora follow stop".',
+          });
+        return follow.state === 'streaming' || follow.state === 'copying' ? follow : null;
+      },
+    );
+    if (status.state === 'streaming') return status;
+    if (status.problem !== said) progress((said = status.problem!));
+    await sleep(PROGRESS_MS);
+  }
+}

@@ -1,0 +1,63 @@
+/** Copies the large objects that differ. Only a superuser may read pg_largeobject, so they are read with lo_get(). */
+import { isServiceRole, type Scope } from './catalog.js';
+import type { Connections } from './connections.js';
+import { literal, type Session } from './session.js';
+import { inSnapshot } from './tables.js';
+
+const PIECE_BYTES = 1024 * 1024;
+/** Each takes a lock on main. */
+const PER_TRANSACTION = 200;
+
+export const hasLargeObjects = async (session: Session): Promise<boolean> =>
+  (await session.value('select exists (select from pg_largeobject_metadata)')) === 't';
+
+/** A query for the oid, size and digest of each, and the statements that set its owner and privileges. */
+function listing(scope: Scope): string {
+  return `with recursive piece (oid, at, bytes, digest) as (
+      select oid, -${PIECE_BYTES}::int8, ${PIECE_BYTES}, ''::bytea from pg_largeobject_metadata
+      union all select oid, at + ${PIECE_BYTES}, length(data), sha256(digest || data)
+      from (select * from piece where bytes = ${PIECE_BYTES} offset 0) p, lo_get(oid, at + ${PIECE_BYTES}, ${PIECE_BYTES}) data)
+    select m.oid, at + bytes, digest, format('alter large object %s owner to %I', m.oid, owner) || array_to_string(array(
+        select format('; grant %s on large object %s to %s%s', privilege_type, m.oid, coalesce(quote_ident(rolname), 'public'),
+          case when is_grantable then ' with grant option' end) collate "C"
+        from aclexplode(lomacl) left join pg_roles r on r.oid = grantee
+        where grantee = 0 or rolname <> owner and not ${isServiceRole('rolname', scope)} order by 1), '')
+    from piece join pg_largeobject_metadata m using (oid), pg_get_userbyid(lomowner) given,
+      lateral (select case when ${isServiceRole('given', scope)} then ${literal(scope.role)} else given end) heir (owner)
+    where bytes < ${PIECE_BYTES}`;
+}
+
+/** Returns the number of those that were added, replaced or removed. Each is replaced as a whole. */
+export function copyLargeObjects(over: Connections, snapshot: string, scope: Scope): Promise<number> {
+  return over.during(async (inner) => {
+    const [source, main] = await Promise.all([inner.source(), inner.main()]);
+    await source.query(inSnapshot(snapshot));
+    await main.query(`create temp table wanted (oid oid, size int8, digest bytea, rights text);
+      create temp table pieces (oid oid, at int8, data bytea) on commit delete rows`);
+    await source.copy(`copy (${listing(scope)}) to stdout`, main, 'copy pg_temp.wanted from stdin');
+    const count = await main.value(`create temp table differing as
+        select row_number() over () as n, oid, w.size, w.rights
+        from pg_temp.wanted w full join (${listing(scope)}) p (oid, size, digest, rights) using (oid)
+        where (w.digest, w.rights) is distinct from (p.digest, p.rights);
+      create index on pg_temp.differing (n); select count(*) from pg_temp.differing`);
+    for (let done = 0; done < Number(count); done += PER_TRANSACTION) {
+      const batch = `pg_temp.differing where n between ${done + 1} and ${done + PER_TRANSACTION}`;
+      await main.query(
+        `begin; select lo_unlink(oid) from pg_largeobject_metadata where oid in (select oid from ${batch})`,
+      );
+      const added = await main.query(
+        `select lo_create(oid), size, rights from ${batch} and size is not null`,
+      );
+      if (added.length > 0) {
+        const pieces = `select oid, at, lo_get(oid, at, ${PIECE_BYTES})
+          from (values ${added.map(([oid, size]) => `(${oid}::oid, ${size}::int8)`).join()}) objects (oid, size),
+            generate_series(0, size - 1, ${PIECE_BYTES}) at`;
+        await source.copy(`copy (${pieces}) to stdout`, main, 'copy pg_temp.pieces from stdin');
+        const rights = added.map(([, , statements]) => statements).join(';');
+        await main.query(`select count(lo_put(oid, at, data)) from pg_temp.pieces; ${rights}`);
+      }
+      await main.query('commit');
+    }
+    return Number(count);
+  });
+}

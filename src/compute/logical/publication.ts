@@ -1,0 +1,155 @@
+/** All that is created at the source: the publication, the slot, and the event triggers that guard applications against the first. */
+import { isDbError } from '../../engine/errors.js';
+import { CAN_STREAM, readRelations, type Relation, type Scope } from './catalog.js';
+import { literal, sqlstate, type Session } from './session.js';
+
+const INSUFFICIENT_PRIVILEGE = '42501';
+const LOCK_NOT_AVAILABLE = '55P03';
+/** The table was dropped, renamed or changed since it was listed. */
+const CHANGED_MEANWHILE = ['42P01', '3F000', '42704', '22023', '42809', INSUFFICIENT_PRIVILEGE];
+
+/**
+ * PostgreSQL refuses UPDATE and DELETE on a published table without a replica identity, and SET UNLOGGED on any. So these
+ * triggers take the table out of the publication, in the transaction that changes it. They never fail.
+ */
+export function guardStatements(name: string): string {
+  return `create schema ${name};
+    create function ${name}.guard() returns event_trigger language plpgsql security definer
+      set search_path = pg_catalog, pg_temp as $guard$
+    declare lost regclass;
+    begin
+      if tg_tag !~ '^(ALTER (TABLE|TYPE)|DROP )' then return; end if;
+      if tg_event = 'ddl_command_start' and current_query() !~* 'set[[:space:]]+unlogged' then return; end if;
+      for lost in select c.oid from pg_publication p join pg_publication_rel r on r.prpubid = p.oid
+          join pg_class c on c.oid = r.prrelid
+        where p.pubname = '${name}' and case tg_event when 'ddl_command_end' then not ${CAN_STREAM}
+          else strpos(lower(current_query()), lower(replace(c.relname, '"', '""'))) > 0 end
+      loop
+        execute format('alter publication ${name} drop table only %s', lost);
+      end loop;
+    exception when others then
+      raise warning 'publication ${name} could not be updated: %', sqlerrm;
+    end $guard$;
+    create event trigger ${name}_start on ddl_command_start when tag in ('ALTER TABLE') execute function ${name}.guard();
+    create event trigger ${name}_end on ddl_command_end execute function ${name}.guard();
+    alter event trigger ${name}_start enable always;
+    alter event trigger ${name}_end enable always`;
+}
+
+export const UNGUARDED =
+  'the role may not create event triggers. So if a replicated table loses its primary key, UPDATE and DELETE on it fail at the source until this cluster has noticed, and SET UNLOGGED fails on any such table';
+
+export async function isGuarded(source: Session, name: string): Promise<boolean> {
+  const found = `select count(*) from pg_event_trigger where evtname in ('${name}_start', '${name}_end') and evtenabled <> 'D'`;
+  return (await source.value(found)) === '2';
+}
+
+/** False if the role may not. No catalog says so, because the services allow it by means of their own. */
+export async function createGuard(
+  source: Session,
+  name: string,
+  end: 'commit' | 'rollback',
+): Promise<boolean> {
+  if (await isGuarded(source, name)) return true;
+  try {
+    await source.query(`begin; drop schema if exists ${name} cascade; ${guardStatements(name)}; ${end}`);
+    return true;
+  } catch (err) {
+    if (sqlstate(err) !== INSUFFICIENT_PRIVILEGE) throw err;
+    await source.query('rollback');
+    return false;
+  }
+}
+
+/** Identifies the publication as it was created; null if it is missing, or the slot cannot be used. */
+export function readPublication(source: Session, name: string): Promise<string | null> {
+  return source.value(`select oid || '/' || xmin from pg_publication where pubname = '${name}' and exists (
+    select from pg_replication_slots
+    where slot_name = '${name}' and wal_status <> 'lost' and confirmed_flush_lsn is not null)`);
+}
+
+/** Replaces both. The publication comes first, because the slot reads the catalogs as they were at each change. */
+export async function createPublication(source: Session, name: string): Promise<void> {
+  await dropSlot(source, name);
+  await source.query(`drop publication if exists ${name}; create publication ${name}`);
+  // It waits for the transactions that are running, and blocks none.
+  await source.query(
+    `set local lock_timeout = 0; select pg_create_logical_replication_slot('${name}', 'pgoutput')`,
+  );
+}
+
+/**
+ * Publishes the tables that can be streamed, and no others. Each has a transaction of its own, so that no deadlock with a
+ * migration is possible. Returns the oids of those that another session has kept locked.
+ */
+export async function updatePublication(source: Session, scope: Scope): Promise<Set<number>> {
+  const relations = await readRelations(source, scope);
+  const wanted = relations.filter(({ canStream }) => canStream).map(({ oid }) => oid);
+  const unwanted = await source.query(`select prrelid::regclass from pg_publication_rel
+    where prpubid = (select oid from pg_publication where pubname = '${scope.name}')
+      and prrelid <> all ('{${wanted.join()}}')`);
+  const change = async (statements: () => Promise<unknown>): Promise<boolean> => {
+    try {
+      await statements();
+      return true;
+    } catch (err) {
+      if (![LOCK_NOT_AVAILABLE, ...CHANGED_MEANWHILE].includes(sqlstate(err) ?? '')) throw err;
+      await source.query('rollback');
+      return false;
+    }
+  };
+  for (const [name] of unwanted)
+    await change(() =>
+      source.query(`begin; alter publication ${scope.name} drop table only ${name}; commit`),
+    );
+  const postponed = new Set<number>();
+  for (const { oid, name } of relations.filter(awaitsPublication)) {
+    const add = async (): Promise<void> => {
+      // Only with the lock is it certain that the table still has its key.
+      const canStream = await source.value(`begin; alter publication ${scope.name} add table only ${name};
+        select ${CAN_STREAM} from pg_class c where oid = ${literal(name)}::regclass`);
+      await source.query(canStream === 't' ? 'commit' : 'rollback');
+    };
+    if (!(await change(add))) postponed.add(oid);
+  }
+  return postponed;
+}
+
+export const awaitsPublication = (table: Relation): boolean =>
+  table.canStream && table.isOwned && !table.isPublished;
+
+/** Ends the other sessions with this application_name. Those of a follower that was killed may hold its slot. */
+export async function endSessions(session: Session, name: string): Promise<void> {
+  await session.query(`select pg_terminate_backend(pid, 5000) from pg_stat_activity
+    where application_name = ${literal(name)} and usename = session_user and pid <> pg_backend_pid()`);
+}
+
+async function dropSlot(source: Session, name: string): Promise<void> {
+  await source.query(
+    `select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = '${name}'`,
+  );
+}
+
+/** The guard goes last, since it is needed for as long as the publication exists. */
+export async function removeAll(source: Session, name: string): Promise<void> {
+  await endSessions(source, name);
+  await dropSlot(source, name);
+  await source.query(`drop publication if exists ${name}; drop schema if exists ${name} cascade`);
+}
+
+/** What removeAll() does, for a person. */
+export function removalAdvice(name: string): string {
+  return `SELECT pg_drop_replication_slot('${name}'); DROP PUBLICATION ${name}; DROP SCHEMA IF EXISTS ${name} CASCADE;`;
+}
+
+/** A statement that ends those of our sessions whose lock on a table makes another session wait. */
+export function givingWay(name: string): string {
+  return `with ours as (select pid from pg_stat_activity where application_name = '${name}' and usename = session_user),
+      waiting as materialized (
+        select pid from pg_locks where not granted and locktype = 'relation' and pid not in (table ours)),
+      blocking as materialized (select pid from ours where pid in (select unnest(pg_blocking_pids(pid)) from waiting))
+    select pid from blocking where pg_terminate_backend(pid)`;
+}
+
+export const isLockTimeout = (err: unknown): boolean =>
+  isDbError(err) && sqlstate(err) === LOCK_NOT_AVAILABLE;

@@ -1,0 +1,228 @@
+/**
+ * Passes the source's stream of pgoutput messages on to main's apply worker. A subscription alone could neither stop at a
+ * given transaction, nor skip the changes of a table that it no longer has.
+ */
+import { DbError } from '../../engine/errors.js';
+import { formatLsn, INVALID_LSN, lsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
+import { retrying } from '../../net/time/waiting.js';
+import { HEAD_BYTES, int32, message } from '../../pgwire/frames.js';
+import { PG_EPOCH_MS } from '../../pgwire/replication.js';
+import type { Relation } from './catalog.js';
+import { COPY_DATA } from './channel.js';
+import type { Connections } from './connections.js';
+import { sqlstate, typeOf, type Session } from './session.js';
+import type { Worker } from './subscription.js';
+
+/** The longest that pass() goes on beginning further transactions. */
+const SLICE_MS = 1000;
+/** The source tells how far it has read only when it is asked. */
+const ASK_MS = 100;
+const SLOT_RELEASE_MS = 10_000;
+const OBJECT_IN_USE = '55006';
+/** Where the message of pgoutput begins in an XLogData message. */
+const PAYLOAD = HEAD_BYTES + 25;
+const KEEPALIVE = 0x6b;
+
+/** How far the stream may be passed on. */
+export interface Limit {
+  /** Only transactions that commit before this position pass. */
+  readonly lsn: Lsn;
+  /** The stream also stops at the first transaction for which this is false. */
+  readonly admits?: (xid: number) => boolean;
+}
+
+/** Returns whether a transaction is visible in a snapshot, which has the text form of pg_current_snapshot(). */
+export function visibleIn(snapshot: string): (xid: number) => boolean {
+  const short = (text: string): number => Number(BigInt(text) & 0xffff_ffffn);
+  const [, xmax, running] = snapshot.split(':') as [string, string, string];
+  const [next, unfinished] = [short(xmax), new Set(running.split(',').filter(Boolean).map(short))];
+  return (xid) => ((xid - next) | 0) < 0 && !unfinished.has(xid);
+}
+
+export class Relay {
+  /** The worker has got all transactions that commit before this position. */
+  position: Lsn;
+  /** The number of those that it has got, and the time at which the last was committed. */
+  transactions = 0;
+  committedAtMs = 0;
+  /** The first transaction that this worker has got, with the tables that it changes. */
+  first: { readonly lsn: Lsn; readonly tables: Set<number> } | null = null;
+  private confirmed = INVALID_LSN;
+  private source: Session | null = null;
+  /** The Begin message of a transaction that was beyond the limit. */
+  private held: Buffer | null = null;
+  private isPassing = false;
+  private timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly over: Connections,
+    private readonly worker: Worker,
+    since: Lsn,
+    /** Returns once all that main has committed is durable. */
+    private readonly flush: () => Promise<unknown>,
+  ) {
+    this.position = lsn(Math.max(since, worker.startLsn));
+    worker.onLost = (err) => this.source?.channel.close(err);
+  }
+
+  /**
+   * Passes on the changes of `tables`, and returns when they are durable. False: the limit is not reached yet. After an
+   * error, the worker may be within a transaction, and must be dismissed.
+   */
+  async pass(tables: ReadonlyMap<number, Relation>, limit: Limit): Promise<boolean> {
+    const source = (this.source ??= await this.connect());
+    this.isPassing = true;
+    this.report(true);
+    const { isReached, end } = await this.forward(source, tables, limit);
+    this.isPassing = false;
+    if (end !== null) {
+      await this.worker.untilApplied(end);
+      await this.flush();
+    }
+    this.confirmed = this.position;
+    this.report(false);
+    return isReached;
+  }
+
+  /** Ends the stream until the next pass(). A new one describes each table again. `position`: where that is to begin. */
+  pause(position = this.position): void {
+    clearInterval(this.timer);
+    if (this.source) this.over.end(this.source);
+    this.source = this.held = null;
+    this.advance(position);
+  }
+
+  private async connect(): Promise<Session> {
+    const { name } = this.over.servers.source!;
+    const source = await this.over.source(true);
+    // The worker takes the bytes as they are.
+    await source.query("select set_config('client_encoding', getdatabaseencoding(), false)");
+    const options = `proto_version '1', publication_names '${name}'`;
+    const start = `START_REPLICATION SLOT ${name} LOGICAL ${formatLsn(this.position)} (${options})`;
+    await retrying(
+      () => source.stream(start),
+      (err) => sqlstate(err) === OBJECT_IN_USE,
+      SLOT_RELEASE_MS,
+      ASK_MS,
+    );
+    let ticks = 0;
+    this.timer = setInterval(() => {
+      if (this.isPassing || ++ticks % 50 === 0) this.report(this.isPassing);
+    }, ASK_MS);
+    return source;
+  }
+
+  private report(wantsReply: boolean): void {
+    const status = Buffer.alloc(34);
+    status.write('r');
+    for (const at of [1, 9, 17]) writeLsnBE(status, this.confirmed, at);
+    status.writeBigInt64BE(BigInt(Date.now() - PG_EPOCH_MS) * 1000n, 25);
+    status[33] = Number(wantsReply);
+    this.source?.channel.post(message('d', status));
+  }
+
+  private advance(to: Lsn): void {
+    if (to > this.position) this.position = to;
+  }
+
+  /** `end`: that of the last transaction that the worker has got; null if there was none. */
+  private async forward(
+    source: Session,
+    tables: ReadonlyMap<number, Relation>,
+    limit: Limit,
+  ): Promise<{ isReached: boolean; end: Lsn | null }> {
+    const deadline = performance.now() + SLICE_MS;
+    const out: Buffer[] = [];
+    const send = (): Promise<void> => this.worker.channel.write(Buffer.concat(out.splice(0)));
+    let end: Lsn | null = null;
+    /** The transaction's Begin message is sent only with its first change. */
+    let open: { readonly begin: Buffer; readonly lsn: Lsn; isSent: boolean } | null = null;
+    const change = (said: Buffer, oids: readonly number[]): void => {
+      if (!open!.isSent) out.push(open!.begin);
+      open!.isSent = true;
+      out.push(said);
+      this.first ??= { lsn: open!.lsn, tables: new Set() };
+      if (this.first.lsn === open!.lsn) for (const oid of oids) this.first.tables.add(oid);
+    };
+    while (open || (this.position < limit.lsn && performance.now() < deadline)) {
+      const said: Buffer | null = this.held ?? source.channel.take();
+      this.held = null;
+      if (said === null) await (out.length > 0 ? send() : source.channel.more());
+      else if (typeOf(said) === 'E') throw source.failure(said);
+      else if (said[0] !== COPY_DATA) continue;
+      else if (said[HEAD_BYTES] === KEEPALIVE) {
+        if (!open) this.advance(readLsnBE(said, HEAD_BYTES + 1));
+      } else
+        switch (String.fromCharCode(said[PAYLOAD]!)) {
+          case 'B': {
+            const commit = readLsnBE(said, PAYLOAD + 1);
+            this.advance(commit);
+            if (commit >= limit.lsn || limit.admits?.(said.readUInt32BE(PAYLOAD + 17)) === false) {
+              this.held = said;
+              await send();
+              return { isReached: true, end };
+            }
+            open = { begin: said, lsn: commit, isSent: false };
+            break;
+          }
+          case 'C':
+            this.advance(readLsnBE(said, PAYLOAD + 10));
+            this.committedAtMs = Number(said.readBigInt64BE(PAYLOAD + 18) / 1000n) + PG_EPOCH_MS;
+            if (open!.isSent) {
+              out.push(said);
+              end = readLsnBE(said, PAYLOAD + 10);
+              this.transactions++;
+            }
+            open = null;
+            break;
+          case 'R': {
+            const table = tables.get(said.readUInt32BE(PAYLOAD + 1));
+            if (table) out.push(asNamed(said, table));
+            break;
+          }
+          case 'I':
+          case 'U':
+          case 'D': {
+            const oid = said.readUInt32BE(PAYLOAD + 1);
+            if (tables.has(oid)) change(said, [oid]);
+            break;
+          }
+          case 'T': {
+            const oids = truncated(said).filter((oid) => tables.has(oid));
+            if (oids.length > 0) change(truncation(said, oids), oids);
+            break;
+          }
+          case 'Y': // a type's name, which the worker does not use
+          case 'O': // the origin of a transaction that the source has itself received
+            break;
+          default:
+            throw new DbError('NET_PG_PROTOCOL', `the source has sent an unknown message ${said[PAYLOAD]}`);
+        }
+    }
+    await send();
+    return { isReached: this.position >= limit.lsn, end };
+  }
+}
+
+/**
+ * A Relation message with the table's present name. The worker goes by names, and the schema may have had another one for
+ * a moment.
+ */
+function asNamed(said: Buffer, { sentName }: Relation): Buffer {
+  const names = PAYLOAD + 5;
+  const rest = said.indexOf(0, said.indexOf(0, names) + 1) + 1;
+  return message('d', said.subarray(HEAD_BYTES, names), Buffer.from(sentName, 'hex'), said.subarray(rest));
+}
+
+const truncated = (said: Buffer): number[] =>
+  Array.from({ length: said.readUInt32BE(PAYLOAD + 1) }, (_, i) => said.readUInt32BE(PAYLOAD + 6 + 4 * i));
+
+/** A Truncate message for these tables. It has no RESTART IDENTITY, which would put sequences behind later rows. */
+const truncation = (said: Buffer, oids: readonly number[]): Buffer =>
+  message(
+    'd',
+    said.subarray(HEAD_BYTES, PAYLOAD + 1),
+    int32(oids.length),
+    Buffer.alloc(1),
+    ...oids.map(int32),
+  );

@@ -1,0 +1,30 @@
+/** Makes an ordinary volume of one that has followed a database: after a promotion, and at the first start of a branch or restore. */
+import { promises as fs } from 'node:fs';
+import { firstLogicalState } from '../../engine/copies/logical-state.js';
+import { readOnlyMarker, type RunDirs } from '../dirs.js';
+import type { RunContext } from '../run/context.js';
+import { Connections } from './connections.js';
+import { isRefusal } from './session.js';
+import type { StateKeeper } from './state-keeper.js';
+import { dropSubscription } from './subscription.js';
+
+/** May be repeated. */
+export async function release(
+  { config, log }: RunContext,
+  dirs: RunDirs,
+  keeper: StateKeeper,
+): Promise<void> {
+  const { database, exclusions, atRelease } = keeper.state;
+  await new Connections({ main: { ...config, database } }).during(async (over) => {
+    const main = await over.main();
+    await dropSubscription(main);
+    for (const statement of atRelease)
+      await main.query(statement).catch((err: unknown) => {
+        if (!isRefusal(err)) throw err;
+        log.warn({ statement, err: err.message }, 'a trigger or rule that was left out cannot be enabled');
+      });
+  });
+  const blank = firstLogicalState({ volumeId: null, database, exclusions });
+  await keeper.store({ ...blank, changing: null, isReleased: true });
+  await fs.rm(readOnlyMarker(dirs), { force: true });
+}

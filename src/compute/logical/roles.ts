@@ -1,0 +1,95 @@
+/** The source's roles with their memberships and settings, and the database's owner, privileges and settings. No passwords. */
+import { isServiceRole, type Scope } from './catalog.js';
+import { identifier, literal, sqlstate, textArray, type Session } from './session.js';
+
+const DEPENDENT_OBJECTS = '2BP01';
+const ATTRIBUTES = {
+  rolsuper: 'superuser',
+  rolinherit: 'inherit',
+  rolcreaterole: 'createrole',
+  rolcreatedb: 'createdb',
+  rolcanlogin: 'login',
+  rolreplication: 'replication',
+  rolbypassrls: 'bypassrls',
+};
+/** They name files of the source's host. */
+const NOT_COPIED = '^(.*_preload_libraries|default_tablespace|temp_tablespaces|dynamic_library_path)=';
+
+export interface Roles {
+  readonly names: readonly string[];
+  /** They give existing roles all that they have at the source. */
+  readonly statements: readonly string[];
+}
+
+/** `superuser`: main's, which stays as it is. */
+export async function readRoles(source: Session, scope: Scope, superuser: string): Promise<Roles> {
+  const column = async (select: string): Promise<string[]> =>
+    (
+      await source.query(`with known as (select * from pg_roles
+            where not ${isServiceRole('rolname', scope)} and rolname <> ${literal(superuser)}),
+          copied as (select * from known where rolname !~ '^pg_'),
+          db as (select * from pg_database where datname = current_database())
+        ${select} order by 1`)
+    ).map(([text]) => text!);
+  const attributes = Object.entries(ATTRIBUTES).map(
+    ([has, word]) => `case when ${has} then '' else 'no' end || '${word}'`,
+  );
+  const alterations =
+    await column(`select format('alter role %I %s connection limit %s valid until %L', rolname,
+    concat_ws(' ', ${attributes.join()}), rolconnlimit, coalesce(rolvaliduntil, 'infinity')) from copied`);
+  // Before PostgreSQL 16, a membership has only the first of its options.
+  const memberships =
+    await column(`select format('grant %I to %I with admin %s, inherit %s, set %s', r.rolname, m.rolname,
+      bool_or(admin_option)::text, bool_or(coalesce((to_jsonb(a) ->> 'inherit_option')::bool, m.rolinherit))::text,
+      bool_or(coalesce((to_jsonb(a) ->> 'set_option')::bool, true))::text)
+    from pg_auth_members a join known r on r.oid = roleid join copied m on m.oid = member group by r.rolname, m.rolname`);
+  const owner =
+    await column(`select format('alter database %I owner to %I', datname, coalesce(rolname, session_user))
+    from db left join known r on r.oid = datdba`);
+  const privileges = await column(`select format('grant %s on database %I to %s%s', privilege_type, datname,
+      case when grantee = 0 then 'public' else quote_ident(coalesce(rolname, session_user)) end,
+      case when is_grantable then ' with grant option' end)
+    from db cross join aclexplode(coalesce(datacl, acldefault('d', datdba))) left join known r on r.oid = grantee
+    where grantee in (0, datdba) or rolname is not null`);
+  // ALTER ROLE would need to know how each setting quotes its value. A database that was made read-only for the move
+  // must not stay so.
+  const settings =
+    await column(`select format('insert into pg_db_role_setting select %s, %s, array_agg(s) from unnest(%L::text[]) s
+        where current_setting(split_part(s, ''='', 1), true) is not null or split_part(s, ''='', 1) like ''%%.%%'' having count(*) > 0',
+      case when setdatabase = 0 then '0' else '(select oid from pg_database where datname = current_database())' end,
+      case when setrole = 0 then '0' else format('%L::regrole', quote_ident(rolname)) end,
+      array(select s from unnest(setconfig) s
+        where s !~ '${NOT_COPIED}' and (setrole <> 0 or s !~ '^default_transaction_read_only=')))
+    from pg_db_role_setting left join copied r on r.oid = setrole
+    where setdatabase in (0, (select oid from db)) and (setrole = 0 or rolname is not null)`);
+  return {
+    names: await column('select rolname from copied'),
+    statements: [...alterations, ...memberships, ...owner, ...privileges, ...settings],
+  };
+}
+
+/** In one transaction. `former`: the roles that were copied before. */
+export async function applyRoles(main: Session, roles: Roles, former: readonly string[]): Promise<void> {
+  const ours = `(select oid from pg_roles where rolname = any (${textArray([...roles.names, ...former])}))`;
+  const preparations = await main.query(`
+    select format('create role %I', name) from unnest(${textArray(roles.names)}) name
+    where name not in (select rolname from pg_roles)
+    union all select format('revoke %s from %s granted by %s cascade', roleid::regrole, member::regrole, grantor::regrole)
+    from pg_auth_members where member in ${ours}
+    union all select format('revoke all on database %I from %s cascade', current_database(), name)
+    from (select oid::regrole::text from ${ours} r union all select 'public') grantees (name)`);
+  const forget = `delete from pg_db_role_setting where setrole = 0 or setrole in ${ours}`;
+  await main.query([...preparations.flat(), forget, ...roles.statements].join(';\n'));
+}
+
+/** Returns those that must stay, because something here still belongs to them. They cannot log in. */
+export async function dropRoles(main: Session, names: readonly string[]): Promise<string[]> {
+  const staying: string[] = [];
+  for (const name of names)
+    await main.query(`drop role if exists ${identifier(name)}`).catch(async (err: unknown) => {
+      if (sqlstate(err) !== DEPENDENT_OBJECTS) throw err;
+      await main.query(`alter role ${identifier(name)} nologin`);
+      staying.push(name);
+    });
+  return staying;
+}

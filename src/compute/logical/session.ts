@@ -1,0 +1,135 @@
+/** A session with the source or with main: statements, and COPY from one session into another. */
+import type net from 'node:net';
+import pg from 'pg';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { connect } from '../../pgwire/client/connect.js';
+import type { ResolvedConnection } from '../../pgwire/client/options.js';
+import { cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../pgwire/frames.js';
+import { Channel, COPY_DATA } from './channel.js';
+
+export type Side = 'the source' | 'main';
+type Row = (string | null)[];
+
+export const { escapeIdentifier: identifier, escapeLiteral: literal } = pg;
+export const textArray = (texts: readonly string[]): string => `array[${texts.map(literal).join()}]::text[]`;
+
+/** The SQLSTATE with which a server has refused a statement; null for any other error. */
+export function sqlstate(err: unknown): string | null {
+  return isDbError(err, 'SQL_FAILED') ? ((err.details?.['sqlstate'] as string | undefined) ?? null) : null;
+}
+
+export function isFrom(side: Side, err: unknown): boolean {
+  return isDbError(err) && err.details?.['side'] === side;
+}
+
+/** Whether a statement has failed because of what it says, and not because of the server's condition. */
+export function isRefusal(err: unknown): err is DbError {
+  return /^(?!08|40|53|55P03|57|58(?!P01)|XX)./.test(sqlstate(err) ?? '');
+}
+
+export class Session {
+  private isBusy = false;
+
+  private constructor(
+    readonly channel: Channel,
+    private readonly side: Side,
+  ) {}
+
+  /** Throws PSQL_CONNECT. */
+  static async open(target: ResolvedConnection, side: Side): Promise<Session> {
+    const onClient = (client: pg.Client): void => void client.on('error', () => undefined); // the channel sees it too
+    const { connection } = await connect({ ...target }, { neverPassword: true, onClient });
+    const lost = (why: string): DbError =>
+      new DbError('NET_PG_LOST', `${side}: ${why}`, { details: { side } });
+    return new Session(new Channel(connection.stream as net.Socket, lost), side);
+  }
+
+  /** Returns the rows of all statements. Throws SQL_FAILED, NET_PG_LOST. */
+  async query(text: string): Promise<Row[]> {
+    this.send(text);
+    return this.answer('Z');
+  }
+
+  /** The first column of the last row. */
+  async value(text: string): Promise<string | null> {
+    return (await this.query(text)).at(-1)?.[0] ?? null;
+  }
+
+  /** The rows of one query, with the types of JSON. */
+  async objects<T>(select: string): Promise<T[]> {
+    const rows = await this.query(`select to_json(q) from (${select}) q`);
+    return rows.map(([json]) => JSON.parse(json!) as T);
+  }
+
+  /** After an error, neither session can be used any more. */
+  async copy(copyTo: string, receiver: Session, copyFrom: string): Promise<void> {
+    receiver.send(copyFrom);
+    await receiver.answer('G');
+    this.send(copyTo);
+    await this.answer('H');
+    for (;;) {
+      const run = await this.channel.nextRun();
+      if (run[0] === COPY_DATA) await receiver.channel.write(run);
+      else if (typeOf(run) === 'E') throw this.failure(run);
+      else if (typeOf(run) === 'c') break;
+      // A receiver that has failed would discard all the rest.
+      for (let said; (said = receiver.channel.take());)
+        if (typeOf(said) === 'E') throw receiver.failure(said);
+    }
+    await this.answer('Z');
+    await receiver.channel.write(message('c'));
+    await receiver.answer('Z');
+  }
+
+  /** Sends START_REPLICATION. From then on the caller reads the channel. */
+  async stream(command: string): Promise<void> {
+    this.send(command);
+    await this.answer('W');
+  }
+
+  /** The error in an ErrorResponse. */
+  failure(response: Buffer): DbError {
+    const fields = errorFields(response.subarray(HEAD_BYTES));
+    const details = { side: this.side, sqlstate: fields.get('C'), message: fields.get('M') };
+    return new DbError('SQL_FAILED', `${this.side}: ${fields.get('M')}`, { details });
+  }
+
+  /** Safe to repeat. */
+  close(): void {
+    if (!this.isBusy) this.channel.post(TERMINATE);
+    this.channel.close();
+  }
+
+  private send(text: string): void {
+    this.isBusy = true;
+    this.channel.post(message('Q', cstring(text)));
+  }
+
+  /** Reads up to a message of this type, or to the end of a statement that fails. */
+  private async answer(last: string): Promise<Row[]> {
+    const rows: Row[] = [];
+    let failure: DbError | null = null;
+    for (;;) {
+      const said: Buffer =
+        this.channel.take() ??
+        (await this.channel.next().catch((err: unknown) => Promise.reject(failure ?? (err as Error))));
+      const type = typeOf(said);
+      if (type === 'D') rows.push(rowOf(said));
+      else if (type === 'E') failure ??= this.failure(said);
+      else if (type === 'Z') this.isBusy = false;
+      if (type === 'Z' && failure) throw failure;
+      if (type === last) return rows;
+    }
+  }
+}
+
+export const typeOf = (said: Buffer): string => String.fromCharCode(said[0]!);
+
+function rowOf(said: Buffer): Row {
+  let at = HEAD_BYTES + 2;
+  return Array.from({ length: said.readUInt16BE(HEAD_BYTES) }, () => {
+    const length = said.readInt32BE(at);
+    at += 4;
+    return length < 0 ? null : said.toString('utf8', at, (at += length));
+  });
+}

@@ -1,0 +1,91 @@
+/** Copies and compares the rows of tables, as of a snapshot of the source. */
+import { DbError, errorMessage } from '../../engine/errors.js';
+import type { Relation } from './catalog.js';
+import { inLanes, type Connections } from './connections.js';
+import { isFrom, literal, type Session } from './session.js';
+
+export interface Comparison {
+  readonly table: string;
+  readonly sourceRows: number;
+  readonly rows: number;
+  readonly isEqual: boolean;
+}
+
+/** Begins a transaction that sees what an exported snapshot sees. */
+export const inSnapshot = (snapshot: string): string =>
+  `begin isolation level repeatable read read only; set transaction snapshot ${literal(snapshot)}`;
+
+/**
+ * Runs `work` for each table, which the source's session has locked. Returns why the source could not read some of them, by
+ * their oids: they were changed since the snapshot, or the session had to give way to a migration.
+ */
+export async function forEachTable(
+  over: Connections,
+  snapshot: string,
+  tables: readonly Relation[],
+  work: (table: Relation, source: Session, main: Session) => Promise<void>,
+): Promise<Map<number, string>> {
+  const failures = new Map<number, string>();
+  await over.during((inner) =>
+    inLanes(tables, () => {
+      let pair: [Session, Session] | null = null;
+      return async (table) => {
+        const [source, main] = (pair ??= await Promise.all([inner.source(), inner.main()]));
+        try {
+          await lock(source, snapshot, table);
+          await work(table, source, main);
+          await source.query('rollback');
+        } catch (err) {
+          if (inner.signal.aborted || !isFrom('the source', err)) throw err;
+          failures.set(table.oid, `${table.name} could not be read from ${errorMessage(err)}`);
+          for (const session of pair) inner.end(session);
+          pair = null;
+        }
+      };
+    }),
+  );
+  return failures;
+}
+
+/**
+ * A table that was truncated or rewritten after a snapshot looks empty to it, and names are looked up as they are now. The
+ * query compares the snapshot's rows of the catalogs with functions that read the present ones.
+ */
+async function lock(source: Session, snapshot: string, { oid, name }: Relation): Promise<void> {
+  const isSame = await source.value(`${inSnapshot(snapshot)}; lock table only ${name} in access share mode;
+    select to_regclass(${literal(name)}) = oid and pg_relation_filenode(oid) = relfilenode and not exists (
+      select from pg_attribute where attrelid = c.oid and attnum > 0 and not attisdropped
+        and attname::text is distinct from (pg_identify_object_as_address(c.tableoid, c.oid, attnum)).object_names[3])
+    from pg_class c where oid = ${oid}`);
+  if (isSame !== 't')
+    throw new DbError('SQL_FAILED', 'the source: it was changed meanwhile', {
+      details: { side: 'the source' },
+    });
+}
+
+/** Replaces main's rows, in one transaction. The bytes stay in the encoding that both databases have. */
+export async function copyTable(
+  table: Relation,
+  source: Session,
+  main: Session,
+  encoding: string,
+): Promise<void> {
+  const { name, columns } = table;
+  const what = columns.length > 0 ? `${name} (${columns.join()})` : name;
+  const how = `(encoding ${literal(encoding)})`;
+  await main.query(`begin; delete from only ${name}`);
+  await source.copy(`copy ${what} to stdout ${how}`, main, `copy ${what} from stdin ${how}`);
+  await main.query('commit');
+}
+
+/** By the number of rows and the sum of their hashes, which does not depend on their order. */
+export async function compareTable(
+  { name, columns }: Relation,
+  source: Session,
+  main: Session,
+): Promise<Comparison> {
+  const digest = `select count(*), sum(hashtextextended(row(${columns.join()})::text collate "C", 0)) from only ${name}`;
+  const [[there], [here]] = await Promise.all([source.query(digest), main.query(digest)]);
+  const isEqual = String(there) === String(here);
+  return { table: name, sourceRows: Number(there![0]), rows: Number(here![0]), isEqual };
+}

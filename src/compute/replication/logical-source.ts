@@ -1,0 +1,53 @@
+/** The private file that names the database which main follows by logical replication. It is on one host, and never in the volume. */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
+import type { Exclusions } from '../../engine/copies/logical-state.js';
+import { DbError } from '../../engine/errors.js';
+import { replaceFile } from '../../engine/replace-file.js';
+import { syncPath } from '../../engine/sync-path.js';
+import { makePrivate } from './source.js';
+
+export interface LogicalSource {
+  /** The volume that follows it. */
+  readonly volumeId: string;
+  /** A connection string, with the password; null once nothing of ours is left there. */
+  readonly connection: string | null;
+  readonly isStopped: boolean;
+  readonly systemId: string;
+  readonly database: string;
+  /** The name of the slot, and of all else that is created at the source. */
+  readonly slot: string;
+  readonly exclusions: Exclusions;
+  /** The interval at which what replication does not carry is copied again. */
+  readonly refreshMs: number;
+}
+
+const fileIn = (directory: string): string => path.join(directory, 'logical.json');
+
+/** Null if this host has none. `directory`: ClusterLayout.follow. Throws USAGE_CONFIG. */
+export async function readLogicalSource(directory: string | null): Promise<LogicalSource | null> {
+  const text = directory === null ? null : await unlessAbsent(fs.readFile(fileIn(directory), 'utf8'), null);
+  try {
+    return text === null ? null : (JSON.parse(text) as LogicalSource);
+  } catch {
+    // The parser's message would quote the password.
+    throw new DbError('USAGE_CONFIG', `"${fileIn(directory!)}" is damaged`, {
+      hint: 'Remove it, start the cluster, and give the source again: aurora follow start --logical URL',
+    });
+  }
+}
+
+/** Durably stores the source, or forgets it. */
+export async function writeLogicalSource(directory: string, source: LogicalSource | null): Promise<void> {
+  await makePrivate(directory);
+  if (source) return replaceFile(fileIn(directory), JSON.stringify(source), { isShared: true });
+  await fs.rm(fileIn(directory), { force: true });
+  await syncPath(directory);
+}
+
+/** Forgets how to reach the source, and keeps the options for a later start. */
+export async function disownLogicalSource(directory: string): Promise<void> {
+  const source = await readLogicalSource(directory);
+  if (source) await writeLogicalSource(directory, { ...source, connection: null, isStopped: true });
+}

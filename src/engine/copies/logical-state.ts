@@ -1,0 +1,101 @@
+/**
+ * The file in which a volume that follows a database by logical replication records how far it is. It travels in the WAL,
+ * so every branch, backup and earlier moment has the version that describes its own pages.
+ */
+import { lagText } from '../computes/types.js';
+import type { Lsn } from '../lsn.js';
+import type { DataDirFrame } from '../pages/types.js';
+
+export const LOGICAL_STATE_FILE = 'aurora.logical-state';
+/** The name of main's subscription. */
+export const LOGICAL_SUBSCRIPTION = 'aurora_follower';
+const NAMES_SHOWN = 10;
+
+/** Patterns in which "*" stands for any text. */
+export interface Exclusions {
+  readonly schemas: readonly string[];
+  /** SCHEMA.NAME, or NAME in any schema. */
+  readonly tables: readonly string[];
+}
+
+export interface LogicalState {
+  /** The volume that follows; null once it is promoted. Any other one that has this state is a copy. */
+  readonly volumeId: string | null;
+  /** The volume is an ordinary one: nothing of following is left in it. */
+  readonly isReleased: boolean;
+  readonly database: string;
+  readonly exclusions: Exclusions;
+  /** Identifies the source's history and publication. Null: there is no stream that continues the tables. */
+  readonly origin: string | null;
+  /** The tables have all transactions that the source has committed before this position. */
+  readonly since: Lsn;
+  /** Set while the volume is not a consistent copy. `lsn`: where it last was one; null during the first copy. */
+  readonly changing: { readonly lsn: Lsn | null } | null;
+  /** The time of the source's state that it had when this was written, or else last had; in milliseconds since 1970. */
+  readonly consistentAtMs: number | null;
+  /** A digest of all definitions and roles; null if they must be compared again. */
+  readonly schema: string | null;
+  /** For each object that is up to date, a digest of its definitions at the source and here. */
+  readonly objects: readonly string[];
+  /** The source's oids of tables that must be copied again. */
+  readonly suspects: readonly number[];
+  /** The roles that were created here. */
+  readonly roles: readonly string[];
+  /** The names of what replication does not carry, and the time of their contents. */
+  readonly refreshed: readonly string[];
+  readonly refreshedAtMs: number | null;
+  /** What the source has and this volume lacks, each with the reason. */
+  readonly leftOut: readonly string[];
+  /** Statements that give triggers and rules the modes that they have at the source. */
+  readonly atRelease: readonly string[];
+}
+
+export function firstLogicalState(
+  of: Pick<LogicalState, 'volumeId' | 'database' | 'exclusions'>,
+): LogicalState {
+  return {
+    volumeId: of.volumeId,
+    isReleased: false,
+    database: of.database,
+    exclusions: of.exclusions,
+    origin: null,
+    since: 0 as Lsn,
+    changing: { lsn: null },
+    consistentAtMs: null,
+    schema: null,
+    objects: [],
+    suspects: [],
+    roles: [],
+    refreshed: [],
+    refreshedAtMs: null,
+    leftOut: [],
+    atRelease: [],
+  };
+}
+
+/** Null if the volume has never followed a database. */
+export function logicalStateOf(files: DataDirFrame['files']): LogicalState | null {
+  const content = files.find(({ name }) => name === LOGICAL_STATE_FILE)?.content;
+  return content ? (JSON.parse(content.toString()) as LogicalState) : null;
+}
+
+/** The first few of a list, and the number of the others. */
+export function someNames(names: readonly string[], separator = ', '): string {
+  const more = names.length > NAMES_SHOWN ? [`and ${names.length - NAMES_SHOWN} more`] : [];
+  return [...names.slice(0, NAMES_SHOWN), ...more].join(separator);
+}
+
+/** The lines that tell the user of a copy what is older than the rest, and what is missing. */
+export function logicalNotice(state: LogicalState | null, nowMs: number): string[] {
+  if (state === null || state.isReleased) return [];
+  if (state.changing)
+    return ['warning: this is not a consistent copy of the source: tables were being copied at that moment'];
+  const { refreshed, refreshedAtMs, leftOut } = state;
+  const age = lagText(Math.max(0, nowMs - (refreshedAtMs ?? nowMs)));
+  return [
+    ...(refreshed.length > 0
+      ? [`note: what replication does not carry is ${age} old: ${someNames(refreshed)}`]
+      : []),
+    ...(leftOut.length > 0 ? [`warning: not as at the source: ${someNames(leftOut, '; ')}`] : []),
+  ];
+}

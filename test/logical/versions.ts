@@ -1,0 +1,12 @@
+/** npm run test:long -- logical-versions: runs the test of logical replication with older sources. MAJORS (14,15,16,17). */
+import { spawnSync } from 'node:child_process';
+
+for (const major of (process.env['MAJORS'] ?? '14,15,16,17').split(',')) {
+  console.log(`The source has PostgreSQL ${major}.`);
+  const env = { ...process.env, SOURCE_MAJOR: major };
+  const { status } = spawnSync('npx', ['mocha', 'test/e2e/follow-logical.test.ts'], {
+    env,
+    stdio: 'inherit',
+  });
+  if (status !== 0) process.exitCode = 1;
+}
