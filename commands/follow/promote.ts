@@ -55,7 +55,9 @@ With logical replication, stop the source's applications and leave the source ru
     });
     const { lsn, lastCommitAt, notice } = promoted;
     const last = lastCommitAt === null ? '' : `, whose last commit is of ${lastCommitAt}`;
-    this.printer(flags)(`main is writable; it has the source's WAL up to ${lsn}${last}`);
+    // A repeated logical promotion no longer knows the position.
+    const has = lsn === '0/0' ? '' : `; it has the source's WAL up to ${lsn}${last}`;
+    this.printer(flags)(`main is writable${has}`);
     if (flags.force)
       this.printNotice('warning: later commits of the source are not here, and it may still accept writes');
     for (const line of notice) this.printNotice(line);

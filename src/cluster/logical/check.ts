@@ -22,6 +22,8 @@ import { assertNoObstacles } from '../follow/survey.js';
 const OLDEST_MAJOR = 14;
 /** One for the stream, and one for a snapshot. */
 const SLOTS = 2;
+/** The most that are open at once, while tables are copied. */
+const SESSIONS = 10;
 
 export interface CheckOptions {
   readonly connection: string;
@@ -50,6 +52,7 @@ interface Facts {
   readonly walLimit: string;
   readonly freeSlots: number;
   readonly freeSenders: number;
+  readonly freeSessions: number;
   readonly mayCreate: boolean;
   /** Its row of pg_database, whose columns differ between versions. */
   readonly database: Readonly<Record<string, string | null | undefined>>;
@@ -62,6 +65,8 @@ const facts = (name: string): string => `select current_setting('server_version_
     (select count(*) from pg_replication_slots where slot_name::text !~ '^${name}') as "freeSlots",
   current_setting('max_wal_senders')::int -
     (select count(*) from pg_stat_replication where application_name <> '${name}') as "freeSenders",
+  current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int -
+    (select count(*) from pg_stat_activity where datid is not null and application_name <> '${name}') as "freeSessions",
   has_database_privilege(current_database(), 'create') as "mayCreate",
   (select to_json(d) from pg_database d where datname = current_database()) as database`;
 
@@ -94,6 +99,8 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
     assertNoObstacles([...obstacles, ...(await unmatched(source, exclusions))]);
     const risks = [
       !(await createGuard(source, name, 'rollback')) && UNGUARDED,
+      found.freeSessions < 2 * SESSIONS &&
+        `copies take up to ${SESSIONS} of the ${found.freeSessions} connections that the source has free, which its applications may need`,
       found.walLimit === '-1' &&
         `while this cluster is stopped or behind, the slot keeps WAL without a limit, and can fill the source's disk: ${scope.service.changeSetting('max_slot_wal_keep_size')}`,
     ].flatMap((risk) => (risk ? `warning: ${risk}` : []));
@@ -221,6 +228,6 @@ async function describe(source: Session, scope: Scope, relations: readonly Relat
       `note: these schemas of ${service.name} are left out`,
       await named('pg_namespace', 'nspname', service.schemas),
     ),
-    'note: while a table is copied, VACUUM at the source keeps dead rows, and a statement that locks the table waits up to 0.2 s for the copy to give way',
+    'note: while a table is copied, VACUUM at the source keeps dead rows, and a statement that locks the table waits about 0.2 s for the copy to give way',
   ];
 }

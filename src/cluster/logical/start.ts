@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FollowStatus } from '../../compute/control/status.js';
+import { removalAdvice } from '../../compute/logical/publication.js';
 import { findPostgres, postgresOf } from '../../compute/postgres/install.js';
 import { readLogicalSource, writeLogicalSource } from '../../compute/replication/logical-source.js';
 import { sourceName } from '../../compute/replication/source.js';
@@ -112,7 +113,10 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
       manifest.markFormat(FORMAT_LOGICAL);
       return manifest.volume;
     });
-    const refreshMs = options.refreshMs ?? (await readLogicalSource(layout.follow))?.refreshMs ?? REFRESH_MS;
+    const former = await readLogicalSource(layout.follow);
+    if (former?.connection && former.systemId !== systemId)
+      warn?.(`warning: the former source keeps WAL until you run there: ${removalAdvice(former.slot)}`);
+    const refreshMs = options.refreshMs ?? former?.refreshMs ?? REFRESH_MS;
     const source = {
       volumeId,
       connection,
@@ -125,7 +129,9 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
     };
     await writeLogicalSource(layout.follow, source);
   });
-  progress(`the source gets a replication slot and a publication "${slot}", until "aurora follow stop"`);
+  progress(
+    `the source gets a replication slot, a publication and, if the role may, event triggers, all named "${slot}", until "aurora follow stop"`,
+  );
   await startCluster({ root, timeoutMs, wait: true, progress }).catch(async (err: unknown) => {
     if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
     await withWriter(root, async (writer) => {

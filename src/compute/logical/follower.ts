@@ -266,15 +266,15 @@ export class LogicalFollower {
   private async follow(from: LogicalSource, over: Connections): Promise<void> {
     const { context, keeper, workers } = this;
     const onActivity = (text: string, isWaiting = false): void => {
-      // The waits of one step count as one, until something arrives.
-      const goesOn = isWaiting && this.activity.isWaiting && text !== '' && !text.startsWith('applying');
+      // Waits count as one until something arrives.
+      const goesOn = isWaiting && this.activity.isWaiting;
       this.activity = { text, isWaiting, sinceMs: goesOn ? this.activity.sinceMs : Date.now() };
       if (!isWaiting) this.failure = null;
     };
-    const link = await Link.open({ context, from, over, keeper, workers, onActivity });
+    const onProgress = (): void => onActivity(this.activity.text);
+    const link = await Link.open({ context, from, over, keeper, workers, onActivity, onProgress });
     this.link = link;
     await link.synchronize();
-    onActivity('');
     this.isStreaming = true;
     while (!this.isClosed) {
       this.nudge = new AbortController();

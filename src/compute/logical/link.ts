@@ -22,6 +22,7 @@ import type { StateKeeper } from './state-keeper.js';
 import * as subscription from './subscription.js';
 
 const GIVE_WAY_MS = 100;
+const ALIVE_MS = 1000;
 const BLOCKERS_MS = 5000;
 const RETRY_MS_MIN = 200;
 const RETRY_MS_MAX = 10_000;
@@ -45,6 +46,8 @@ export interface LinkParts {
   readonly workers: subscription.WorkerSocket;
   /** Says what it is doing. `isWaiting`: that should take only a moment. */
   readonly onActivity: (text: string, isWaiting?: boolean) => void;
+  /** The stream has advanced, or has nothing to bring. */
+  readonly onProgress: () => void;
 }
 
 /** Runs while main equals the source at this moment. */
@@ -54,7 +57,7 @@ export class Link {
   relay: Relay | null = null;
   sourceLsn: Lsn | null = null;
   isGuarded = true;
-  /** The processor time that the last look at the catalogs may have cost the source. */
+  /** How long the last look at the catalogs took. */
   pollMs = 0;
   private schema: Schema | null = null;
   private sequences = new Sequences([]);
@@ -82,9 +85,9 @@ export class Link {
     over.repeat(await over.main(), BLOCKERS_MS, END_BLOCKERS, (pid) =>
       context.log.warn({ pid }, 'a session on main was ended, because its locks held up following'),
     );
-    const link = new Link(parts, source, main, await scopeOf(source, from.slot, from.exclusions));
-    await publication.createGuard(source, from.slot, 'commit');
-    return link;
+    // The source's shutdown waits for its WAL senders, and ends other sessions first. So it need not wait for main.
+    over.repeat(await over.source(), ALIVE_MS, 'select where false', () => undefined);
+    return new Link(parts, source, main, await scopeOf(source, from.slot, from.exclusions));
   }
 
   /** Grows with everything that the source is found to have written. */
@@ -146,7 +149,6 @@ export class Link {
     if (!(await this.advanceSequences())) return 'locked';
     await this.pass(this.schema!.streamed, { lsn, admits: visibleIn(snapshot) }, timeMs);
     keeper.consistentAtMs = timeMs;
-    this.parts.onActivity('', true);
     return 'reached';
   }
 
@@ -181,6 +183,7 @@ export class Link {
     for (let isReached = false; !isReached;) {
       onActivity("applying the source's changes", true);
       isReached = await relay.pass(tables, limit);
+      this.parts.onProgress();
       if (!keeper.state.changing)
         keeper.consistentAtMs = Math.max(keeper.consistentAtMs ?? 0, Math.min(relay.committedAtMs, timeMs));
     }
@@ -236,7 +239,7 @@ export class Link {
       bindir: context.install.bindir,
       known: this.schema,
     });
-    const waiting = schema?.relations.filter(publication.awaitsPublication) ?? [];
+    const waiting = schema?.relations.filter(publication.isMisplaced) ?? [];
     if (schema === null || waiting.some(({ oid }) => !postponed.has(oid))) return null;
     this.synchronizeDueMs = waiting.length > 0 ? performance.now() + POSTPONED_MS : Infinity;
     this.schema = schema;
@@ -260,6 +263,7 @@ export class Link {
       throw new DbError('FOLLOW_DIVERGED', 'another database system answers at the address of the source', {
         hint: 'If it has replaced the source, have it copied: aurora follow start --logical URL',
       });
+    if (this.relay === null) await publication.createGuard(source, from.slot, 'commit');
     const origin = async (): Promise<string> =>
       [systemId, timeline, from.slot, await publication.readPublication(source, from.slot)].join(' ');
     if (keeper.state.origin !== (await origin()) || !(await subscription.hasSubscription(main))) {

@@ -1,5 +1,4 @@
 /** All that is created at the source: the publication, the slot, and the event triggers that guard applications against the first. */
-import { isDbError } from '../../engine/errors.js';
 import { CAN_STREAM, readRelations, type Relation, type Scope } from './catalog.js';
 import { literal, sqlstate, type Session } from './session.js';
 
@@ -103,7 +102,7 @@ export async function updatePublication(source: Session, scope: Scope): Promise<
       source.query(`begin; alter publication ${scope.name} drop table only ${name}; commit`),
     );
   const postponed = new Set<number>();
-  for (const { oid, name } of relations.filter(awaitsPublication)) {
+  for (const { oid, name } of relations.filter((table) => isMisplaced(table) && !table.isPublished)) {
     const add = async (): Promise<void> => {
       // Only with the lock is it certain that the table still has its key.
       const canStream = await source.value(`begin; alter publication ${scope.name} add table only ${name};
@@ -115,8 +114,9 @@ export async function updatePublication(source: Session, scope: Scope): Promise<
   return postponed;
 }
 
-export const awaitsPublication = (table: Relation): boolean =>
-  table.canStream && table.isOwned && !table.isPublished;
+/** Whether it must be added to the publication, or taken out. */
+export const isMisplaced = (table: Relation): boolean =>
+  table.isPublished ? !table.canStream : table.canStream && table.isOwned;
 
 /** Ends the other sessions with this application_name. Those of a follower that was killed may hold its slot. */
 export async function endSessions(session: Session, name: string): Promise<void> {
@@ -151,5 +151,4 @@ export function givingWay(name: string): string {
     select pid from blocking where pg_terminate_backend(pid)`;
 }
 
-export const isLockTimeout = (err: unknown): boolean =>
-  isDbError(err) && sqlstate(err) === LOCK_NOT_AVAILABLE;
+export const isLockTimeout = (err: unknown): boolean => sqlstate(err) === LOCK_NOT_AVAILABLE;

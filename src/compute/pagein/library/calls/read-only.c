@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "read-only.h"
 
+#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -23,9 +24,11 @@ static bool has_setting(const char *name, const char *value)
 /* Both exceptions need a superuser. PostgreSQL's own checks then refuse whatever would write. */
 static void restrict_transaction(void)
 {
-    if (*server.XactReadOnly || has_setting("session_replication_role", "replica")) return;
+    static bool is_over;
+    if (is_over || *server.XactReadOnly || has_setting("session_replication_role", "replica")) return;
     if (has_setting("application_name", SHIPPER_NAME) && has_setting("is_superuser", "on")) return;
-    if (access(MARKER, F_OK) == 0) *server.XactReadOnly = true;
+    is_over = access(MARKER, F_OK) < 0 && errno == ENOENT;
+    if (!is_over) *server.XactReadOnly = true;
 }
 
 static void executor(void *query, int flags)
