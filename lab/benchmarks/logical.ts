@@ -31,7 +31,12 @@ const ROWS = 'select count(*) from pgbench_accounts';
 
 class Follower extends ClusterDriver {}
 
-const found = { plain: [] as number[], cluster: [] as number[], promotion: [] as number[] };
+const found = {
+  plain: [] as number[],
+  cluster: [] as number[],
+  creation: [] as number[],
+  promotion: [] as number[],
+};
 const urlOf = ({ host, port, user }: PlainPostgres): string =>
   `host=${host} port=${port} user=${user} dbname=postgres`;
 
@@ -71,7 +76,13 @@ async function intoCluster(bench: LabBench, source: PlainPostgres): Promise<void
   const { follow } = cluster.manager;
   try {
     const options = { isLogical: true, port: await freePort(), computeName: PRIMARY, timeoutMs: TIMEOUT_MS };
-    found.cluster.push(await timed(() => follow.start(urlOf(source), options)));
+    const begun = performance.now();
+    let createdMs = 0;
+    const progress = (line: string): void => {
+      if (line.startsWith('starting ')) createdMs = performance.now() - begun;
+    };
+    found.cluster.push(await timed(() => follow.start(urlOf(source), { ...options, progress })));
+    found.creation.push(createdMs);
     cluster.poll();
     found.promotion.push(await timed(() => follow.promote({ timeoutMs: TIMEOUT_MS })));
     await assertSameRows(source, cluster);
@@ -103,6 +114,7 @@ print(
     [
       ['first copy into plain PostgreSQL', secondsText(plain)],
       ['first copy into a new cluster', secondsText(cluster)],
+      ['of that, the checks and the creation of the cluster', secondsText(median(found.creation))],
       ['promotion', secondsText(promotion)],
     ],
   ),

@@ -160,23 +160,27 @@ describe('a cluster that follows a database by logical replication', function ()
       update customer set note = 'new' where id < 10; delete from customer where id = 20; insert into parts values (2)`);
     await caughtUp();
     assert.equal((await status()).warning, null);
-    await inBranch(cluster, async (sql, said) => {
-      assert.match(
-        said,
-        /does not carry is .* old: public\.a_total, public\.carts, public\.deferred, .*large objects/,
-      );
-      assert.doesNotMatch(said, /subscription/);
-      await assertEqual(sql);
-      const objects = 'select md5(lo_get(scan)) from orders order by id';
-      assert.deepEqual(await sql(objects), await source.sql(objects));
-      assert.equal((await sql('table a_total')).length, 1);
-      for (const table of ['orders', 'customer', 'audit', 'carts'])
-        await sql(`insert into ${table} default values`);
-      assert.deepEqual(await sql('select from pg_subscription'), []);
-      assert.deepEqual(await sql(`select tgenabled from pg_trigger where tgname = 'audit'`), [
-        { tgenabled: 'A' },
-      ]);
-    });
+    await inBranch(
+      cluster,
+      async (sql, said) => {
+        assert.match(
+          said,
+          /does not carry is .* old: public\.a_total, public\.carts, public\.deferred, .*large objects/,
+        );
+        assert.doesNotMatch(said, /subscription/);
+        await assertEqual(sql);
+        const objects = 'select md5(lo_get(scan)) from orders order by id';
+        assert.deepEqual(await sql(objects), await source.sql(objects));
+        assert.equal((await sql('table a_total')).length, 1);
+        for (const table of ['orders', 'customer', 'audit', 'carts'])
+          await sql(`insert into ${table} default values`);
+        assert.deepEqual(await sql('select from pg_subscription'), []);
+        assert.deepEqual(await sql(`select tgenabled from pg_trigger where tgname = 'audit'`), [
+          { tgenabled: 'A' },
+        ]);
+      },
+      'update customer set note = note',
+    );
     const holders = spawnSync('grep', ['-rlF', 'secret:7', cluster.root], { encoding: 'utf8' }).stdout;
     assert.deepEqual(holders.trim().split('\n'), [`${cluster.layout.follow}/logical.json`]);
   });
@@ -226,6 +230,26 @@ describe('a cluster that follows a database by logical replication', function ()
     await assertEqual();
   });
 
+  it('gives way to statements of the source that wait for a copy', async () => {
+    // The copy cannot go on, so it keeps its lock and its snapshot.
+    const client = await cluster.client(DATABASE);
+    await client.query('set session_replication_role = replica');
+    await client.query('begin; lock visits');
+    const verified = cluster.manager.follow.verify();
+    const locks = `select from pg_locks where relation = 'visits'::regclass`;
+    await eventually('the copy waits', async () => (await main(`${locks} and not granted`)).length > 0);
+    assert.notDeepEqual(await source.sql(locks), []);
+    const migration = await source.server.client(DATABASE);
+    for (const text of [
+      `set lock_timeout = '20s'`,
+      'truncate visits',
+      'create index concurrently on customer (other)',
+    ])
+      await migration.query(text);
+    await Promise.all([migration.end(), client.end()]);
+    assert.equal((await verified).isEqual, true);
+  });
+
   it('finds a difference, and repairs it', async () => {
     const client = await cluster.client(DATABASE);
     await client.query('set session_replication_role = replica');
@@ -245,6 +269,14 @@ describe('a cluster that follows a database by logical replication', function ()
     await source.sql('insert into parts values (5, 1)');
     await caughtUp();
     await assertEqual();
+  });
+
+  it('stops rather than let row security hide rows', async () => {
+    await source.server.sql('alter role replicator nobypassrls');
+    await eventually('it has failed', async () => (await status()).state === 'failed');
+    assert.match((await status()).problem!, /would hide rows of public\.tenant/);
+    assert.deepEqual(await main('table tenant'), [{ id: 2 }]);
+    await source.server.sql('alter role replicator bypassrls');
   });
 
   it('removes all that it has created at a stop, and copies again at the next start', async () => {

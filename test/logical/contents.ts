@@ -18,9 +18,14 @@ export const queryOf =
 export async function inBranch(
   { manager, superuser: user }: TestCluster,
   check: (query: Query, said: string) => Promise<void>,
+  initSql?: string,
 ): Promise<void> {
   const said: string[] = [];
-  const { root, port, notice } = await manager.branches.create('b', { warn: (line) => said.push(line) });
+  const { root, port, notice } = await manager.branches.create('b', {
+    database: DATABASE,
+    initSql,
+    warn: (line) => said.push(line),
+  });
   const host = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
   const client = new pg.Client({ host, port, user, database: DATABASE });
   await client.connect();

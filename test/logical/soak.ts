@@ -15,6 +15,9 @@ import { contentsOf, inBranch, queryOf, type Query } from './contents.js';
 import { Migrations } from './migrations.js';
 import { DATABASE, env, startManagedSource, type ManagedSource, type ServiceName } from './source.js';
 
+// As in users' clusters.
+process.env['AURORA_WARM_START'] = 'on';
+
 const seed = Number(process.env['SEED'] ?? randomInt(2 ** 31));
 const seconds = Number(process.env['SECONDS_EACH'] ?? 120);
 

@@ -7,11 +7,11 @@ import type { FirstCopyOptions } from '../follow/first-copy.js';
 import type { Promoted, PromotionCheck } from '../follow/mode-change.js';
 import type { Rewound } from '../follow/rewind.js';
 import type { SourceOptions } from '../follow/source-url.js';
-import type { Verified } from '../logical/operations.js';
+import type * as LogicalOperations from '../logical/operations.js';
 import type { LogicalOptions } from '../logical/start.js';
 import { begin, type Operation, type OperationOptions, type Scope } from './operation.js';
 
-export type { Verified };
+export type Verified = LogicalOperations.Verified;
 
 /** Apart from `rewinds`, the source's own and those of logical replication, they apply only to a first copy. */
 export interface FollowOptions
@@ -153,7 +153,7 @@ export class Follow {
 }
 
 /** Null unless main follows a database by logical replication. */
-async function logicalOperations(root: string): Promise<typeof import('../logical/operations.js') | null> {
+async function logicalOperations(root: string): Promise<typeof LogicalOperations | null> {
   const { clusterLayout } = await import('../directory/layout.js');
   const { followsLogically } = await import('../status/mode.js');
   const isLogical = existsSync(clusterLayout(root).manifest) && (await followsLogically(root));

@@ -79,7 +79,8 @@ export class LogicalFollower {
       await release(context, dirs, keeper).finally(() => keeper.close());
       return null;
     }
-    await keeper.keepHistory();
+    // Without the state in the volume, a branch would take the empty database for a copy.
+    await (state.origin === null ? keeper.store({}) : keeper.keepHistory());
     const follower = new LogicalFollower(
       context,
       dirs,
@@ -136,10 +137,7 @@ export class LogicalFollower {
 
   /** Throws COMPUTE_NOT_READY, COMPUTE_BUSY, and whatever interrupts following meanwhile. */
   verify(): Promise<Verified> {
-    return this.order(async (link) => {
-      const { skipped: _, ...verified } = await verify(link, this.keeper);
-      return verified;
-    });
+    return this.order(async (link) => (await verify(link, this.keeper)).verified);
   }
 
   /** It does not take place later than `withinMs` from now. Throws FOLLOW_INCOMPLETE, and as verify(). */

@@ -142,11 +142,11 @@ export function removalAdvice(name: string): string {
   return `SELECT pg_drop_replication_slot('${name}'); DROP PUBLICATION ${name}; DROP SCHEMA IF EXISTS ${name} CASCADE;`;
 }
 
-/** A statement that ends those of our sessions whose lock on a table makes another session wait. */
+/** A statement that ends those of our sessions for which another waits: for a lock, or as CREATE INDEX CONCURRENTLY does for a snapshot. */
 export function givingWay(name: string): string {
   return `with ours as (select pid from pg_stat_activity where application_name = '${name}' and usename = session_user),
       waiting as materialized (
-        select pid from pg_locks where not granted and locktype = 'relation' and pid not in (table ours)),
+        select pid from pg_locks where not granted and pid not in (table ours)),
       blocking as materialized (select pid from ours where pid in (select unnest(pg_blocking_pids(pid)) from waiting))
     select pid from blocking where pg_terminate_backend(pid)`;
 }

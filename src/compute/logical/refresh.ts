@@ -12,7 +12,7 @@ export interface Copied {
   readonly changes: number;
   /** See forEachTable(). */
   readonly failures: ReadonlyMap<number, string>;
-  /** The names of what is not streamed. */
+  /** The names of what is not streamed, unless there are failures. */
   readonly refreshed: string[];
 }
 
@@ -38,6 +38,8 @@ export async function copyRows(over: Connections, snapshot: Snapshot, options: C
     if (isNew(table)) await receiver.query(`analyze ${table.name}`);
     changes++;
   });
+  // The snapshot may be gone, and the tables that have been copied are to be kept.
+  if (failures.size > 0) return { changes, failures, refreshed: [] };
   const hasObjects = await hasLargeObjects(snapshot.reader);
   if (hasObjects || (await hasLargeObjects(main))) {
     onProgress('copying large objects');

@@ -31,7 +31,7 @@ export async function verify(
   link: Link,
   keeper: StateKeeper,
   bytesMax = Infinity,
-): Promise<Verified & { readonly skipped: readonly string[] }> {
+): Promise<{ verified: Verified; skipped: string[] }> {
   return link.synchronize(async (over, moment, schema) => {
     const { objects, leftOut } = keeper.state;
     const definitions = (await link.schemaChange(over, schema).differences(objects)).filter(
@@ -62,7 +62,7 @@ export async function verify(
     if (!isEqual) await keeper.beginChange({ suspects });
     tables.sort((a, b) => a.table.localeCompare(b.table));
     const at = new Date(moment.timeMs).toISOString();
-    return { lsn: formatLsn(moment.lsn), at, isEqual, tables, definitions, leftOut, skipped };
+    return { verified: { lsn: formatLsn(moment.lsn), at, isEqual, tables, definitions, leftOut }, skipped };
   });
 }
 
@@ -89,7 +89,7 @@ export async function prepareToPromote(link: Link, keeper: StateKeeper): Promise
   await link.synchronize();
   const { changes } = link;
   await sleep(QUIET_MS);
-  const verified = await verify(link, keeper, PROMOTION_BYTES);
+  const { verified, skipped } = await verify(link, keeper, PROMOTION_BYTES);
   if (!verified.isEqual)
     throw refusal(
       `main differs from the source in ${differing(verified)}`,
@@ -101,7 +101,7 @@ export async function prepareToPromote(link: Link, keeper: StateKeeper): Promise
   if (!isCurrent || link.changes !== changes) throw stillWritten('it has changed since the command began');
   await link.setSequences();
   const sessions = await link.source.value(`select nullif(count(*), 0) ${others}`);
-  const { tables, skipped, leftOut } = verified;
+  const { tables, leftOut } = verified;
   return [
     `note: the schema and ${tables.length} tables were compared with the source, and are equal`,
     ...(skipped.length > 0 ? [`note: too large to be compared during the pause: ${someNames(skipped)}`] : []),

@@ -1,6 +1,6 @@
 /** A branch of a volume that follows a database by logical replication begins where that was a consistent copy. */
 import { existsSync } from 'node:fs';
-import { logicalStateOf } from '../../../engine/copies/logical-state.js';
+import { logicalNotice, logicalStateOf } from '../../../engine/copies/logical-state.js';
 import { DbError, isDbError, reworded } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { Cluster } from '../../directory/cluster.js';
@@ -15,13 +15,13 @@ export async function lastConsistent<T extends { lsn: Lsn }>(
   { home, nodes, warn }: { home: string; nodes: NodeClients; warn: (line: string) => void },
   found: T,
   find: (lsn: Lsn) => Promise<T>,
-): Promise<T> {
+): Promise<T & { readonly sourceNotice: string[] }> {
   // Other clusters are spared the question. With several hosts, the source may be another host's.
   const mayFollow =
     existsSync(clusterLayout(home).follow) ||
     Cluster.use(home, ({ manifest }) => Boolean(manifest.volume.network));
   const state = mayFollow ? logicalStateOf((await readCopy(nodes, found.lsn)).files) : null;
-  if (!state?.changing) return found;
+  if (!state?.changing) return { ...found, sourceNotice: logicalNotice(state, Date.now()) };
   if (state.changing.lsn === null)
     throw new DbError('FOLLOW_INCOMPLETE', 'the first copy of the source is not complete at that moment', {
       reaction: 'usage',
@@ -35,5 +35,5 @@ export async function lastConsistent<T extends { lsn: Lsn }>(
   });
   const time = new Date(state.consistentAtMs!).toISOString();
   warn(`warning: tables are being copied from the source at that moment, so this is its state of ${time}`);
-  return earlier;
+  return lastConsistent({ home, nodes, warn }, earlier, find);
 }

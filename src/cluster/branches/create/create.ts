@@ -68,6 +68,8 @@ export interface CreatedBranch {
   readonly port: number;
   /** Null unless a wrong clock bears on the time that was asked for. */
   readonly clockWarning: string | null;
+  /** If the parent follows a database by logical replication: lines about what is older or missing. */
+  readonly sourceNotice?: readonly string[];
 }
 
 /**
@@ -118,7 +120,7 @@ export async function makeFrom(
     const fillers = isAwaited ? poolFillers(nodes, statuses) : [];
     const hotBlocks = fillers.length > 0 ? primary?.hotBlocks() : undefined;
     const lease = `branch ${volumeId}`;
-    const { lsn, committedAt, clockWarning } = await lastConsistent(
+    const { lsn, committedAt, clockWarning, sourceNotice } = await lastConsistent(
       { home, nodes, warn: options.progress },
       await momentOf(nodes, from.moment, lease),
       (at) => momentOf(nodes, { kind: 'lsn', lsn: at }, lease),
@@ -190,7 +192,7 @@ export async function makeFrom(
       );
       if (options.leaveUnfinished) {
         await options.leaveUnfinished(root);
-        return { branch, root, port: taken, clockWarning };
+        return { branch, root, port: taken, clockWarning, sourceNotice };
       }
       await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'ready' }]));
       return { branch: { ...branch, state: 'ready' }, root, port: taken, clockWarning };

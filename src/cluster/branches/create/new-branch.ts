@@ -51,7 +51,7 @@ export interface WantedBranch {
   readonly onDirectory: ((root: string) => Promise<void>) | undefined;
 }
 
-export interface NewBranch extends Omit<CreatedBranch, 'branch'>, Access {
+export interface NewBranch extends Omit<CreatedBranch, 'branch' | 'sourceNotice'>, Access {
   readonly branch: ShownBranch;
   /** False: it existed already, and `ifNotExists` was given. */
   readonly isNew: boolean;
@@ -110,14 +110,20 @@ async function createWith(
   const { start, warn, onDirectory } = wanted;
   const isSetUp = needsSetUp(lasting) || wanted.upgrade !== undefined;
   const options = { ...wanted, lasting, isAwaited: start, onPlaced, progress: warn };
-  const { branch, root, port, clockWarning } = isSetUp
-    ? await (await import('./set-up.js')).createAndSetUp(options)
-    : await createBranch(options);
+  const {
+    branch,
+    root,
+    port,
+    clockWarning,
+    sourceNotice = [],
+  } = isSetUp ? await (await import('./set-up.js')).createAndSetUp(options) : await createBranch(options);
   await onDirectory?.(root);
   const describe = async (): Promise<NewBranch> => {
     const isOfNow = wanted.from.name === MAIN && wanted.from.moment === null;
     const notices = [isOfNow ? dataAgeNotice(home) : [], copyNotice(root, parseLsn(branch.lsn))];
-    const notice = (await Promise.all(notices)).flat();
+    // After an init volume, the branch itself no longer knows.
+    const hasInitVolume = wanted.initSql !== null || wanted.upgrade !== undefined;
+    const notice = [...(await Promise.all(notices)).flat(), ...(hasInitVolume ? sourceNotice : [])];
     const access = accessAt(root, addressHere(root)!);
     return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
   };

@@ -163,7 +163,7 @@ async function withInitVolume(
       });
     const branch: Branch = { ...made.branch, name, state: 'ready' };
     await changeBranches(home, (registry) => registry.finishAfterInit(init.branch.volumeId, branch));
-    return { ...made, branch, clockWarning: init.clockWarning };
+    return { ...made, branch, clockWarning: init.clockWarning, sourceNotice: init.sourceNotice };
   });
 }
 
