@@ -34,7 +34,7 @@ export async function copyRows(over: Connections, snapshot: Snapshot, options: C
   const failures = await forEachTable(over, snapshot.name, due, async (table, source, receiver) => {
     onProgress(`copying ${table.name}, table ${++begun} of ${due.length}`);
     if (!isNew(table) && (await compareTable(table, source, receiver)).isEqual) return;
-    await copyTable(table, source, receiver, scope.encoding);
+    await copyTable(table, source, receiver, { encoding: scope.encoding, isNew: isNew(table) });
     if (isNew(table)) await receiver.query(`analyze ${table.name}`);
     changes++;
   });

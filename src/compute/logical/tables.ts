@@ -68,13 +68,18 @@ export async function copyTable(
   table: Relation,
   source: Session,
   main: Session,
-  encoding: string,
+  { encoding, isNew }: { encoding: string; isNew: boolean },
 ): Promise<void> {
   const { name, columns } = table;
   const what = columns.length > 0 ? `${name} (${columns.join()})` : name;
-  const how = `(encoding ${literal(encoding)})`;
-  await main.query(`begin; delete from only ${name}`);
-  await source.copy(`copy ${what} to stdout ${how}`, main, `copy ${what} from stdin ${how}`);
+  const how = `encoding ${literal(encoding)}`;
+  // Frozen rows need no VACUUM, here or in a branch. But readers and foreign keys of a table in use rule out TRUNCATE.
+  await main.query(`begin; ${isNew ? 'truncate' : 'delete from'} only ${name}`);
+  await source.copy(
+    `copy ${what} to stdout (${how})`,
+    main,
+    `copy ${what} from stdin (${how}, freeze ${isNew})`,
+  );
   await main.query('commit');
 }
 
