@@ -62,7 +62,7 @@ describe('following a schema', function () {
   after(() => server?.destroy());
 
   /** Returns the tables that were kept. */
-  async function follow(statements: string): Promise<unknown[]> {
+  async function follow(statements: string, { isCutShort = false } = {}): Promise<unknown[]> {
     const { socketDir, port, install } = server;
     await server.sql(statements, 'source');
     const at = (database: string): Connections =>
@@ -84,7 +84,7 @@ describe('following a schema', function () {
       const { keptTables } = change;
       await change.createTables();
       await change.createIndexes(over);
-      await change.createRest();
+      if (!isCutShort) await change.createRest();
       records = await change.records(new Set());
       assert.deepEqual(change.leftOut, []);
       return entries
@@ -94,7 +94,7 @@ describe('following a schema', function () {
     const args = ['-h', socketDir, '-p', String(port), '-U', 'postgres', '--schema-only', '--restrict-key=k'];
     const text = async (database: string): Promise<string> =>
       (await promisify(execFile)(path.join(install.bindir, 'pg_dump'), [...args, database])).stdout;
-    assert.equal(await text('copy'), await text('source'));
+    if (!isCutShort) assert.equal(await text('copy'), await text('source'));
     return kept.sort();
   }
 
@@ -103,5 +103,23 @@ describe('following a schema', function () {
   it('changes them, and keeps the tables that do not depend on them', async () =>
     assert.deepEqual(await follow(CHANGED), ['bird', 'bough', 'leaf', 'steady', 'tree']));
 
-  it('drops them', async () => assert.deepEqual(await follow(DROPPED), ['steady']));
+  it('keeps what a change has created before a table could not be copied', async () => {
+    const more = `create table s.split (n int) partition by list (n); create index on s.split (n);
+      create table s.part partition of s.split default`;
+    await follow(more, { isCutShort: true });
+    assert.deepEqual(await follow('select'), [
+      'bird',
+      'bough',
+      'child',
+      'leaf',
+      'part',
+      'split',
+      'steady',
+      't',
+      'tree',
+      'twig',
+    ]);
+  });
+
+  it('drops them', async () => assert.deepEqual(await follow(DROPPED), ['part', 'split', 'steady']));
 });

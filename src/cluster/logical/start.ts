@@ -27,8 +27,8 @@ import { checkSource, type Checked } from './check.js';
 const SUPERUSER = 'aurora_admin';
 const REFRESH_MS = 300_000;
 const PROGRESS_MS = 250;
-/** The pause before PostgreSQL starts another apply worker. */
-const SETTINGS = ['-c', 'wal_retrieve_retry_interval=500ms'];
+/** The pause before PostgreSQL starts another apply worker. Replicas have the same, and would warn of any other. */
+const SETTINGS = ['-c', 'wal_retrieve_retry_interval=200ms'];
 
 export interface LogicalOptions {
   /** If either is given, both replace the exclusions of a cluster that exists. */

@@ -248,11 +248,12 @@ export class LogicalFollower {
         : new DbError('FOLLOW_COPY_FAILED', errorMessage(err), { cause: err });
       if (failure.message !== this.failure?.message)
         context.log.warn({ code: failure.code, err: failure.message }, 'following is interrupted');
-      this.failure = failure;
       const isRemedied = await this.remedy(failure, first).catch((other: unknown) => {
         context.log.warn({ err: errorMessage(other) }, 'could not record which tables must be copied again');
         return false;
       });
+      // A new copy needs no person.
+      this.failure = isRemedied && stateAfter(failure) === 'failed' ? null : failure;
       pauseMs = hasStreamed || isRemedied ? RETRY_MS_MIN : Math.min(2 * pauseMs, RETRY_MS_MAX);
       const isCostly = stateAfter(failure) === 'failed' && !hasStreamed && !isRemedied;
       const restMs = isCostly ? Math.min(SHARE * (performance.now() - begun), FAILED_MS_MAX) : 0;

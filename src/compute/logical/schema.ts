@@ -86,7 +86,7 @@ export class SchemaChange {
         tries.set(key, tried + 1);
         const own = tried === 0 ? removal(entry) : [];
         const isEnough = own.length > 0 || isProperty(entry);
-        for (const statement of isEnough ? own : holdersOf(entry, byId).flatMap(removal))
+        for (const statement of isEnough ? own : holdersOf(entry, byId, tried === 0).flatMap(removal))
           statements.add(statement);
         if (!isEnough && statements.size === 0) throw contradiction(`${labelOf(entry)} cannot be dropped`);
       }
@@ -124,7 +124,9 @@ export class SchemaChange {
         };
       }),
     );
-    for (const entry of missing) if (entry.kind === 'TABLE ATTACH') await this.create(this.main, entry);
+    // A partition's indexes are attached with it, and would count as stale without their own records.
+    for (const kind of ['TABLE ATTACH', 'INDEX ATTACH'])
+      for (const entry of missing) if (entry.kind === kind) await this.create(this.main, entry);
   }
 
   /** Creates foreign keys, triggers and all else. The tables must have their rows. */
@@ -198,10 +200,10 @@ export function reasonOf(err: DbError): string {
 }
 
 /** The objects with which one goes that cannot be dropped by itself. A partition's attachment has the partition's name. */
-function holdersOf(entry: Entry, byId: ReadonlyMap<number, Entry>): Entry[] {
+function holdersOf(entry: Entry, byId: ReadonlyMap<number, Entry>, isFirstTry: boolean): Entry[] {
   const holders = entry.needs.flatMap((id) => byId.get(id) ?? []).filter(({ kind }) => kind !== 'SCHEMA');
   const namesakes = holders.filter(({ schema, name }) => schema === entry.schema && name === entry.name);
-  return namesakes.length > 0 ? namesakes : holders;
+  return isFirstTry && namesakes.length > 0 ? namesakes : holders;
 }
 
 /** The follower answers it by dropping and copying everything. */
