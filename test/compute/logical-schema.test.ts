@@ -121,5 +121,16 @@ describe('following a schema', function () {
     ]);
   });
 
+  it('keeps the other partitions when one is detached, or an index of their parent is dropped', async () => {
+    const kept = await follow('alter table bough detach partition twig; drop index renamed');
+    assert.deepEqual(kept, ['bird', 'bough', 'child', 'leaf', 'part', 'split', 'steady', 't', 'tree']);
+  });
+
   it('drops them', async () => assert.deepEqual(await follow(DROPPED), ['part', 'split', 'steady']));
+
+  it('replaces all that has no record', async () => {
+    await follow('drop table s.steady cascade');
+    records = [];
+    assert.deepEqual(await follow('select'), []);
+  });
 });

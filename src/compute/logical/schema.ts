@@ -71,26 +71,22 @@ export class SchemaChange {
 
   /** `records` are those of an earlier records(). Throws FOLLOW_COPY_FAILED. */
   async dropStale(records: readonly string[], suspects: readonly number[]): Promise<void> {
-    const tries = new Map<string, number>();
+    const tried = new Set<string>();
     for (;;) {
       const present = await this.dump();
       await this.findKept(present, records, suspects);
-      const byId = new Map(present.map((entry) => [entry.id, entry]));
-      const statements = new Set<string>();
-      for (const entry of present.toReversed()) {
-        const key = keyOf(entry);
-        const tried = tries.get(key) ?? 0;
-        const staysAnyway = entry.kind === 'SCHEMA' && (this.wanted.has(key) || entry.name === 'public');
-        if (this.kept.has(key) || staysAnyway || (isProperty(entry) && tried > 0)) continue;
-        if (tried > 1) throw contradiction(`${labelOf(entry)} cannot be dropped`);
-        tries.set(key, tried + 1);
-        const own = tried === 0 ? removal(entry) : [];
-        const isEnough = own.length > 0 || isProperty(entry);
-        for (const statement of isEnough ? own : holdersOf(entry, byId, tried === 0).flatMap(removal))
-          statements.add(statement);
-        if (!isEnough && statements.size === 0) throw contradiction(`${labelOf(entry)} cannot be dropped`);
+      const staysAnyway = (entry: Entry): boolean =>
+        entry.kind === 'SCHEMA' && (this.wanted.has(keyOf(entry)) || entry.name === 'public');
+      const stale = present.filter((entry) => !this.kept.has(keyOf(entry)) && !staysAnyway(entry)).reverse();
+      const statements = waysToDrop(stale, present)
+        .map((way) => new Set(way.flatMap(removal).filter((statement) => !tried.has(statement))))
+        .find(({ size }) => size > 0);
+      if (!statements) {
+        const left = stale.find((entry) => !isProperty(entry));
+        if (left) throw contradiction(`${labelOf(left)} cannot be dropped`);
+        return;
       }
-      if (statements.size === 0) return;
+      for (const statement of statements) tried.add(statement);
       for (const statement of statements)
         await this.main.query(statement).catch((err: unknown) => {
           if (!isRefusal(err)) throw err;
@@ -199,11 +195,23 @@ export function reasonOf(err: DbError): string {
   return UNDEFINED.test(state) || state.startsWith('42') ? String(err.details!['message']) : `error ${state}`;
 }
 
-/** The objects with which one goes that cannot be dropped by itself. A partition's attachment has the partition's name. */
-function holdersOf(entry: Entry, byId: ReadonlyMap<number, Entry>, isFirstTry: boolean): Entry[] {
-  const holders = entry.needs.flatMap((id) => byId.get(id) ?? []).filter(({ kind }) => kind !== 'SCHEMA');
-  const namesakes = holders.filter(({ schema, name }) => schema === entry.schema && name === entry.name);
-  return isFirstTry && namesakes.length > 0 ? namesakes : holders;
+/**
+ * What to drop in order to be rid of `stale`, the least costly way first. What cannot be dropped by itself goes with what it
+ * belongs to: the attachment of a partition with the partition, which has its name, and only in the end with the parent.
+ */
+function waysToDrop(stale: readonly Entry[], present: readonly Entry[]): (readonly Entry[])[] {
+  const byId = new Map(present.map((entry) => [entry.id, entry]));
+  const holders = ({ needs }: Entry): Entry[] =>
+    needs.flatMap((id) => byId.get(id) ?? []).filter(({ kind }) => kind !== 'SCHEMA');
+  const objects = stale.filter((entry) => !isProperty(entry));
+  return [
+    stale,
+    objects.flatMap((one) =>
+      holders(one).filter(({ schema, name }) => schema === one.schema && name === one.name),
+    ),
+    objects.filter(({ kind }) => !kind.endsWith(' ATTACH')).flatMap(holders),
+    objects.flatMap(holders),
+  ];
 }
 
 /** The follower answers it by dropping and copying everything. */
