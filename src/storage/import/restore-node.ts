@@ -86,8 +86,10 @@ async function replayWal(
 ): Promise<Restored> {
   const { nodes } = wanted;
   const end = target.kind === 'repeat' ? target.end : null;
-  const log = await ArchivedLog.open(catalog.store, catalog.volume, logBegin(base));
-  const markers = base.fileSecret === null ? await FileMarkers.open(catalog.store) : null;
+  const [log, markers] = await Promise.all([
+    ArchivedLog.open(catalog.store, catalog.volume, logBegin(base)),
+    base.fileSecret === null ? FileMarkers.open(catalog.store) : null,
+  ]);
   const replay = new Replay(
     nodes.map(({ store }) => store),
     base,
