@@ -7,8 +7,10 @@ import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { BaseParts } from '../../../archive/base/base-parts.js';
+import { VOLUME_OBJECT } from '../../../archive/format/names.js';
 import { isLoss } from '../../../archive/format/volume.js';
 import { writePin } from '../../../archive/pins.js';
+import { volumeGone } from '../../../archive/volumes.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { pageText, type BackupPart, type Fetcher } from '../../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../../engine/pages/store.js';
@@ -120,6 +122,9 @@ export class InstantRestore implements Fetcher {
 
   /** Throws PAGE_FETCH_FAILED if waiting will not help, else PAGE_NOT_FETCHED. Both say which object is needed. */
   async fetch(page: PageKey, ahead: number): Promise<void> {
+    // Such a node may share the disk of a cluster that is in use.
+    if (this.source.mode === 'on-demand' && this.parts.isFull())
+      throw unreadable(page, false, `too little space is free in ${this.parts.dir}`);
     const waiting = new AbortController();
     const late = pause(this.parts.waitMs, waiting.signal).then(() => 'late');
     this.readers++;
@@ -270,14 +275,15 @@ export class InstantRestore implements Fetcher {
   private async unpin(): Promise<void> {
     this.unpinning.abort();
     await this.pinning;
-    await openSource(this.source, AbortSignal.timeout(UNPIN_MS))
-      .delete(this.source.pin)
-      .catch((err: unknown) =>
-        this.logger.warn(
-          { err },
-          `instant restore: ${this.source.pin} was not removed: ${errorMessage(err)}`,
-        ),
-      );
+    const { pin, volumeId } = this.source;
+    try {
+      const store = openSource(this.source, AbortSignal.timeout(UNPIN_MS));
+      await store.delete(pin);
+      // In a directory that is not mounted, any deletion seems to succeed.
+      if (!(await store.objects.head(VOLUME_OBJECT))) throw volumeGone(store.destination, volumeId);
+    } catch (err) {
+      this.logger.warn({ err }, `instant restore: ${pin} stays until it expires: ${errorMessage(err)}`);
+    }
   }
 }
 
