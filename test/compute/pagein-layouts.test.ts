@@ -18,6 +18,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/lmgr storage/pmsignal
   storage/proc storage/buf_internals storage/ipc
+  executor/executor
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
   access/nbtxlog utils/rel`.split(/\s+/);

@@ -247,6 +247,11 @@ describe('a warm start', function () {
   });
 
   it('does not follow the death of all processes at once: the hot blocks are fetched in the background instead', async () => {
+    // A run that dies before its own prewarming has ended leaves the earlier list of hot blocks in use.
+    await eventually(
+      'the last start is prewarmed',
+      async () => (await cacheOf('primary')).prewarmProgress === null,
+    );
     await write('primary', 'update big set n = n + 1 where id = 5');
     const { pid, postgresPid } = await computes.report('primary');
     for (const parent of [pid!, postgresPid!]) process.kill(parent, 'SIGSTOP');
@@ -260,7 +265,8 @@ describe('a warm start', function () {
     });
     assert.deepEqual([cache.start, cache.coldReason, cache.adoptedBytes], ['cold', 'unclean-stop', 0]);
     assert.ok(cache.prewarmedBytes >= TABLE_BYTES * 0.9, `${cache.prewarmedBytes} bytes were fetched`);
-    assert.ok((await check('primary')) < TABLE_BYTES / BLCKSZ / 3);
+    const fetched = await check('primary');
+    assert.ok(fetched < TABLE_BYTES / BLCKSZ / 3, `${fetched} blocks were fetched`);
     const runs = (): string[] => readdirSync(cluster.computeDir).filter((name) => name.startsWith('term-'));
     await eventually('the old directory is removed', () => runs().length === 1);
   });

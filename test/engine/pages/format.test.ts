@@ -166,11 +166,11 @@ describe('the page store, with other formats,', () => {
   });
 
   it('refuses a later format, with its name and a hint', async () => {
-    await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 6')]]);
+    await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 7')]]);
     await assert.rejects(directory.store('later'), (err: Error & { code?: string; hint?: string }) => {
       assert.equal(err.code, 'PAGE_FORMAT');
-      assert.match(err.message, /aurora pages 6/);
-      assert.match(err.hint ?? '', /aurora pages 5/);
+      assert.match(err.message, /aurora pages 7/);
+      assert.match(err.hint ?? '', /aurora pages 6/);
       return true;
     });
   });

@@ -203,7 +203,7 @@ export const BACKUP_METRICS: Table<MeasuredBackups> = { prefix: 'aurora_backup_'
 ] };
 
 // prettier-ignore
-const RESTORE_METRICS: Table<() => RestoringStatus | undefined> = { prefix: 'aurora_restore_', metrics: [
+const RESTORE_METRICS: Table<() => RestoringStatus | undefined> = { prefix: 'aurora_storage_restore_', metrics: [
   gauge('pages_left', 'Pages of an instant restore that this node has yet to fetch or pass over', (of) => (of()?.pagesTotal ?? 0) - (of()?.pagesDone ?? 0)),
   gauge('waits', 'Whether the fill of an instant restore cannot continue', (of) => Number(Boolean(of()?.problem))),
 ] };
