@@ -159,7 +159,9 @@ describe('an instant restore', function () {
       await copy.killStorage('1');
       await copy.startStorage('1');
       await copy.sql('drop table late');
-      await fs.cp(backups, `${backups}.moved`, { recursive: true });
+      // A node may be writing its pin.
+      const filter = (file: string): boolean => !path.basename(file).startsWith('.');
+      await fs.cp(backups, `${backups}.moved`, { recursive: true, filter });
     });
     const moved = packOfBig.replace(backups, `${backups}.moved`);
     await without(backups, async () => {

@@ -214,6 +214,16 @@ describe('with backup destinations,', () => {
     await assert.rejects(store.put('one', Buffer.from('1')), failsWith('BACKUP_STORE_AWAY'));
   });
 
+  it('a directory that is moved away during a write is not created again', async () => {
+    const root = await fs.mkdtemp(path.join(dir, 'moved-'));
+    const store = openStore({ url: `file://${root}`, access: null });
+    // The last step before the directories are made.
+    store.head = () => fs.rename(root, `${root}.away`).then(() => null);
+    const put = store.put('a/b/one', Buffer.from('1'), { ifAbsent: true });
+    await assert.rejects(put, failsWith('BACKUP_STORE_AWAY'));
+    await assert.rejects(fs.stat(root), { code: 'ENOENT' });
+  });
+
   it('invalid URLs are refused', () => {
     for (const url of [
       's3://',

@@ -37,11 +37,7 @@ export class DirectoryStore implements ObjectStore {
         await this.syncNames(path.dirname(name));
         return false;
       }
-      await fs.mkdir(directory, { recursive: true, mode: 0o700 }).catch(async (err: unknown) => {
-        // On a read-only file system, a recursive mkdir reports that the directory does not exist.
-        if (isAbsent(err)) await fs.access(this.root, fs.constants.W_OK);
-        throw err;
-      });
+      await this.makeDirectory(path.dirname(name));
       const handle = await fs.open(unfinished, 'wx', 0o600);
       try {
         await handle.writeFile(bytes);
@@ -135,6 +131,16 @@ export class DirectoryStore implements ObjectStore {
       if (isSubdirectory) yield* this.walk(name, prefix, after);
       else yield name;
     }
+  }
+
+  /** Never creates the root, which may have been moved or unmounted since it was checked. */
+  private async makeDirectory(directory: string): Promise<void> {
+    const at = path.join(this.root, directory);
+    if (directory === '.' || (await unlessAbsent(fs.stat(at), null))) return;
+    await this.makeDirectory(path.dirname(directory));
+    await fs.mkdir(at, { mode: 0o700 }).catch((err: NodeJS.ErrnoException) => {
+      if (err.code !== 'EEXIST') throw err;
+    });
   }
 
   /**

@@ -37,15 +37,15 @@ export async function resumeRestore(
   const store = openSource({ ...nodes[0]!.source, place });
   await readPacks(store, nodes[0]!.source.base);
   for (const { id, dir, source } of nodes) {
-    // A running node may have finished meanwhile, and must not get the credentials back.
-    if (loadPageSource(dir) === null) continue;
-    savePageSource(dir, { ...source, place });
+    // The pin comes first: a node that has the new location may finish at once, and then removes it.
     await writePin(store, source.pin).catch((err: unknown) => {
       if (!isDbError(err)) throw err;
       warn(
         `warning: base backup ${source.base.id} is not pinned for storage node ${id}: ${errorMessage(err)}`,
       );
     });
+    // A running node may have finished meanwhile, and must not get the credentials back.
+    if (loadPageSource(dir) !== null) savePageSource(dir, { ...source, place });
   }
   return { url: place.url, nodes: nodes.map(({ id }) => id) };
 }
