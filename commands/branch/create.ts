@@ -49,7 +49,8 @@ export default class BranchCreate extends BranchCommand {
     'if-not-exists': Flags.boolean({ description: 'if the branch exists, start it and print its URL' }),
     database: Flags.string({
       char: 'd',
-      description: 'database of its URL, in which the init SQL begins (default: postgres)',
+      description:
+        'database of its URL, in which the init SQL begins (default: postgres, or the one that main follows)',
       helpValue: 'DBNAME',
     }),
     password: Flags.boolean({

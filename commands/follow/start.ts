@@ -70,6 +70,11 @@ With --logical, it follows one database of PostgreSQL 14 or later by logical rep
     'exclude-table': excludeFlag(
       'leave out the tables that match NAME or SCHEMA.NAME, with their partitions',
     ),
+    'exclude-nothing': Flags.boolean({
+      description: 'with --logical: forget the exclusions of an earlier start',
+      dependsOn: ['logical'],
+      exclusive: ['exclude-schema', 'exclude-table'],
+    }),
     refresh: Flags.integer({
       description: 'with --logical: seconds between copies of what replication does not carry (default: 300)',
       helpValue: 'SECONDS',
@@ -106,7 +111,7 @@ With --logical, it follows one database of PostgreSQL 14 or later by logical rep
       rewinds: flags.rewind,
       isLogical: flags.logical,
       excludedSchemas: flags['exclude-schema'],
-      excludedTables: flags['exclude-table'],
+      excludedTables: flags['exclude-nothing'] ? [] : flags['exclude-table'],
       refreshMs: flags.refresh && flags.refresh * 1000,
       timeoutMs: flags.timeout * 1000,
       meter: terminalProgress(say),

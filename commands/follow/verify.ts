@@ -2,6 +2,7 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { timeoutFlag } from '../../src/cli/flags/flags.js';
 import type { Verified } from '../../src/cluster/manager/follow.js';
+import { remedyOf } from '../../src/compute/logical/verify.js';
 import { printable } from '../../src/engine/printable.js';
 
 export default class FollowVerify extends ClusterCommand {
@@ -17,18 +18,20 @@ The exit status is 1 if anything differs. That is then copied again.`;
     const { flags } = await this.parse(FollowVerify);
     const verified = await this.cluster(flags.pgdata).follow.verify({ timeoutMs: flags.timeout * 1000 });
     for (const object of verified.definitions) this.log(`DIFFERS  ${printable(object)}: its definition`);
-    for (const { table, rows, sourceRows, isEqual } of verified.tables)
+    for (const { table, rows, sourceRows, isEqual, differsOnlyInGenerated } of verified.tables)
       this.log(
         isEqual
           ? `equal    ${printable(table)}: ${rows} rows`
-          : `DIFFERS  ${printable(table)}: ${rows} rows here, ${sourceRows} at the source`,
+          : differsOnlyInGenerated
+            ? `DIFFERS  ${printable(table)}: its generated columns`
+            : `DIFFERS  ${printable(table)}: ${rows} rows here, ${sourceRows} at the source`,
       );
     for (const line of verified.leftOut)
       this.printNotice(`warning: not as at the source: ${printable(line)}`);
     this.log(
       verified.isEqual
         ? `main equals the source as of ${verified.at}, at ${verified.lsn}`
-        : 'main differs from the source; what differs is being copied again',
+        : `main differs from the source. ${printable(remedyOf(verified))}`,
     );
     if (!verified.isEqual) process.exitCode = 1;
     return verified;

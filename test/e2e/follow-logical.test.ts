@@ -7,6 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { PRIMARY } from '../../lab/servers/cluster-driver.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
 import { freePort } from '../../src/cluster/ports.js';
+import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { contentsOf, inBranch } from '../logical/contents.js';
@@ -133,7 +134,10 @@ describe('a cluster that follows a database by logical replication', function ()
     ])
       assert.match(said.join('\n'), risk);
     assert.match(started.warning!, /event triggers/);
-    assert.deepEqual(started.logical!.leftOut, []);
+    assert.deepEqual(started.logical!.leftOut, [
+      'schema unfoll*: it is excluded',
+      'table token: it is excluded',
+    ]);
     await source.allowGuard(slot);
     await assertEqual();
     assert.deepEqual(await main(`select to_regnamespace('unfollowed') as found`), [{ found: null }]);
@@ -165,9 +169,10 @@ describe('a cluster that follows a database by logical replication', function ()
       async (sql, said) => {
         assert.match(
           said,
-          /does not carry is .* old: public\.a_total, public\.carts, public\.deferred, .*large objects/,
+          /does not carry is .* old: large objects, public\.a_total, public\.carts, public\.deferred/,
         );
         assert.doesNotMatch(said, /subscription/);
+        assert.match(said, /table token: it is excluded/);
         await assertEqual(sql);
         const objects = 'select md5(lo_get(scan)) from orders order by id';
         assert.deepEqual(await sql(objects), await source.sql(objects));
@@ -209,6 +214,39 @@ describe('a cluster that follows a database by logical replication', function ()
       alter table whole_rows set unlogged; delete from whole_rows`);
     await caughtUp();
     await assertEqual();
+  });
+
+  it('lets migrations drop keys side by side, and in a snapshot that is older than the publication', async () => {
+    const [one, two] = [await source.server.client(DATABASE), await source.server.client(DATABASE)];
+    await two.query('begin isolation level repeatable read; select');
+    await source.sql(`create table one (id int primary key); insert into one values (1);
+      create table two (id int primary key); insert into two values (1)`);
+    await caughtUp();
+    await one.query('begin; alter table one drop constraint one_pkey; update one set id = 2');
+    await two.query(
+      `set lock_timeout = '1s'; alter table two drop constraint two_pkey; update two set id = 2; commit`,
+    );
+    await one.query('commit');
+    await Promise.all([one.end(), two.end()]);
+    await caughtUp();
+    await assertEqual();
+  });
+
+  it('tells rows apart that are equal but not identical, and compares generated columns', async () => {
+    const rate = (n: number): string =>
+      `create or replace function public.rate() returns int immutable language sql as 'select ${n}'`;
+    await source.sql(`create table amounts (n numeric); alter table amounts replica identity full;
+      insert into amounts values (1.0), (1.00); ${rate(1)};
+      create table taxed (id int primary key, tax int generated always as (id * public.rate()) stored);
+      insert into taxed values (1)`);
+    await caughtUp();
+    await source.sql(`delete from amounts where scale(n) = 2; ${rate(2)}`);
+    const found = await command('follow', 'verify');
+    assert.deepEqual(found.stdout.match(/^DIFFERS .*/gm), ['DIFFERS  public.taxed: its generated columns']);
+    assert.deepEqual(await main('table amounts'), [{ n: '1.0' }]);
+    await assert.rejects(cluster.manager.follow.promote(), { hint: /UPDATE those rows there/ });
+    await source.sql('update taxed set id = id');
+    assert.equal((await cluster.manager.follow.verify()).isEqual, true);
   });
 
   it('begins a branch at the last consistent moment while tables are copied', async () => {
@@ -284,9 +322,15 @@ describe('a cluster that follows a database by logical replication', function ()
     assert.deepEqual(await leftAtSource(), []);
     assert.equal((await status()).state, 'stopped');
     await assert.rejects(main('delete from audit'), /read-only transaction/);
-    await source.sql('delete from audit');
-    await cluster.manager.follow.start(source.url, { env, isLogical: true });
+    await source.sql('delete from audit; drop table token');
+    const again = await command('follow', 'start', '--logical', source.url);
+    assert.equal(again.status, 0, again.stderr);
+    assert.match(again.stderr, /warning: --exclude-table "token" matches nothing/);
     await assertEqual();
+    await source.sql('drop table unfollowed.secret');
+    await command('follow', 'start', '--logical', source.url, '--exclude-nothing');
+    assert.deepEqual((await status()).logical!.leftOut, []);
+    assert.deepEqual(await main(`select to_regnamespace('unfollowed') as found`), [{ found: 'unfollowed' }]);
   });
 
   it('is promoted only when the source is no longer written', async () => {
@@ -297,8 +341,10 @@ describe('a cluster that follows a database by logical replication', function ()
     await assert.rejects(cluster.manager.follow.promote(), /still being written/);
     await writer.query('commit');
     await writer.end();
-    const promoted = await command('follow', 'promote');
+    const end = (await source.sql('select pg_current_wal_lsn() as lsn'))[0]!['lsn'] as string;
+    const promoted = await command('follow', 'promote', '--json');
     assert.equal(promoted.status, 0, promoted.stderr);
+    assert.ok(parseLsn((JSON.parse(promoted.stdout) as { lsn: string }).lsn) >= parseLsn(end));
     await assertEqual();
     assert.deepEqual(await leftAtSource(), []);
     assert.deepEqual(await main('select from pg_largeobject_metadata'), []);

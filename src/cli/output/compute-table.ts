@@ -31,7 +31,7 @@ export function followLines(follow: FollowStatus): string[] {
   const paint = state === 'connecting' || state === 'copying' ? chalk.yellow : chalk.red;
   return [
     `following ${printable(source ?? 'no server')}: ${state}, ${state === 'stalled' && !follow.logical ? `stored WAL ${lag}` : lag}`,
-    ...(problem === null ? [] : [paint(`  ${printable(problem)}`)]),
+    ...(problem?.split('\n') ?? []).map((line) => paint(`  ${printable(line)}`)),
     ...(hint === null ? [] : [`  hint: ${printable(hint)}`]),
     ...(warning ? [chalk.yellow(`  warning: ${printable(warning)}`)] : []),
     ...(follow.logical ? logicalLines(follow.logical).map((line) => `  ${printable(line)}`) : []),

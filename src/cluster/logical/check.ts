@@ -9,7 +9,7 @@ import {
   type Scope,
 } from '../../compute/logical/catalog.js';
 import { Connections } from '../../compute/logical/connections.js';
-import { createGuard, UNGUARDED } from '../../compute/logical/publication.js';
+import { createGuard, GUARD_LIMIT, UNGUARDED } from '../../compute/logical/publication.js';
 import { matches } from '../../compute/logical/services.js';
 import { identifier, isFrom, textArray, type Session } from '../../compute/logical/session.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
@@ -30,6 +30,8 @@ export interface CheckOptions {
   /** Of what is created at the source. */
   readonly name: string;
   readonly exclusions: Exclusions;
+  /** False if they are those of an earlier start, whose tables may have been dropped since. */
+  readonly areExclusionsGiven: boolean;
   readonly install: PgInstall;
   /** False if the cluster exists, and so has its locale. */
   readonly isNew: boolean;
@@ -72,7 +74,7 @@ const facts = (name: string): string => `select current_setting('server_version_
 
 /** Leaves the source as it was. Throws FOLLOW_OBSTACLE, FOLLOW_NO_SOURCE. */
 export function checkSource(options: CheckOptions): Promise<Checked> {
-  const { connection, name, exclusions, install } = options;
+  const { connection, name, exclusions, areExclusionsGiven, install } = options;
   return new Connections({ source: { connection, name } }).during(async (over) => {
     const source = await over.source();
     const found = (await source.objects<Facts>(facts(name)))[0]!;
@@ -96,9 +98,11 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
       });
     const host = await checkHost(source, { ...options, scope, relations, found });
     obstacles.push(...(await readingObstacles(source, relations, scope)), ...host.obstacles);
-    assertNoObstacles([...obstacles, ...(await unmatched(source, exclusions))]);
+    const needless = await unmatched(source, exclusions);
+    assertNoObstacles([...obstacles, ...(areExclusionsGiven ? needless : [])]);
     const risks = [
-      !(await createGuard(source, name, 'rollback')) && UNGUARDED,
+      (await createGuard(source, name, 'rollback')) ? GUARD_LIMIT : UNGUARDED,
+      ...(areExclusionsGiven ? [] : needless),
       found.freeSessions < 2 * SESSIONS &&
         `copies take up to ${SESSIONS} of the ${found.freeSessions} connections that the source has free, which its applications may need`,
       found.walLimit === '-1' &&

@@ -3,7 +3,7 @@ import type { FollowStatus } from '../../compute/control/status.js';
 import { Connections } from '../../compute/logical/connections.js';
 import type { LogicalPromotion } from '../../compute/logical/follower.js';
 import { removalAdvice, removeAll } from '../../compute/logical/publication.js';
-import { differing, type Verified } from '../../compute/logical/verify.js';
+import { differing, remedyOf, type Verified } from '../../compute/logical/verify.js';
 import {
   disownLogicalSource,
   readLogicalSource,
@@ -24,6 +24,8 @@ import { awaitConsistent } from './start.js';
 export type { Verified };
 
 const RETRY_MS = 250;
+/** An order waits this long for a follower that neither streams nor copies. */
+const CONNECTING_MS = 60_000;
 /** The daemon's answer may take this much longer than its work. */
 const ANSWER_MS = 30_000;
 
@@ -38,7 +40,7 @@ export function logicalStatus(root: string, timeoutMs: number): Promise<FollowSt
 /** Gives an order that needs the source, again if following is interrupted meanwhile. */
 function order<T>(root: string, path: string, timeoutMs: number): Promise<T> {
   const give = async (): Promise<T> => {
-    await awaitConsistent(root, timeoutMs, () => undefined);
+    await awaitConsistent(root, Math.min(timeoutMs, CONNECTING_MS), () => undefined);
     return withWriter(root, async (writer) => {
       if (!writer) throw new DbError('COMPUTE_NOT_READY', 'no primary is running');
       return (await writer.order(path, timeoutMs + ANSWER_MS)) as T;
@@ -59,7 +61,7 @@ export async function rehearseLogical(root: string, timeoutMs: number): Promise<
   const verified = await verifyLogical(root, timeoutMs);
   if (!verified.isEqual)
     throw new DbError('FOLLOW_OBSTACLE', `main differs from the source in ${differing(verified)}`, {
-      hint: 'That is being copied again. Then repeat the command.',
+      hint: remedyOf(verified),
     });
   return {
     notice: [...verified.leftOut.map((line) => `warning: not as at the source: ${line}`), NO_PASSWORDS],
@@ -73,7 +75,7 @@ async function cleanSource({ connection, slot }: LogicalSource): Promise<void> {
     .catch((cause: unknown) => {
       throw new DbError(
         'FOLLOW_NO_SOURCE',
-        `slot and publication "${slot}" may be left: ${errorMessage(cause)}`,
+        `slot "${slot}" and its publications may be left: ${errorMessage(cause)}`,
         {
           cause,
           hint: `The slot keeps WAL until you repeat the command, or run there: ${removalAdvice(slot)}`,

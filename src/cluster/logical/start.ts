@@ -67,14 +67,23 @@ export async function examineSource(options: StartOptions): Promise<Examined> {
   const given = { schemas: excludedSchemas ?? [], tables: excludedTables ?? [] };
   if ([...given.schemas, ...given.tables].some((pattern) => /^$|^\.|\.$/.test(pattern)))
     throw new DbError('USAGE_ARGUMENTS', 'an exclusion needs a name, such as "audit" or "public.log_*"');
-  const exclusions = before && !excludedSchemas && !excludedTables ? before.exclusions : given;
+  const areExclusionsGiven = Boolean(excludedSchemas ?? excludedTables);
+  const exclusions = before && !areExclusionsGiven ? before.exclusions : given;
   const connection = await resolveSource(options.url, options);
   progress?.(`checking ${sourceName({ connection })}`);
   const install = await (isNew
     ? findPostgres({ bindir: options.pgBindir, user: options.runAs, progress })
     : postgresOf(Cluster.use(root, ({ manifest }) => manifest.volume)));
   const name = isNew ? `${FOLLOWER_SLOT_PREFIX}check` : ownSlot(layout);
-  const checked = await checkSource({ connection, name, exclusions, install, isNew, ignoresCollations });
+  const checked = await checkSource({
+    connection,
+    name,
+    exclusions,
+    areExclusionsGiven,
+    install,
+    isNew,
+    ignoresCollations,
+  });
   if (before && before.database !== checked.database)
     throw new DbError(
       'USAGE_CONNECTION',
@@ -130,7 +139,7 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
     await writeLogicalSource(layout.follow, source);
   });
   progress(
-    `the source gets a replication slot, a publication and, if the role may, event triggers, all named "${slot}", until "aurora follow stop"`,
+    `the source gets a replication slot, a publication for each table and, if the role may, event triggers, all named "${slot}...", until "aurora follow stop"`,
   );
   await startCluster({ root, timeoutMs, wait: true, progress }).catch(async (err: unknown) => {
     if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
@@ -139,6 +148,7 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
       else if (writer) warn?.(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
     });
   });
+  progress('the cluster continues if this command is interrupted');
   return awaitConsistent(root, timeoutMs, progress);
 }
 

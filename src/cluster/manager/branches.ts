@@ -76,10 +76,13 @@ export class Branches {
     const { newBranch } = await import('../branches/create/new-branch.js');
     const { MAIN } = await import('../branches/registry/registry.js');
     const { parent = MAIN, expiresAt = null, port, suspendAfterMs, start = true, onDirectory } = options;
-    const { ifNotExists = false, database, password = false, role, initSql = null } = options;
+    const { ifNotExists = false, password = false, role, initSql = null } = options;
     const { postgresMajor, pgBindir } = options;
+    const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
+    const { readLogicalSource } = await import('../../compute/replication/logical-source.js');
+    const { clusterLayout } = await import('../directory/layout.js');
+    const database = options.database ?? (await readLogicalSource(clusterLayout(home).follow))?.database;
     const upgradeTo = async (major: number): Promise<VolumeUpgrade> => {
-      const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
       const { volumeUpgrade } = await import('../upgrade/upgrade-volume.js');
       return volumeUpgrade({
         home,

@@ -6,8 +6,9 @@ import { identifier, literal, type Session } from './session.js';
 
 /** The part of the source that is followed. */
 export interface Scope {
-  /** The name of the publication. */
+  /** The name of the slot, with which those of the publications begin. */
   readonly name: string;
+  readonly exclusions: Exclusions;
   readonly service: Service;
   /** Ours. It takes over what the service's roles own. */
   readonly role: string;
@@ -21,7 +22,8 @@ export async function scopeOf(source: Session, name: string, exclusions: Exclusi
   const service = await serviceOf(source);
   const [role, encoding] = (await source.query('select session_user, getdatabaseencoding()'))[0]!;
   const schemas = [...exclusions.schemas, ...service.schemas, `${FOLLOWER_SLOT_PREFIX}*`];
-  return { name, service, role: role!, encoding: encoding!, schemas, tables: exclusions.tables.map(split) };
+  const tables = exclusions.tables.map(split);
+  return { name, exclusions, service, role: role!, encoding: encoding!, schemas, tables };
 }
 
 export function split(pattern: string): [schema: string, name: string] {
@@ -43,14 +45,19 @@ const KEY = `from pg_index i join pg_constraint k on k.conindid = i.indexrelid a
     and case c.relreplident when 'i' then i.indisreplident when 'n' then false else i.indisprimary end`;
 const COLUMNS = 'from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped';
 
+/** A condition: equal values of column `a` are identical. 1.0 and 1.00 are not, nor are two spellings in a citext. */
+const IS_EXACT = `((a.atttypid = any ('{bool,int2,int4,int8,oid,uuid,date,time,timestamp,timestamptz,bytea,text,varchar}'::regtype[])
+    or a.atttypid = any ('{numeric,bpchar}'::regtype[]) and a.atttypmod >= 0
+    or exists (select from pg_enum where enumtypid = a.atttypid))
+  and not exists (select from pg_collation where oid = a.attcollation and not collisdeterministic))`;
+
 /**
  * A condition: table `c` can be published without making an UPDATE fail, at the source or here. PostgreSQL 18 refuses one
  * if the replica identity has a generated column. Without a key, rows are found by comparing all columns.
  */
 export const CAN_STREAM = `(c.relkind = 'r' and c.relpersistence = 'p' and case c.relreplident
-  when 'f' then not exists (select ${COLUMNS} and a.attgenerated <> '') and (exists (select ${KEY}) or not exists (
-    select ${COLUMNS} and a.atttypid <> 'varchar'::regtype and not exists (select from pg_enum where enumtypid = a.atttypid)
-      and not exists (select from pg_opclass where opcintype = a.atttypid and opcdefault and opcmethod = 403)))
+  when 'f' then not exists (select ${COLUMNS} and a.attgenerated <> '')
+    and (exists (select ${KEY}) or not exists (select ${COLUMNS} and not ${IS_EXACT}))
   else exists (select ${KEY} and not exists (select ${COLUMNS} and a.attgenerated <> '' and a.attnum = any (k.conkey))) end)`;
 
 export interface Relation {
@@ -63,6 +70,8 @@ export interface Relation {
   readonly sentName: string;
   /** Without generated ones. */
   readonly columns: readonly string[];
+  /** The stored generated columns, which main computes itself. */
+  readonly generated: readonly string[];
   readonly bytes: number;
   readonly isPublished: boolean;
   readonly canStream: boolean;
@@ -92,6 +101,7 @@ export function readRelations(source: Session, scope: Scope): Promise<Relation[]
       encode(convert_to(nspname, getdatabaseencoding()), 'hex') || '00' ||
         encode(convert_to(relname, getdatabaseencoding()), 'hex') || '00' as "sentName",
       array(select quote_ident(attname) ${COLUMNS} and attgenerated = '' order by attnum) as columns,
+      array(select quote_ident(attname) ${COLUMNS} and attgenerated = 's' order by attnum) as generated,
       8192 * (relpages + coalesce((select relpages from pg_class t where t.oid = c.reltoastrelid), 0)::int8) as bytes,
       r.oid is not null as "isPublished", ${CAN_STREAM} as "canStream", pg_has_role(relowner, 'usage') as "isOwned",
       has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select') is not false as "isReadable",
@@ -102,7 +112,7 @@ export function readRelations(source: Session, scope: Scope): Promise<Relation[]
         (select string_agg(xmin::text, ',' order by attnum) from pg_attribute where attrelid = c.oid and attnum > 0)) as stamp
     from pg_class c join pg_namespace n on n.oid = relnamespace
       left join pg_publication_rel r
-        on prrelid = c.oid and prpubid = (select oid from pg_publication where pubname = ${literal(scope.name)})
+        on prrelid = c.oid and prpubid = (select oid from pg_publication where pubname = ('${scope.name}_' || c.oid)::name)
     where relkind in ('r', 'p', 'm', 'S') and c.oid >= 16384 and relpersistence <> 't' and nspname <> 'information_schema'
       and not ${like('nspname', scope.schemas)} and c.oid not in (table excluded)
       and not exists (select from pg_depend where classid = c.tableoid and objid = c.oid

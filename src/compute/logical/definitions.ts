@@ -18,7 +18,7 @@ export function keyOf({ kind, schema, name, owner, drop }: Entry): string {
 }
 
 export const labelOf = ({ kind, schema, name }: Entry): string =>
-  `${kind.toLowerCase()} ${schema && `${schema}.`}${name}`;
+  `${kind.toLowerCase()} ${schema && `${schema}.`}${name.replace(/^USER MAPPING /, '')}`;
 
 /** Comments and privileges. They can be set again at any time, and no object is dropped for their sake. */
 export const isProperty = ({ kind }: Entry): boolean => ['ACL', 'DEFAULT ACL', 'COMMENT'].includes(kind);

@@ -75,7 +75,14 @@ async function dump(
     options,
   ).catch((cause: unknown) => {
     const said = (cause as { stderr?: Buffer }).stderr?.toString().trim().split('\n')[0];
-    throw new DbError('SQL_FAILED', `${side}: ${said || errorMessage(cause)}`, { cause, details: { side } });
+    const isLasting = /invalid byte sequence|has no equivalent in encoding/.test(said ?? '');
+    throw new DbError('SQL_FAILED', `${side}: ${said || errorMessage(cause)}`, {
+      cause,
+      details: { side, isLasting },
+      ...(isLasting && {
+        hint: 'A name, default or comment there is not valid UTF-8. Change it, or exclude its table.',
+      }),
+    });
   });
   const isOfDatabase = ({ kind, name }: Entry): boolean =>
     NO_OBJECTS.includes(kind) || (['ACL', 'COMMENT'].includes(kind) && name.startsWith('DATABASE '));

@@ -227,6 +227,7 @@ export class LogicalFollower {
     for (let pauseMs = RETRY_MS_MIN; !stop.aborted && !this.isClosed;) {
       const over = new Connections(servers);
       const end = (): void => {
+        this.position = this.link?.relay?.position ?? this.position;
         over.close();
         this.link?.close();
       };
@@ -236,10 +237,10 @@ export class LogicalFollower {
         over.signal.aborted ? (over.signal.reason as unknown) : caught,
       );
       stop.removeEventListener('abort', end);
-      const { position = this.position, first = null } = this.link?.relay ?? {};
+      const first = this.link?.relay?.first ?? null;
       const hasStreamed = this.isStreaming;
       end();
-      [this.position, this.link, this.isStreaming] = [position, null, false];
+      [this.link, this.isStreaming] = [null, false];
       this.job?.fail(new DbError('COMPUTE_NOT_READY', `following was interrupted: ${errorMessage(err)}`));
       this.job = null;
       if (stop.aborted || this.isClosed) return;
@@ -316,5 +317,6 @@ async function untilAborted(signal: AbortSignal): Promise<void> {
 
 function stateAfter(failure: DbError): FollowStatus['state'] {
   if (failure.code === 'FOLLOW_STALLED') return 'stalled';
+  if (failure.details?.['isLasting'] === true) return 'failed';
   return isFrom('the source', failure) || failure.code === 'NET_PG_LOST' ? 'connecting' : 'failed';
 }

@@ -83,6 +83,11 @@ export async function readSchema(
   );
   if (dumping === null) return { ...known!, relations };
   const { entries, leftOut, atRelease } = adapt(await dumping, scope);
+  const { schemas, tables } = scope.exclusions;
+  leftOut.unshift(
+    ...schemas.map((pattern) => `schema ${pattern}: it is excluded`),
+    ...tables.map((pattern) => `table ${pattern}: it is excluded`),
+  );
   const wanted = await wantedOf(entries, new Map(relations.map(({ oid, stamp }) => [oid, stamp])));
   const roles = await readRoles(reader, scope, over.servers.main!.superuser);
   const configured = await reader.query(

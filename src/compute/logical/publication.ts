@@ -1,15 +1,23 @@
-/** All that is created at the source: the publication, the slot, and the event triggers that guard applications against the first. */
+/**
+ * All that is created at the source: the slot, a publication for each table, and the event triggers that guard
+ * applications against those. ALTER PUBLICATION locks the whole publication, so migrations would wait for each other if
+ * their tables shared one. The publication with the slot's own name stays empty, and identifies the stream.
+ */
 import { CAN_STREAM, readRelations, type Relation, type Scope } from './catalog.js';
-import { literal, sqlstate, type Session } from './session.js';
+import { identifier, literal, sqlstate, type Session } from './session.js';
 
 const INSUFFICIENT_PRIVILEGE = '42501';
 const LOCK_NOT_AVAILABLE = '55P03';
 /** The table was dropped, renamed or changed since it was listed. */
-const CHANGED_MEANWHILE = ['42P01', '3F000', '42704', '22023', '42809', INSUFFICIENT_PRIVILEGE];
+const CHANGED_MEANWHILE = ['42P01', '3F000', '42704', '42710', '22023', '42809', INSUFFICIENT_PRIVILEGE];
+
+export const publicationOf = (name: string, table: number): string => `${name}_${table}`;
+const isOfTable = (name: string): string => `starts_with(pubname, '${name}_')`;
 
 /**
  * PostgreSQL refuses UPDATE and DELETE on a published table without a replica identity, and SET UNLOGGED on any. So these
- * triggers take the table out of the publication, in the transaction that changes it. They never fail.
+ * triggers take the table out of its publication, in the transaction that changes it. They never fail. Above READ
+ * COMMITTED their queries see the catalogs of an old snapshot, so they take out all tables that may have been changed.
  */
 export function guardStatements(name: string): string {
   return `create schema ${name};
@@ -17,23 +25,35 @@ export function guardStatements(name: string): string {
       set search_path = pg_catalog, pg_temp as $guard$
     declare lost regclass;
     begin
-      if tg_tag !~ '^(ALTER (TABLE|TYPE)|DROP )' then return; end if;
+      if tg_tag !~ '^(ALTER (TABLE|TYPE)|DROP (?!PUBLICATION))' then return; end if;
       if tg_event = 'ddl_command_start' and current_query() !~* 'set[[:space:]]+unlogged' then return; end if;
       for lost in select c.oid from pg_publication p join pg_publication_rel r on r.prpubid = p.oid
-          join pg_class c on c.oid = r.prrelid
-        where p.pubname = '${name}' and case tg_event when 'ddl_command_end' then not ${CAN_STREAM}
-          else strpos(lower(current_query()), lower(replace(c.relname, '"', '""'))) > 0 end
+            join pg_class c on c.oid = r.prrelid
+          where tg_event = 'ddl_command_start' and ${isOfTable(name)}
+            and strpos(lower(current_query()), lower(replace(c.relname, '"', '""'))) > 0
+        union select relation from pg_locks
+          where tg_event = 'ddl_command_end' and pid = pg_backend_pid() and locktype = 'relation'
+            and mode = 'AccessExclusiveLock' and pg_relation_is_publishable(relation)
+            and (current_setting('transaction_isolation') !~ '^read' or exists (
+              select from pg_publication_rel r join pg_class c on c.oid = r.prrelid
+              where c.oid = relation and not ${CAN_STREAM}))
       loop
-        execute format('alter publication ${name} drop table only %s', lost);
+        begin
+          execute format('alter publication ${name}_%s drop table only %s', lost::oid, lost);
+        exception when undefined_object then null;
+        end;
       end loop;
     exception when others then
-      raise warning 'publication ${name} could not be updated: %', sqlerrm;
+      raise warning 'a publication of ${name} could not be updated: %', sqlerrm;
     end $guard$;
     create event trigger ${name}_start on ddl_command_start when tag in ('ALTER TABLE') execute function ${name}.guard();
     create event trigger ${name}_end on ddl_command_end execute function ${name}.guard();
     alter event trigger ${name}_start enable always;
     alter event trigger ${name}_end enable always`;
 }
+
+export const GUARD_LIMIT =
+  'ALTER TABLE ... SET UNLOGGED fails on a replicated table within a function, and in a REPEATABLE READ transaction that is older than its publication';
 
 export const UNGUARDED =
   'the role may not create event triggers. So if a replicated table loses its primary key, UPDATE and DELETE on it fail at the source until this cluster has noticed, and SET UNLOGGED fails on any such table';
@@ -84,9 +104,9 @@ export async function createPublication(source: Session, name: string): Promise<
 export async function updatePublication(source: Session, scope: Scope): Promise<Set<number>> {
   const relations = await readRelations(source, scope);
   const wanted = relations.filter(({ canStream }) => canStream).map(({ oid }) => oid);
-  const unwanted = await source.query(`select prrelid::regclass from pg_publication_rel
-    where prpubid = (select oid from pg_publication where pubname = '${scope.name}')
-      and prrelid <> all ('{${wanted.join()}}')`);
+  const unwanted = await source.query(`select pubname from pg_publication p
+    where ${isOfTable(scope.name)} and not exists (select from pg_publication_rel
+      where prpubid = p.oid and pubname = '${scope.name}_' || prrelid and prrelid = any ('{${wanted.join()}}'))`);
   const change = async (statements: () => Promise<unknown>): Promise<boolean> => {
     try {
       await statements();
@@ -98,15 +118,14 @@ export async function updatePublication(source: Session, scope: Scope): Promise<
     }
   };
   for (const [name] of unwanted)
-    await change(() =>
-      source.query(`begin; alter publication ${scope.name} drop table only ${name}; commit`),
-    );
+    await change(() => source.query(`begin; drop publication ${identifier(name!)}; commit`));
   const postponed = new Set<number>();
   for (const { oid, name } of relations.filter((table) => isMisplaced(table) && !table.isPublished)) {
     const add = async (): Promise<void> => {
-      // Only with the lock is it certain that the table still has its key.
-      const canStream = await source.value(`begin; alter publication ${scope.name} add table only ${name};
-        select ${CAN_STREAM} from pg_class c where oid = ${literal(name)}::regclass`);
+      // Only with the lock is it certain that the table still has its name and its key.
+      const canStream = await source.value(`begin;
+        create publication ${publicationOf(scope.name, oid)} for table only ${name};
+        select oid = ${oid} and ${CAN_STREAM} from pg_class c where oid = ${literal(name)}::regclass`);
       await source.query(canStream === 't' ? 'commit' : 'rollback');
     };
     if (!(await change(add))) postponed.add(oid);
@@ -114,7 +133,7 @@ export async function updatePublication(source: Session, scope: Scope): Promise<
   return postponed;
 }
 
-/** Whether it must be added to the publication, or taken out. */
+/** Whether it must be published, or no longer be. */
 export const isMisplaced = (table: Relation): boolean =>
   table.isPublished ? !table.canStream : table.canStream && table.isOwned;
 
@@ -130,16 +149,20 @@ async function dropSlot(source: Session, name: string): Promise<void> {
   );
 }
 
-/** The guard goes last, since it is needed for as long as the publication exists. */
+/** The guard goes last, since it is needed for as long as a publication exists. */
 export async function removeAll(source: Session, name: string): Promise<void> {
   await endSessions(source, name);
   await dropSlot(source, name);
+  for (const [one] of await source.query(`select pubname from pg_publication where ${isOfTable(name)}`))
+    await source.query(`drop publication if exists ${identifier(one!)}`);
   await source.query(`drop publication if exists ${name}; drop schema if exists ${name} cascade`);
 }
 
 /** What removeAll() does, for a person. */
 export function removalAdvice(name: string): string {
-  return `SELECT pg_drop_replication_slot('${name}'); DROP PUBLICATION ${name}; DROP SCHEMA IF EXISTS ${name} CASCADE;`;
+  const each = `FOR p IN SELECT pubname FROM pg_publication WHERE starts_with(pubname, '${name}')`;
+  const publications = `DO $$ DECLARE p name; BEGIN ${each} LOOP EXECUTE format('DROP PUBLICATION %I', p); END LOOP; END $$`;
+  return `SELECT pg_drop_replication_slot('${name}'); ${publications}; DROP SCHEMA IF EXISTS ${name} CASCADE;`;
 }
 
 /** A statement that ends those of our sessions for which another waits: for a lock, or as CREATE INDEX CONCURRENTLY does for a snapshot. */

@@ -5,7 +5,7 @@ import { copyLargeObjects, hasLargeObjects } from './large-objects.js';
 import type { Schema, Snapshot } from './moment.js';
 import { reasonOf } from './schema.js';
 import { isRefusal, textArray, type Session } from './session.js';
-import { compareTable, copyTable, forEachTable } from './tables.js';
+import { compareTable, copyTable, forEachTable, needsCopy } from './tables.js';
 
 export interface Copied {
   /** The number of tables and large objects that were written. */
@@ -33,7 +33,7 @@ export async function copyRows(over: Connections, snapshot: Snapshot, options: C
   let [begun, changes] = [0, 0];
   const failures = await forEachTable(over, snapshot.name, due, async (table, source, receiver) => {
     onProgress(`copying ${table.name}, table ${++begun} of ${due.length}`);
-    if (!isNew(table) && (await compareTable(table, source, receiver)).isEqual) return;
+    if (!isNew(table) && !needsCopy(await compareTable(table, source, receiver))) return;
     await copyTable(table, source, receiver, { encoding: scope.encoding, isNew: isNew(table) });
     if (isNew(table)) await receiver.query(`analyze ${table.name}`);
     changes++;
@@ -46,7 +46,7 @@ export async function copyRows(over: Connections, snapshot: Snapshot, options: C
     changes += await copyLargeObjects(over, snapshot.name, scope);
   }
   const names = [...unstreamed, ...viewsOf(schema)].map(({ name }) => name).sort();
-  return { changes, failures, refreshed: [...names, ...(hasObjects ? ['large objects'] : [])] };
+  return { changes, failures, refreshed: [...(hasObjects ? ['large objects'] : []), ...names] };
 }
 
 /** The materialized views that can be read at the source, each after those that it reads. */

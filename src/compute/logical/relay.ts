@@ -10,6 +10,7 @@ import { PG_EPOCH_MS } from '../../pgwire/replication.js';
 import type { Relation } from './catalog.js';
 import { COPY_DATA } from './channel.js';
 import type { Connections } from './connections.js';
+import { publicationOf } from './publication.js';
 import { sqlstate, typeOf, type Session } from './session.js';
 import type { Worker } from './subscription.js';
 
@@ -67,10 +68,11 @@ export class Relay {
 
   /**
    * Passes on the changes of `tables`, and returns when they are durable. False: the limit is not reached yet. After an
-   * error, the worker may be within a transaction, and must be dismissed.
+   * error, the worker may be within a transaction, and must be dismissed. Other tables need a pause() first, and must
+   * have been published before `position`: up to PostgreSQL 17 the stream fails at a change that precedes a publication.
    */
   async pass(tables: ReadonlyMap<number, Relation>, limit: Limit): Promise<boolean> {
-    const source = (this.source ??= await this.connect());
+    const source = (this.source ??= await this.connect([...tables.keys()]));
     this.isPassing = true;
     this.report(true);
     const { isReached, end } = await this.forward(source, tables, limit);
@@ -92,12 +94,13 @@ export class Relay {
     this.advance(position);
   }
 
-  private async connect(): Promise<Session> {
+  private async connect(tables: readonly number[]): Promise<Session> {
     const { name } = this.over.servers.source!;
     const source = await this.over.source(true);
     // The worker takes the bytes as they are.
     await source.query("select set_config('client_encoding', getdatabaseencoding(), false)");
-    const options = `proto_version '1', publication_names '${name}'`;
+    const publications = [name, ...tables.map((oid) => publicationOf(name, oid))];
+    const options = `proto_version '1', publication_names '${publications.join()}'`;
     const start = `START_REPLICATION SLOT ${name} LOGICAL ${formatLsn(this.position)} (${options})`;
     await retrying(
       () => source.stream(start),

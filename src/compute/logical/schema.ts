@@ -192,7 +192,9 @@ const tableOid = ({ kind, oid }: Entry): number[] => (kind === 'TABLE' ? [oid] :
 /** The users of masked branches see it, so it must not quote a row. */
 export function reasonOf(err: DbError): string {
   const state = sqlstate(err)!;
-  return UNDEFINED.test(state) || state.startsWith('42') ? String(err.details!['message']) : `error ${state}`;
+  return UNDEFINED.test(state) || state.startsWith('42')
+    ? String(err.details!['message'])
+    : `error ${state}, whose text is in "aurora logs postgresql"`;
 }
 
 /**

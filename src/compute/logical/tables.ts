@@ -1,14 +1,16 @@
 /** Copies and compares the rows of tables, as of a snapshot of the source. */
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage, reworded } from '../../engine/errors.js';
 import type { Relation } from './catalog.js';
 import { inLanes, type Connections } from './connections.js';
-import { isFrom, literal, type Session } from './session.js';
+import { isFrom, isRefusal, literal, type Session } from './session.js';
 
 export interface Comparison {
   readonly table: string;
   readonly sourceRows: number;
   readonly rows: number;
   readonly isEqual: boolean;
+  /** All other columns are equal, so another copy would not help. */
+  readonly differsOnlyInGenerated: boolean;
 }
 
 /** Begins a transaction that sees what an exported snapshot sees. */
@@ -36,6 +38,7 @@ export async function forEachTable(
           await work(table, source, main);
           await source.query('rollback');
         } catch (err) {
+          if (isFrom('main', err) && isRefusal(err)) throw notCopied(table, err);
           if (inner.signal.aborted || !isFrom('the source', err)) throw err;
           failures.set(table.oid, `${table.name} could not be read from ${errorMessage(err)}`);
           for (const session of pair) inner.end(session);
@@ -45,6 +48,13 @@ export async function forEachTable(
     }),
   );
   return failures;
+}
+
+function notCopied({ name }: Relation, err: DbError): DbError {
+  return reworded(err, `${name} could not be copied to ${err.message}`, {
+    ...(err.details && { details: err.details }),
+    hint: 'Functions in its checks and generated columns must name the schemas of what they use. Or exclude it.',
+  });
 }
 
 /**
@@ -85,12 +95,24 @@ export async function copyTable(
 
 /** By the number of rows and the sum of their hashes, which does not depend on their order. */
 export async function compareTable(
-  { name, columns }: Relation,
+  { name, columns, generated }: Relation,
   source: Session,
   main: Session,
 ): Promise<Comparison> {
-  const digest = `select count(*), sum(hashtextextended(row(${columns.join()})::text collate "C", 0)) from only ${name}`;
+  const sum = (names: readonly string[]): string =>
+    `sum(hashtextextended(row(${names.join()})::text collate "C", 0))`;
+  const whole = generated.length > 0 ? sum([...columns, ...generated]) : '0';
+  const digest = `select count(*), ${sum(columns)}, ${whole} from only ${name}`;
   const [[there], [here]] = await Promise.all([source.query(digest), main.query(digest)]);
   const isEqual = String(there) === String(here);
-  return { table: name, sourceRows: Number(there![0]), rows: Number(here![0]), isEqual };
+  const differsOnlyInGenerated = !isEqual && String(there!.slice(0, 2)) === String(here!.slice(0, 2));
+  return {
+    table: name,
+    sourceRows: Number(there![0]),
+    rows: Number(here![0]),
+    isEqual,
+    differsOnlyInGenerated,
+  };
 }
+
+export const needsCopy = (found: Comparison): boolean => !found.isEqual && !found.differsOnlyInGenerated;

@@ -6,7 +6,7 @@ import { formatLsn } from '../../engine/lsn.js';
 import type { Link } from './link.js';
 import { literal } from './session.js';
 import type { StateKeeper } from './state-keeper.js';
-import { compareTable, forEachTable, type Comparison } from './tables.js';
+import { compareTable, forEachTable, needsCopy, type Comparison } from './tables.js';
 
 /** The source must not be written for this long. */
 const QUIET_MS = 1000;
@@ -55,11 +55,11 @@ export async function verify(
       link.say(`comparing ${table.name}`);
       const comparison = await compareTable(table, source, main);
       tables.push(comparison);
-      if (!comparison.isEqual) suspects.push(table.oid);
+      if (needsCopy(comparison)) suspects.push(table.oid);
     });
     if (failures.size > 0) return null;
-    const isEqual = suspects.length + definitions.length === 0;
-    if (!isEqual) await keeper.beginChange({ suspects });
+    const isEqual = definitions.length === 0 && tables.every((table) => table.isEqual);
+    if (suspects.length + definitions.length > 0) await keeper.beginChange({ suspects });
     tables.sort((a, b) => a.table.localeCompare(b.table));
     const at = new Date(moment.timeMs).toISOString();
     return { verified: { lsn: formatLsn(moment.lsn), at, isEqual, tables, definitions, leftOut }, skipped };
@@ -68,6 +68,14 @@ export async function verify(
 
 export function differing({ tables, definitions }: Verified): string {
   return someNames([...definitions, ...tables.filter(({ isEqual }) => !isEqual).map(({ table }) => table)]);
+}
+
+/** What to do about the differences. */
+export function remedyOf({ tables }: Verified): string {
+  const names = tables.filter((table) => table.differsOnlyInGenerated).map(({ table }) => table);
+  return names.length === 0
+    ? 'What differs is being copied again. Then repeat the command.'
+    : `The generated columns of ${someNames(names)} have other values at the source than their expressions give now. UPDATE those rows there, and repeat the command.`;
 }
 
 function refusal(message: string, hint: string): DbError {
@@ -91,10 +99,7 @@ export async function prepareToPromote(link: Link, keeper: StateKeeper): Promise
   await sleep(QUIET_MS);
   const { verified, skipped } = await verify(link, keeper, PROMOTION_BYTES);
   if (!verified.isEqual)
-    throw refusal(
-      `main differs from the source in ${differing(verified)}`,
-      'That is being copied again. Then repeat the command.',
-    );
+    throw refusal(`main differs from the source in ${differing(verified)}`, remedyOf(verified));
   // In this order, a transaction is either found open, or has committed and arrives.
   await assertNoWriter();
   const isCurrent = await link.isCurrent();
