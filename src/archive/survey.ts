@@ -136,7 +136,7 @@ export async function surveyBackups(
 export function requireBase({ whole, broken }: Survey, id: string): Restorable {
   const found = whole.find(({ base }) => base.id === id);
   if (found) return found;
-  const hint = 'List the base backups with: aurora backup list';
+  const hint = 'List the base backups with: aurora backup list [URL]';
   const lost = broken.find((one) => one.id === id);
   if (!lost) throw new DbError('BACKUP_NONE', `there is no base backup "${id}"`, { hint });
   throw reworded(lost.error, brokenText(lost), { reaction: 'corrupt', hint });

@@ -119,3 +119,7 @@ function zoneMs(zone: string): number {
   if (Number(hours) > 15 || Number(minutes) > 59 || Number(seconds) > 59) return NaN;
   return (sign === '-' ? -1000 : 1000) * (Number(hours) * 3600 + Number(minutes) * 60 + Number(seconds));
 }
+
+/** The hint for a moment before the history window. */
+export const IN_BACKUPS =
+  'If backups have that moment, "aurora psql --as-of", "aurora table restore" and "aurora restore URL" read it.';

@@ -8,12 +8,15 @@ import path from 'node:path';
 import { readPacks } from '../../src/archive/base/page-index.js';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { PINS } from '../../src/archive/format/names.js';
+import { listAll } from '../../src/archive/stores/object-store.js';
+import { openStore } from '../../src/archive/stores/open.js';
 import type { RestoreOptions } from '../../src/cluster/create/restore.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
+import { S3Server } from '../helpers/s3-server.js';
 import { difference, logicalFingerprint } from '../helpers/sql-fingerprint.js';
 
 const PASSPHRASE = 'correct horse';
@@ -182,6 +185,58 @@ describe('an instant restore', function () {
       await assertSame(copy);
       await copy.amcheck();
     });
+  });
+
+  it('reports a server that does not answer, lets a query be cancelled, and takes a new location at once', async () => {
+    const server = await S3Server.start('backups');
+    try {
+      const store = openStore({ url: 's3://backups/one', access: server.access });
+      const files = openStore({ url: url(), access: null });
+      for (const { name } of await listAll(files, '')) await store.put(name, await files.get(name));
+      const copy = await TestCluster.place();
+      copies.push(copy);
+      const env = { ...server.environment, AURORA_BACKUP_PASSPHRASE: PASSPHRASE };
+      const command = (...args: string[]): ReturnType<typeof aurora> =>
+        aurora([...args, '-D', copy.layout.root], { env });
+      const port = `--port=${(copy.port = await freePort())}`;
+      const made = await command('restore', store.url, '--instant', port, '--storage-nodes=1');
+      assert.equal(made.status, 0, made.stderr);
+      assert.match((await command('start', '--redo-verify')).stderr, /redo_verify needs all pages/);
+      server.faults = [{ kind: 'away' }];
+      const { stdout, stderr } = await command('start', '-t', '3');
+      assert.match(stdout + stderr, /backups in s3:.*, which cannot be read/);
+
+      server.faults = [{ kind: 'late', on: (_, key) => key.endsWith(path.relative(backups, packOfBig)) }];
+      copy.poll();
+      await eventually('the start', () => copy.sql('select').catch(() => null));
+      const begunMs = performance.now();
+      const settings = `set statement_timeout = '1s'; set max_parallel_workers_per_gather = 0;
+        set enable_seqscan = off; set enable_bitmapscan = off`;
+      await assert.rejects(copy.sql(`${settings}; ${SUM} where id > 0`), /still in the backups|timeout/);
+      assert.ok(performance.now() - begunMs < 30_000);
+      await eventually('the report', async () =>
+        /sent no pack/.test((await copy.status()).restoring!.problem ?? ''),
+      );
+      assert.equal((await command('restore', url(), '--resume')).status, 0);
+      await filled(copy);
+      assert.deepEqual(await copy.sql(SUM), expected.sum);
+    } finally {
+      await server.close();
+    }
+  });
+
+  it('forgets a read that failed, and the pin and the key of a node that was removed', async () => {
+    const copy = await restored({ storageNodes: 2 });
+    const { dir } = copy.storageNodes[1]!;
+    await without(packOfBig, async () => {
+      await copy.start();
+      await assert.rejects(copy.sql(SUM), /still in the backups/);
+      const removed = await aurora(['storage', 'remove', '2', '--force', '-D', copy.layout.root]);
+      assert.equal(removed.status, 0, removed.stderr);
+      assert.deepEqual([existsSync(path.join(dir, PAGE_SOURCE_FILE)), (await pins()).length], [false, 1]);
+    });
+    await filled(copy);
+    assert.equal((await copy.status()).computes[0]!.problem, null);
   });
 
   it('can stop at the newest base backup, whose nodes are copies of the first', async () => {

@@ -14,13 +14,16 @@ import { formatMicros } from '../../engine/moment.js';
 import { tableText, type Column } from '../../terminal/table.js';
 import { shortBytes, shortCount } from '../../terminal/units.js';
 
+/** shortCount() gives small numbers a fraction, for rates. */
+const count = (pages: number): string => (pages < 100 ? String(pages) : shortCount(pages));
+
 const COLUMNS: readonly Column<Restorable>[] = [
   { title: 'base', cell: ({ base }) => base.id },
   { title: 'restores from', cell: ({ base }) => formatMicros((timeOf(base) / 1_000_000n) * 1_000_000n) },
   { title: 'LSN', cell: ({ base }) => formatLsn(base.lsn) },
   { title: 'up to', cell: ({ end }) => formatLsn(end) },
-  { title: 'pages', rank: 2, align: 'right', cell: ({ base }) => shortCount(base.pages) },
-  { title: 'new', rank: 3, align: 'right', cell: ({ base }) => shortCount(base.newPages) },
+  { title: 'pages', rank: 2, align: 'right', cell: ({ base }) => count(base.pages) },
+  { title: 'new', rank: 3, align: 'right', cell: ({ base }) => count(base.newPages) },
   { title: 'written', rank: 2, align: 'right', cell: ({ base }) => shortBytes(base.newBytes) },
 ];
 

@@ -6,6 +6,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { redoVerifySetting } from '../../storage/config.js';
+import { needsAllPages } from '../../storage/fetch/source-file.js';
 import { loadPendingRestore } from '../../storage/import/pending-restore.js';
 import { recordWalDirectory } from '../../storage/wal-directory.js';
 import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
@@ -30,6 +31,7 @@ import { storageDaemonName, computeDaemonName, computePid, storagePid } from '..
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
 import { linkSocket } from '../directory/socket-links.js';
+import { restoringReport, whyRestoreWaits } from '../status/restoring.js';
 import { autostartBranches } from './autostart.js';
 import { lastStartOf } from './last-start.js';
 
@@ -98,6 +100,8 @@ export async function startCluster(options: StartOptions): Promise<Started> {
       started = await start();
     } catch (err) {
       if (isDbError(err, 'CLUSTER_TIMEOUT')) await startBranches(false);
+      if (isDbError(err) && /^(?:CLUSTER_TIMEOUT|COMPUTE_)/.test(err.code))
+        for (const line of await whyRestoreWaits(manifest.cluster.storageNodes)) progress?.(line);
       if (
         !isDbError(err, 'CLUSTER_RUNNING') ||
         manifest.standing !== 'here' ||
@@ -143,6 +147,7 @@ async function startMissing(
     if (options.network) await moveToNetwork(layout, manifest, withFormerAdvertise(options.network, former));
     const lost = await lostAddress(layout, manifest);
     if (lost) throw lost;
+    if (options.redoVerify && restoringReport([], manifest.cluster.storageNodes)) throw needsAllPages();
     if (options.redoVerify !== undefined) manifest.setRedoVerify(options.redoVerify);
     if (options.leaveOut !== undefined) manifest.addLeftOut(formatLsn(options.leaveOut));
     const { superuser = manifest.volume.superuser } = options;

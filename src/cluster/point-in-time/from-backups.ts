@@ -8,7 +8,7 @@ import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
-import type { Moment } from '../../engine/moment.js';
+import { IN_BACKUPS, type Moment } from '../../engine/moment.js';
 import { homeOf, nameOfRoot } from '../branches/registry/branch-directory.js';
 import { startDaemon, type StartedDaemon } from '../daemons/daemon-process.js';
 import { clearUpReaders, forgetReader, newReaderName, readerDirectory } from '../directory/backup-readers.js';
@@ -53,7 +53,10 @@ export async function startReader(moment: Moment, tooOld: DbError, options: Read
   });
   if (!source)
     throw reworded(tooOld, `${tooOld.message}, and there are no backups of that moment`, {
-      hint: tooOld.hint ?? 'To reach further back in future, see: aurora backup configure --help',
+      hint:
+        tooOld.hint && tooOld.hint !== IN_BACKUPS
+          ? tooOld.hint
+          : 'To reach further back in future, see: aurora backup configure --help',
     });
   const { url } = openStore(source.place);
   const whose = source.branch === null ? `volume ${source.volume.volumeId}` : `branch "${source.branch}"`;

@@ -283,11 +283,12 @@ export class PageAgent {
       if (this.failed?.name === name && this.failed.first === first) this.failed = null;
     } catch (err) {
       this.own.errors++;
-      if (isLasting(err)) this.failed = { name, first, text: err.message, atMs: performance.now() };
+      const shown = fetchFailure(err);
+      // The storage nodes report what their backups lack, and know when it has arrived.
+      if (isLasting(err) && !shown) this.failed = { name, first, text: err.message, atMs: performance.now() };
       if (isDbError(err) && REFUSALS.has(err.code)) this.options.onRefused?.(err);
       else this.options.onError?.(err);
       status = statusOf(err);
-      const shown = fetchFailure(err);
       flags = shown ? SHOW : 0;
       parts = [Buffer.from(errorMessage(shown ?? err)).subarray(0, MESSAGE_BYTES_MAX)];
     }

@@ -25,6 +25,7 @@ export class PageFetcher implements Fetcher {
   private readonly running = new Map<string, Promise<void>>();
   private readonly queue: (() => void)[] = [];
   private active = 0;
+  private progressAtMs = 0;
   /** The last page that was missed, and the number of misses that have led up to it. */
   private scan: { readonly page: PageKey; readonly misses: number } | null = null;
 
@@ -32,6 +33,11 @@ export class PageFetcher implements Fetcher {
     private readonly pages: PageStore,
     readonly parts: BaseParts,
   ) {}
+
+  /** For how long parts have been in progress without one arriving. */
+  get silentMs(): number {
+    return this.active > 0 ? performance.now() - this.progressAtMs : 0;
+  }
 
   omits(page: PageKey): boolean {
     return this.parts.omits(page);
@@ -79,10 +85,12 @@ export class PageFetcher implements Fetcher {
   }
 
   private async inTurn(work: () => Promise<void>): Promise<void> {
+    if (this.active === 0) this.progressAtMs = performance.now();
     if (this.active < PARTS_AT_ONCE) this.active++;
     else await new Promise<void>((resolve) => this.queue.push(resolve));
     try {
       await work();
+      this.progressAtMs = performance.now();
     } finally {
       const next = this.queue.shift();
       if (next) next();

@@ -68,6 +68,16 @@ export function unusablePageSource(nodeDir: string, why: string): DbError {
   );
 }
 
+export function needsAllPages(): DbError {
+  return new DbError(
+    'USAGE_CONFIG',
+    'redo_verify needs all pages, but an instant restore is still fetching them',
+    {
+      hint: 'Start with --no-redo-verify until "aurora status" no longer shows the restore.',
+    },
+  );
+}
+
 /** Durable on return. */
 export function savePageSource(nodeDir: string, source: PageSourceFile): void {
   replaceFileNow(path.join(nodeDir, PAGE_SOURCE_FILE), JSON.stringify(source));

@@ -1,7 +1,10 @@
 /** A storage node's first and last step as a member: its name, address, directory and daemon. */
-import { mkdirSync, rmSync } from 'node:fs';
-import { DbError } from '../../../engine/errors.js';
+import { existsSync, mkdirSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import { DbError, errorMessage } from '../../../engine/errors.js';
 import { quorumOf } from '../../../engine/quorum/index.js';
+import { loadPageSource, PAGE_SOURCE_FILE, removePageSource } from '../../../storage/fetch/source-file.js';
+import { removePin } from '../../../storage/fetch/source-store.js';
 import { removeWalDirectory, walDirectoryOf, type NodeAt } from '../../../storage/wal-directory.js';
 import { endDaemon } from '../../daemons/daemon-process.js';
 import { startStorageNode } from '../../daemons/start.js';
@@ -151,6 +154,7 @@ export async function retire(steps: Steps, node: StorageNodeInfo, deleteData: bo
     if (!(await endDaemon(layout.run, name, 'SIGTERM', STOP_MS)))
       await endDaemon(layout.run, name, 'SIGKILL', STOP_MS);
   }
+  if (dir !== '') await leaveBackups(dir, (line) => waiter.say(line));
   record.forgetNode(id);
   forgetDaemon(layout.run, name);
   if (dir === '') waiter.say(`storage node ${id} at ${host}:${port} can be stopped, and its data deleted`);
@@ -161,6 +165,17 @@ export async function retire(steps: Steps, node: StorageNodeInfo, deleteData: bo
     const walDir = walDirectoryOf(dir);
     waiter.say(`its data is left in ${dir}${walDir === null ? '' : ` and ${walDir}`}`);
   }
+}
+
+/** A node that leaves during an instant restore would keep its pin, the credentials and the key. */
+async function leaveBackups(dir: string, say: (line: string) => void): Promise<void> {
+  if (!existsSync(path.join(dir, PAGE_SOURCE_FILE))) return;
+  try {
+    await removePin(loadPageSource(dir)!);
+  } catch (err) {
+    say(`warning: its pin in the backups stays until it expires: ${errorMessage(err)}`);
+  }
+  removePageSource(dir);
 }
 
 function nodeAt({ record }: Steps, { id, dir }: StorageNodeInfo): NodeAt {

@@ -9,7 +9,7 @@ import { DbError, isDbError } from '../../../engine/errors.js';
 import { clockWarning, newestTime, readTime } from '../../../engine/log-clock.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
-import { formatMicros, type Moment } from '../../../engine/moment.js';
+import { formatMicros, IN_BACKUPS, type Moment } from '../../../engine/moment.js';
 import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
@@ -167,7 +167,7 @@ export class Moments {
     return new DbError(
       'MOMENT_TOO_OLD',
       `there is no history of ${what}: it begins at ${since}${formatLsn(begin)}`,
-      { ...(clock && { hint: `Note that ${clock}.` }) },
+      { hint: clock ? `Note that ${clock}.` : IN_BACKUPS },
     );
   }
 }

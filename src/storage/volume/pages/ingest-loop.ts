@@ -19,6 +19,7 @@ import type { NodeStatus } from '../../../net/node-status.js';
 import { loadFileSecret } from '../../../net/secret.js';
 import type { StorageConfig } from '../../config.js';
 import { Rests } from '../giving-way.js';
+import { needsAllPages } from '../../fetch/source-file.js';
 
 export interface IngestOptions {
   sliceMs: number;
@@ -554,14 +555,7 @@ export function makeIngester(
   pages: PageStore,
   logger: Logger,
 ): { ingester: Ingester; verifier: LiveVerifier | null } {
-  if (config.redoVerify && pages.needsBackups)
-    throw new DbError(
-      'USAGE_CONFIG',
-      'redo_verify needs all pages, but an instant restore is still fetching them',
-      {
-        hint: 'Start with --no-redo-verify until "aurora status" no longer shows the restore.',
-      },
-    );
+  if (config.redoVerify && pages.needsBackups) throw needsAllPages();
   const leavesOut = (rec: WalRecord, reason: unknown): boolean => {
     const at = formatLsn(rec.startLsn);
     if (!config.leaveOut.includes(at)) return false;

@@ -2,15 +2,13 @@
  * A storage node's part in an instant restore: it fetches the pages that are read, fills in the others behind the
  * readers, and keeps its pin. When the store has all pages, nothing of the restore remains.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { BaseParts } from '../../../archive/base/base-parts.js';
-import { VOLUME_OBJECT } from '../../../archive/format/names.js';
-import { isLoss } from '../../../archive/format/volume.js';
+import { isLoss, type VolumeStore } from '../../../archive/format/volume.js';
 import { writePin } from '../../../archive/pins.js';
-import { volumeGone } from '../../../archive/volumes.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { pageText, type BackupPart, type Fetcher } from '../../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../../engine/pages/store.js';
@@ -22,18 +20,19 @@ import { DAMAGED_PAGES_DIRECTORY } from '../../directories.js';
 import { PageFetcher } from '../../fetch/page-fetcher.js';
 import {
   loadPageSource,
+  PAGE_SOURCE_FILE,
   removePageSource,
   unusablePageSource,
   type PageSourceFile,
 } from '../../fetch/source-file.js';
-import { openSource } from '../../fetch/source-store.js';
+import { openSource, removePin } from '../../fetch/source-store.js';
 import { Rests } from '../giving-way.js';
 
 export interface InstantRestoreParts {
   /** The node's directory. */
   readonly dir: string;
   readonly pages: PageStore;
-  /** A read waits this long for its page. The fetch continues, and the compute asks again. */
+  /** The longest that any read may wait. */
   readonly waitMs: number;
   isFull(): boolean;
 }
@@ -47,10 +46,14 @@ const QUIET_WAIT_MS_MAX = 2000;
 /** While clients read, the fill rests this many times as long as it has worked. */
 const REST_FACTOR = 2;
 const BEHIND_MS = 20;
+/** A read waits this long for its page. The fetch continues, and the compute asks again unless the query was cancelled. */
+const READ_MS = 2000;
+/** A server that has sent no pack for this long is reported, before its requests time out. */
+const SILENT_MS = 10_000;
+const RELOAD_MS = 1000;
 /** Pauses between attempts double up to this. */
 const AGAIN_MS_MAX = 15_000;
 const PIN_MS = 600_000;
-const UNPIN_MS = 5000;
 
 export class InstantRestore implements Fetcher {
   private readonly fetcher: PageFetcher;
@@ -62,17 +65,20 @@ export class InstantRestore implements Fetcher {
   private readAtMs = -Infinity;
   private readonly rests = new Rests();
   private readonly stopping = new AbortController();
-  /** Ends the renewals of the pin. */
+  /** Ends the requests to a location that has been replaced. */
+  private moving = new AbortController();
+  /** Ends the renewals of the pin, and the looks at the file. */
   private readonly unpinning = new AbortController();
   private pinning: Promise<void> = Promise.resolve();
   private filling: Promise<void> = Promise.resolve();
+  private watching: Promise<void> = Promise.resolve();
 
   private constructor(
     private readonly parts: InstantRestoreParts,
     private source: PageSourceFile,
     private readonly logger: Logger,
   ) {
-    this.fetcher = this.newFetcher();
+    this.fetcher = new PageFetcher(parts.pages, new BaseParts(this.open(source), source.base));
     parts.pages.parts.unfetched.fetcher = this;
   }
 
@@ -90,13 +96,14 @@ export class InstantRestore implements Fetcher {
     if (this.isOver) return undefined;
     const { place, base } = this.source;
     const { lsn, pagesDone } = this.parts.pages.parts.unfetched;
+    const isSilent = this.fetcher.silentMs > SILENT_MS;
     return {
       url: place.url,
       base: base.id,
       pagesDone: lsn === null && this.parts.pages.appliedLsn > 0 ? base.pages : pagesDone,
       pagesTotal: base.pages,
       fetchedBytes: this.fetcher.parts.fetchedBytes,
-      problem: this.problem,
+      problem: this.problem ?? (isSilent ? `${place.url} has sent no pack for ${SILENT_MS / 1000} s` : null),
       pinProblem: this.pinProblem,
     };
   }
@@ -104,13 +111,15 @@ export class InstantRestore implements Fetcher {
   /** `onFatal` gets the error of a bug. */
   start(onFatal: (err: unknown) => void): void {
     this.pinning = this.keepPin().catch(onFatal);
-    if (this.source.mode === 'fill') this.filling = this.fill().catch(onFatal);
+    if (this.source.mode !== 'fill') return;
+    this.filling = this.fill().catch(onFatal);
+    this.watching = this.watch().catch(onFatal);
   }
 
   async stop(): Promise<void> {
     this.stopping.abort();
     this.unpinning.abort();
-    await Promise.all([this.filling, this.pinning]);
+    await Promise.all([this.filling, this.pinning, this.watching]);
     await this.fetcher.settled();
     // Such a cluster is thrown away when it has stopped.
     if (this.source.mode === 'on-demand') await this.unpin();
@@ -124,9 +133,9 @@ export class InstantRestore implements Fetcher {
   async fetch(page: PageKey, ahead: number): Promise<void> {
     // Such a node may share the disk of a cluster that is in use.
     if (this.source.mode === 'on-demand' && this.parts.isFull())
-      throw unreadable(page, false, `too little space is free in ${this.parts.dir}`);
+      throw this.unreadable(page, false, `too little space is free in ${this.parts.dir}`);
     const waiting = new AbortController();
-    const late = pause(this.parts.waitMs, waiting.signal).then(() => 'late');
+    const late = pause(Math.min(this.parts.waitMs, READ_MS), waiting.signal).then(() => 'late');
     this.readers++;
     let outcome: unknown;
     try {
@@ -135,20 +144,38 @@ export class InstantRestore implements Fetcher {
     } catch (err) {
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
       if (!isOfBackups(err)) throw err;
-      this.reload();
-      throw unreadable(page, err.reaction === 'retry', err.message, err);
+      this.failed(err);
+      throw this.unreadable(page, err.reaction === 'retry', err.message, err);
     } finally {
       waiting.abort();
       this.readers--;
       this.readAtMs = performance.now();
     }
     if (outcome === 'late')
-      throw unreadable(page, true, this.problem ?? `${this.source.place.url} has not sent it in time`);
+      throw this.unreadable(page, true, this.problem ?? `${this.source.place.url} has not sent it in time`);
   }
 
-  private newFetcher(): PageFetcher {
-    const { source, parts, stopping } = this;
-    return new PageFetcher(parts.pages, new BaseParts(openSource(source, stopping.signal), source.base));
+  /** The message says what to do, because PostgreSQL shows no hint of ours. */
+  private unreadable(page: PageKey, mayPass: boolean, why: string, cause?: unknown): DbError {
+    const whose = this.source.mode === 'fill' ? ' of an instant restore (see "aurora status")' : '';
+    return new DbError(
+      mayPass ? 'PAGE_NOT_FETCHED' : 'PAGE_FETCH_FAILED',
+      `${pageText(page)} is still in the backups${whose}: ${why}`,
+      { reaction: 'retry', cause },
+    );
+  }
+
+  private open(source: PageSourceFile): VolumeStore {
+    return openSource(source, AbortSignal.any([this.stopping.signal, this.moving.signal]));
+  }
+
+  private async watch(): Promise<void> {
+    const file = path.join(this.parts.dir, PAGE_SOURCE_FILE);
+    for (let seen: number | undefined; await pause(RELOAD_MS, this.unpinning.signal);) {
+      const changedMs = (await fs.stat(file).catch(() => null))?.ctimeMs; // reload() reports what is wrong with it
+      if (changedMs !== seen) this.reload();
+      seen = changedMs;
+    }
   }
 
   /** Takes over the location and the credentials that `aurora restore --resume` has stored. */
@@ -156,7 +183,9 @@ export class InstantRestore implements Fetcher {
     try {
       const source = loadPageSource(this.parts.dir);
       if (!source || JSON.stringify(source.place) === JSON.stringify(this.source.place)) return;
-      this.fetcher.parts.store = openSource(source, this.stopping.signal);
+      this.moving.abort();
+      this.moving = new AbortController();
+      this.fetcher.parts.store = this.open(source);
       this.source = source;
       this.logger.info(
         { url: source.place.url },
@@ -177,7 +206,6 @@ export class InstantRestore implements Fetcher {
         if (signal.aborted) return;
         this.failed(err);
       }
-      this.reload();
       ms = Math.min(500 * 2 ** failures++, AGAIN_MS_MAX);
     }
   }
@@ -275,27 +303,13 @@ export class InstantRestore implements Fetcher {
   private async unpin(): Promise<void> {
     this.unpinning.abort();
     await this.pinning;
-    const { pin, volumeId } = this.source;
-    try {
-      const store = openSource(this.source, AbortSignal.timeout(UNPIN_MS));
-      await store.delete(pin);
-      // In a directory that is not mounted, any deletion seems to succeed.
-      if (!(await store.objects.head(VOLUME_OBJECT))) throw volumeGone(store.destination, volumeId);
-    } catch (err) {
+    await removePin(this.source).catch((err: unknown) => {
+      const { pin } = this.source;
       this.logger.warn({ err }, `instant restore: ${pin} stays until it expires: ${errorMessage(err)}`);
-    }
+    });
   }
 }
 
 function isOfBackups(err: unknown): err is DbError {
   return isDbError(err) && err.code.startsWith('BACKUP_');
-}
-
-/** The message says what to do, because PostgreSQL shows no hint of ours. */
-function unreadable(page: PageKey, mayPass: boolean, why: string, cause?: unknown): DbError {
-  return new DbError(
-    mayPass ? 'PAGE_NOT_FETCHED' : 'PAGE_FETCH_FAILED',
-    `${pageText(page)} is still in the backups of an instant restore (see "aurora status"): ${why}`,
-    { reaction: 'retry', cause },
-  );
 }

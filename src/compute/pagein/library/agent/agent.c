@@ -298,6 +298,12 @@ static int attempt(struct request *req, const char *name, const char *content, i
     return rep.status == STATUS_RETRY ? 1 : -1;
 }
 
+/* Only the read of a relation may fail early: an error in any other can be a PANIC. */
+static bool is_cancelled(void)
+{
+    return server_waits_for("DataFileRead") && (*server.QueryCancelPending || *server.ProcDiePending);
+}
+
 static int call_until(struct request *req, const char *name, const char *content, int64_t deadline_ms,
                       char *why, size_t why_size)
 {
@@ -312,7 +318,7 @@ static int call_until(struct request *req, const char *name, const char *content
         int outcome = attempt(req, name, content, deadline_ms, why, why_size);
         if (outcome <= 0) return outcome < 0 && reason[0] ? give_up() : outcome;
         int64_t left = deadline_ms - agent_now_ms();
-        if (left <= 0) return give_up();
+        if (left <= 0 || (reason[0] && is_cancelled())) return give_up();
         /*
          * No agent will come back for this server. An error, unlike an exit, releases the locks that other
          * sessions wait for.
