@@ -9,8 +9,8 @@ import { PooledPages, type BlockRun } from '../../../engine/pages/pooled-pages.j
 import { ForkNumber } from '../../../engine/wal/types.js';
 import type { Volume } from '../../volume/volume.js';
 
-/** Other requests wait for a slice. */
-const SLICE_MS = 3;
+/** Other requests wait for a slice. With shorter ones, the branch's own misses take the time that would end them. */
+const SLICE_MS = 7;
 /** It continues without pauses for this long after the branch's compute has asked for a page. */
 const HURRY_MS = 1000;
 /** Otherwise each slice is followed by a pause of this many times its duration. */
