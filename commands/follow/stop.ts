@@ -6,7 +6,7 @@ export default class FollowStop extends ClusterCommand {
   static override summary = 'Stop following, and drop the replication slot on the source.';
   static override description = `Main keeps what it has received, and stays read-only. "aurora follow start URL" continues for as long as the source still has the WAL. The command also works while the cluster is stopped; run it before you remove the cluster's directory.
 
-With logical replication, it also drops the publication and the event triggers. A later start then copies all tables again.`;
+With logical replication, it also drops the publications and the event triggers. A later start then copies all tables again.`;
   static override examples = ['<%= config.bin %> follow stop -D ./copy'];
   static override flags = { ...directoryFlag, ...timeoutFlag(), ...silentFlag };
 

@@ -204,7 +204,7 @@ describe('an instant restore', function () {
       assert.match((await command('start', '--redo-verify')).stderr, /redo_verify needs all pages/);
       server.faults = [{ kind: 'away' }];
       const { stdout, stderr } = await command('start', '-t', '3');
-      assert.match(stdout + stderr, /backups in s3:.*, which cannot be read/);
+      assert.match(stdout + stderr, /instant restore, which cannot be read: s3:/);
 
       server.faults = [{ kind: 'late', on: (_, key) => key.endsWith(path.relative(backups, packOfBig)) }];
       copy.poll();

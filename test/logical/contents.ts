@@ -2,7 +2,6 @@
 import pg from 'pg';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import type { TestCluster } from '../helpers/cluster.js';
-import { DATABASE } from './source.js';
 
 export type Query = (text: string) => Promise<Record<string, unknown>[]>;
 
@@ -21,13 +20,12 @@ export async function inBranch(
   initSql?: string,
 ): Promise<void> {
   const said: string[] = [];
-  const { root, port, notice } = await manager.branches.create('b', {
-    database: DATABASE,
+  const { root, port, notice, connection } = await manager.branches.create('b', {
     initSql,
     warn: (line) => said.push(line),
   });
   const host = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
-  const client = new pg.Client({ host, port, user, database: DATABASE });
+  const client = new pg.Client({ host, port, user, database: connection.database });
   await client.connect();
   await check(queryOf(client), [...said, ...notice].join('\n')).finally(() => client.end());
   await manager.branches.delete('b');

@@ -31,7 +31,7 @@ import { storageDaemonName, computeDaemonName, computePid, storagePid } from '..
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
 import { linkSocket } from '../directory/socket-links.js';
-import { restoringReport, whyRestoreWaits } from '../status/restoring.js';
+import { restoringNode, whyRestoreWaits } from './needed-backups.js';
 import { autostartBranches } from './autostart.js';
 import { lastStartOf } from './last-start.js';
 
@@ -101,7 +101,7 @@ export async function startCluster(options: StartOptions): Promise<Started> {
     } catch (err) {
       if (isDbError(err, 'CLUSTER_TIMEOUT')) await startBranches(false);
       if (isDbError(err) && /^(?:CLUSTER_TIMEOUT|COMPUTE_)/.test(err.code))
-        for (const line of await whyRestoreWaits(manifest.cluster.storageNodes)) progress?.(line);
+        for (const line of await whyRestoreWaits(manifest)) progress?.(line);
       if (
         !isDbError(err, 'CLUSTER_RUNNING') ||
         manifest.standing !== 'here' ||
@@ -147,7 +147,7 @@ async function startMissing(
     if (options.network) await moveToNetwork(layout, manifest, withFormerAdvertise(options.network, former));
     const lost = await lostAddress(layout, manifest);
     if (lost) throw lost;
-    if (options.redoVerify && restoringReport([], manifest.cluster.storageNodes)) throw needsAllPages();
+    if (options.redoVerify && restoringNode(manifest)) throw needsAllPages();
     if (options.redoVerify !== undefined) manifest.setRedoVerify(options.redoVerify);
     if (options.leaveOut !== undefined) manifest.addLeftOut(formatLsn(options.leaveOut));
     const { superuser = manifest.volume.superuser } = options;

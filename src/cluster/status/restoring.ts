@@ -5,8 +5,6 @@ import { errorMessage } from '../../engine/errors.js';
 import type { NodeStatus, RestoringStatus } from '../../net/node-status.js';
 import { loadPageSource, PAGE_SOURCE_FILE } from '../../storage/fetch/source-file.js';
 
-const CHECK_MS = 5000;
-
 export interface RestoringReport {
   /** The backup destination that the cluster depends on, and the id of the base backup there. */
   url: string;
@@ -50,25 +48,6 @@ export function restoringReport(
     problem: first('problem'),
     pinProblem: first('pinProblem'),
   };
-}
-
-/** Lines for a start that has failed, if this host's nodes depend on backups. */
-export async function whyRestoreWaits(local: readonly { readonly dir: string }[]): Promise<string[]> {
-  const dir = local.find((node) => node.dir !== '' && storedStatus(node.dir)?.url)?.dir;
-  const source = dir === undefined ? null : loadPageSource(dir);
-  if (!source) return [];
-  const [{ readPacks }, { openSource }] = await Promise.all([
-    import('../../archive/base/page-index.js'),
-    import('../../storage/fetch/source-store.js'),
-  ]);
-  const depends = `note: the cluster still depends on the backups in ${source.place.url}`;
-  return readPacks(openSource(source, AbortSignal.timeout(CHECK_MS)), source.base).then(
-    () => [`${depends}; "aurora logs" shows what the storage nodes could not fetch`],
-    (err: unknown) => [
-      `${depends}, which cannot be read: ${errorMessage(err)}`,
-      'note: for a new location or new credentials: aurora restore URL --resume',
-    ],
-  );
 }
 
 function storedStatus(dir: string): RestoringStatus | null {
