@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
-import { flushSize } from '../../../src/engine/pages/rows/memtables.js';
+import { flushSize, isBulkWrite } from '../../../src/engine/pages/rows/memtables.js';
 import { eventually } from '../../helpers/cluster.js';
 import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, START, WrittenLog } from './written-log.js';
@@ -26,6 +26,23 @@ describe('the flushes of a page store', () => {
       [1024, 512, 256, 0].map((free) => mib(50_000, free)),
       [128, 64, 32, 32],
     );
+  });
+
+  it('are as large as possible during a bulk write, and shrink again after it', async () => {
+    assert.deepEqual(
+      [isBulkWrite(32 * MIB, 4000), isBulkWrite(32 * MIB, 4100), isBulkWrite(15 * MIB, 1)],
+      [true, false, false],
+    );
+    const { db } = (await directory.store('bulk', { memtableBytes: 128 * MIB })).parts;
+    assert.equal(db.flushBytes, 32 * MIB);
+    const [batch, value] = [db.batch(), Buffer.alloc(MIB)];
+    for (let i = 0; i < 100; i++) batch.put(Buffer.from([0xf0, i]), value);
+    db.onFull = null;
+    batch.write(false);
+    await db.flush();
+    assert.equal(db.flushBytes, 128 * MIB);
+    await db.flush();
+    assert.equal(db.flushBytes, 32 * MIB);
   });
 
   it('come at those sizes, and what is flushed survives a crash', async () => {

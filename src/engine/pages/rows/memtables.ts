@@ -11,6 +11,9 @@ const BUDGET_FACTOR_MAX = 4;
 const SHARE_AT_OPENING = 0.25;
 /** RocksDB starts a compaction after this many flushes. */
 const FLUSHES_PER_COMPACTION = 4;
+/** A smaller flush was not caused by the amount of writes, and says nothing about their rate. */
+const BULK_BYTES_MIN = 16 * 1024 * 1024;
+const BULK_BYTES_PER_SECOND = 8 * 1024 * 1024;
 
 /**
  * The memtables' budget for the store in `dir`: `least`, or more when its files would be too many for a
@@ -31,6 +34,14 @@ export async function memtableBudget(dir: string, least: number, maxFiles: numbe
  */
 export function flushSize(budget: number, stored: number, free: number): number {
   return Math.min(budget, Math.max(budget, Math.min(stored, free / 2)) / FLUSHES_PER_COMPACTION);
+}
+
+/**
+ * Whether a memtable has filled so quickly that the store will soon be large. Its flushes are then those of a large store
+ * at once. Otherwise compactions would write the same new pages several times, while the load needs the processors.
+ */
+export function isBulkWrite(bytes: number, fillingMs: number): boolean {
+  return bytes >= Math.max(BULK_BYTES_MIN, (BULK_BYTES_PER_SECOND * fillingMs) / 1000);
 }
 
 export async function freeBytes(dir: string): Promise<number> {

@@ -21,7 +21,7 @@ import type { SharedStore } from '../rocksdb/gate.js';
 import { binding, type NativeBatch, type NativeStore } from '../rocksdb/harper.js';
 import type { RowMemory } from '../rocksdb/row-memory.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
-import { flushSize, freeBytes, memtableBudget } from './memtables.js';
+import { flushSize, freeBytes, isBulkWrite, memtableBudget } from './memtables.js';
 
 /**
  * Keys and values of a range read: rows[0] key, rows[1] value, rows[2] key, ... Each buffer is the caller's
@@ -113,6 +113,7 @@ export class Rocks {
   /** The upper limit of `flushBytes`. */
   memtableBytes = 0;
   private native: NativeStore | null = null;
+  private flushBegunMs = performance.now();
   /** The reason why writes are refused. */
   private failure: DbError | null = null;
 
@@ -231,12 +232,18 @@ export class Rocks {
 
   /** For RocksBatch only. */
   written(): void {
-    if (Number(this.property('rocksdb.cur-size-active-mem-table')) >= this.flushBytes) this.onFull?.();
+    if (this.activeBytes >= this.flushBytes) this.onFull?.();
+  }
+
+  private get activeBytes(): number {
+    return Number(this.property('rocksdb.cur-size-active-mem-table'));
   }
 
   /** Makes all earlier writes durable, in another thread. Throws like a write, also if the store is reopened meanwhile. */
   async flush(): Promise<void> {
     const db = this.write(() => this.db);
+    const isBulk = isBulkWrite(this.activeBytes, performance.now() - this.flushBegunMs);
+    this.flushBegunMs = performance.now();
     let free: number;
     try {
       [free] = await Promise.all([freeBytes(this.dir), db.flush()]);
@@ -244,13 +251,14 @@ export class Rocks {
       throw this.native === db ? this.writeFailed(err) : this.busy();
     }
     if (this.native !== db) throw this.busy();
-    this.sizeFlushes(db, free);
+    this.sizeFlushes(db, free, isBulk);
     this.assertWritable();
   }
 
-  private sizeFlushes(db: NativeStore, free: number): void {
+  private sizeFlushes(db: NativeStore, free: number, isBulk = false): void {
     const bytesOf = (files: string): number => Number(db.property(`rocksdb.live-${files}-size`));
-    this.flushBytes = flushSize(this.memtableBytes, bytesOf('sst-files') + bytesOf('blob-file'), free);
+    const stored = isBulk ? Infinity : bytesOf('sst-files') + bytesOf('blob-file');
+    this.flushBytes = flushSize(this.memtableBytes, stored, free);
   }
 
   private writeFailed(err: unknown): DbError {
