@@ -511,11 +511,13 @@ export class ComputeDaemon {
 
   /** Ends the run if it fails, because the volume would be neither followed nor an ordinary one. */
   private async startLogical(run: PrimaryRun): Promise<void> {
-    const { logical, dirs } = run.parts;
+    const { logical, dirs, bulkLoadLimit } = run.parts;
     if (logical === null) return;
     try {
       const { LogicalFollower } = await import('./logical/follower.js');
-      this.logicalFollower = await LogicalFollower.start(this.context, dirs, logical);
+      const follower = await LogicalFollower.start(this.context, dirs, logical);
+      this.logicalFollower = follower;
+      bulkLoadLimit.isReadOnly = () => follower !== null && !follower.isOver;
     } catch (err) {
       await run.stop('immediate');
       throw err;

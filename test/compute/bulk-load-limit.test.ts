@@ -18,6 +18,7 @@ interface Load {
   awayMs?: number | ((second: number) => number);
   /** The interval at which the limit is updated, and the load learns of the quorum's progress. */
   everyMs?: number;
+  isReadOnly?: (second: number) => boolean;
 }
 
 interface Played {
@@ -33,7 +34,7 @@ interface Played {
 }
 
 /** Plays a load that keeps to its rate and its window, in steps of a millisecond. */
-function play({ writes, takes, applies, seconds, awayMs = 0, everyMs = 1 }: Load): Played {
+function play({ writes, takes, applies, seconds, awayMs = 0, everyMs = 1, isReadOnly }: Load): Played {
   let [rate, window] = [Infinity, Infinity];
   const limit = new BulkLoadLimit(
     { lagBytes: WANTED, bytesPerSecondMin: MIB / 4 },
@@ -62,6 +63,7 @@ function play({ writes, takes, applies, seconds, awayMs = 0, everyMs = 1 }: Load
     played.waitsMs[second] = Math.max(played.waitsMs[second] ?? 0, ms - oldestMs);
     while (oldestMs <= ms && writtenAt[oldestMs]! <= durable) oldestMs++;
     if (ms % everyMs === 0) {
+      if (isReadOnly) limit.isReadOnly = () => isReadOnly(second);
       known = durable;
       limit.update({ applied, lag: durable - applied }, { applied: durable, lag: written - durable }, ms);
     }
@@ -106,6 +108,13 @@ describe('the bulk load limit', () => {
         assert.ok(Math.max(...waitsMs) <= waitMs, `waits: ${waitsMs.join(' ')}`);
         assert.ok(written > 0.85 * takes * 60, `only ${written} MiB were written`);
       });
+
+  it('allows a longer queue only while applications cannot write', () => {
+    const isReadOnly = (second: number): boolean => second < 10;
+    const { waitsMs } = play({ writes: 300, takes: 50, applies: 500, seconds: 20, isReadOnly });
+    for (const waitMs of waitsMs.slice(2, 10)) assert.ok(waitMs > 70 && waitMs < 130, waitsMs.join(' '));
+    assert.ok(Math.max(...waitsMs.slice(11)) < 20, waitsMs.join(' '));
+  });
 
   it('follows a network that becomes narrow, and wide again', () => {
     const takes = (second: number): number => (second >= 5 && second < 25 ? 0.5 : 100);

@@ -38,6 +38,8 @@ export class BulkLoadLimit {
   private updatedAtMs = -Infinity;
   /** How long bulk loads were slowed because the nodes were behind with their pages. */
   slowedMs = 0;
+  /** Whether applications cannot write, so that a load holds up no commit of theirs. */
+  isReadOnly = (): boolean => false;
 
   constructor(
     options: BackPressureOptions,
@@ -63,6 +65,7 @@ export class BulkLoadLimit {
     this.updatedAtMs = nowMs;
     const rate = this.byPages.update(pages, nowMs);
     if (hasMoved(this.publishedRate, rate)) this.bounds.setBulkLoadRate((this.publishedRate = rate));
+    this.window.isAlone = this.isReadOnly();
     const window = this.window.update(quorum.applied, quorum.lag, nowMs);
     if (hasMoved(this.publishedWindow, window))
       this.bounds.setBulkLoadWindow((this.publishedWindow = window));

@@ -8,6 +8,8 @@ const KIB = 1024;
 /** The target duration: this many round trips of a lone append, within the two bounds below. */
 const ROUND_TRIPS = 2.5;
 const DELAY_MS_MIN = 8;
+/** In its place while no application commits. The nodes then get the WAL in fewer, larger appends. */
+const DELAY_MS_ALONE = 100;
 /** The most that a commit waits beyond its own round trip. */
 const QUEUE_MS_MAX = 250;
 /**
@@ -39,6 +41,8 @@ interface Probe {
 
 /** Sizes the window by the time that WAL takes to reach the quorum. */
 export class QuorumWindow {
+  /** No application's commit can wait behind a load. */
+  isAlone = false;
   private size = BYTES_UNTRIED;
   /** The window that the quorum's rate allows; `size` is less after a drain. */
   private allowed = BYTES_UNTRIED;
@@ -99,7 +103,8 @@ export class QuorumWindow {
   private resize(bytes: number, tookMs: number, nowMs: number): void {
     const roundTripMs = Math.min(this.quickestMs, this.quickestBeforeMs);
     const longestMs = roundTripMs + QUEUE_MS_MAX;
-    const wantedMs = Math.max(DELAY_MS_MIN, Math.min(ROUND_TRIPS * roundTripMs, longestMs));
+    const leastMs = this.isAlone ? DELAY_MS_ALONE : DELAY_MS_MIN;
+    const wantedMs = Math.max(leastMs, Math.min(ROUND_TRIPS * roundTripMs, longestMs));
     const perMs = bytes / tookMs;
     const wanted = Math.max(perMs * wantedMs, Math.min(BYTES_HARMLESS, perMs * longestMs), BYTES_MIN);
     if (tookMs > wantedMs) this.allowed = wanted;
