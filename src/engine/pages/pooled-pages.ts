@@ -102,7 +102,7 @@ export class PooledPages {
     store.partsAsOf(at, null);
     const file = isPoolable(rel, fork) ? pool.file() : null;
     if (file === null) return store.readPages(rel, fork, first, wanted, at, out, isTimeUp);
-    this.names.readAtMs = performance.now();
+    this.names.lastRead = { rel, block: first, atMs: performance.now() };
     const key = `${rel.dbOid}/${rel.relNumber}`;
     const asked = pool.takesAll ? null : (this.asked ??= new LatelyAsked(file.pages));
     const takesOwn = asked?.observe(key, first, 1) ?? true;

@@ -1,19 +1,18 @@
 /**
  * Builds the pages that a new branch's parent is using into the pool, before the branch asks for them. In a run a page
  * costs a small part of what a request for it would. But many branches are deleted after a few queries, so the node
- * works slowly unless this one is missing pages.
+ * works slowly unless this one is missing those pages.
  */
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import { isDbError } from '../../../engine/errors.js';
 import { PooledPages, type BlockRun } from '../../../engine/pages/pooled-pages.js';
 import { ForkNumber } from '../../../engine/wal/types.js';
 import type { Volume } from '../../volume/volume.js';
+import { FillUrgency } from './fill-urgency.js';
 
 /** Other requests wait for a slice. With shorter ones, the branch's own misses take the time that would end them. */
 const SLICE_MS = 7;
-/** It continues without pauses for this long after the branch's compute has asked for a page. */
-const HURRY_MS = 1000;
-/** Otherwise each slice is followed by a pause of this many times its duration. */
+/** Unless the fill is urgent, each slice is followed by a pause of this many times its duration. */
 const PAUSE_FACTOR = 4;
 const PAUSE_MS_MAX = 1000;
 
@@ -42,7 +41,9 @@ export async function fillPool(
   let begunMs = performance.now();
   const isTimeUp = (): boolean => performance.now() - begunMs >= SLICE_MS;
   try {
-    for (const run of ownFirst(within(runs, (pool.file()?.pages ?? 0) / 2), share)) {
+    const listed = within(runs, (pool.file()?.pages ?? 0) / 2);
+    const urgency = new FillUrgency(listed);
+    for (const run of ownFirst(listed, share)) {
       if (!goesOn()) return;
       const fetched = prefetcher.fetch({ ...run, fork: ForkNumber.main, blkno: run.first, lsn }, true, true);
       if (fetched) await fetched;
@@ -52,7 +53,7 @@ export async function fillPool(
         if (!isTimeUp()) continue;
         const nowMs = performance.now();
         const pauseMs = Math.min((nowMs - begunMs) * PAUSE_FACTOR, PAUSE_MS_MAX);
-        await (nowMs - names.readAtMs < HURRY_MS ? turn() : sleep(pauseMs, undefined, { ref: false }));
+        await (urgency.update(names.lastRead, nowMs) ? turn() : sleep(pauseMs, undefined, { ref: false }));
         begunMs = performance.now();
       }
     }
