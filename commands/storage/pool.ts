@@ -77,7 +77,7 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
       pool: { ...kept.pool, ...overrides.pool },
       fabric: { ...kept.fabric, ...overrides.fabric },
     };
-    this.print(settings);
+    this.print(settings, size === 0 && settings.pool.bytes === 0 && !wanted.fabric.provider && !poolDir);
     for (const [name, inForce, own] of [
       ['AURORA_POOL_SIZE', settings.pool.bytes, kept.pool.bytes],
       ['AURORA_POOL_DIR', settings.pool.directory, kept.pool.directory],
@@ -92,11 +92,15 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
     return settings;
   }
 
-  private print({ pool: { bytes, directory }, fabric: { provider, host, port } }: PoolSettings): void {
+  private print(
+    { pool: { bytes, directory }, fabric: { provider, host, port } }: PoolSettings,
+    isTurningOff: boolean,
+  ): void {
     const size = bytes === null ? 'automatic size' : `at most ${shortBytes(bytes)}`;
     this.log(`page pool: ${bytes === 0 ? 'off' : `${size}, in ${printable(directory ?? '/dev/shm')}`}`);
     const address = `${printable(host) || "the node's address"}, ${port ? `port ${port}` : 'any free port'}`;
     this.log(`remote memory: ${provider ? `${provider}, on ${address}` : 'off'}`);
+    if (isTurningOff) return;
     const why = whyNoPool({ bytes, directory });
     if (why !== null) this.printNotice(`warning: this host will have no pool: ${why}`);
     const { mostBytes = Infinity } = existsSync(directory ?? SHARED_MEMORY) ? roomIn(directory) : {};

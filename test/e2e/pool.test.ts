@@ -313,7 +313,9 @@ describe('e2e: the page pool', function () {
       (await configure('--pool-dir', open)).stderr,
     );
     assert.equal(warned, process.geteuid!() === 0);
-    await configure('--pool-dir', path.join(scratch, 'pool'));
+    assert.equal((await configure('--size', '0')).stderr, '');
+    assert.match((await configure('--pool-dir', open)).stderr, /no pool until it has a size/);
+    await configure('--size', '32MB', '--pool-dir', path.join(scratch, 'pool'));
     // The settings cannot be written while this is in the way.
     const draft = path.join(cluster.layout.root, 'pool.json.new');
     fs.mkdirSync(draft);

@@ -117,7 +117,7 @@ export class HostPool implements Pool {
   start(): void {
     const { bytes } = this.config.pool;
     this.attempt(() => this.removeFormerPools());
-    this.attempt(() => {
+    const started = this.attempt(() => {
       const token = this.takeToken();
       this.problem = whyNoPool(this.config.pool);
       if (bytes === 0 || this.problem !== null) return;
@@ -128,6 +128,8 @@ export class HostPool implements Pool {
       this.isOn = true;
       this.removeOrphans();
     });
+    if (started === undefined && !this.isOn)
+      this.problem = `${this.problem}; fix that or choose another --pool-dir, and restart the storage nodes`;
   }
 
   /** Call it when the stores are closed. */

@@ -263,6 +263,6 @@ describe('the page pool', () => {
     fs.chmodSync(open, 0o755);
     const pool = startPool('one', '1');
     assert.equal(pool.file(), null);
-    assert.match(pool.problem!, /with mode 0711/);
+    assert.match(pool.problem!, /with mode 0711.*another --pool-dir, and restart/);
   });
 });
