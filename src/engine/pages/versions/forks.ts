@@ -99,6 +99,8 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   /** ChangeList.row of the last row that lists a change of this fork. */
   listedIn = 0;
   newestChange: ForkChange | null = null;
+  /** The older version that was last asked for, which holds at least from one LSN to the other. */
+  past: { readonly version: ForkVersion; readonly from: Lsn; readonly to: Lsn } | null = null;
   readonly order: number;
 
   constructor(
@@ -258,13 +260,18 @@ export class ForkTable {
     return null;
   }
 
-  /** The fork as of `at`; null if it does not exist then. */
+  /** The fork as of `at`, which must be applied; null if it does not exist then. */
   asOf(rel: RelFileLocator, fork: number, at: Lsn): ForkVersion | null {
     const newest = this.current(rel, fork);
     if (newest.changedAt <= at) return newest.exists ? newest : null;
-    const row = this.rows.newest(rel, fork, at);
-    const version = row ? decodeFork(row.value) : null;
-    return version?.exists ? version : null;
+    // A compute reads most blocks as of its start, however the relation has grown since.
+    let { past } = newest;
+    if (past === null || at < past.from || at > past.to) {
+      const row = this.rows.newest(rel, fork, at);
+      if (row === null) return null;
+      past = newest.past = { version: decodeFork(row.value), from: row.at, to: at };
+    }
+    return past.version.exists ? past.version : null;
   }
 
   /**
