@@ -20,8 +20,12 @@ import { ChainReader, endsInBase, type RowSource } from '../../../../engine/page
 import { threadTimes, waitedSince } from './disk-wait.js';
 import type { Job, Order, Report, ThreadData } from './job.js';
 
-/** A handle costs half as much as reading a page, so it is kept for this long. A store that is closed waits for that. */
-const HANDLE_MS = 50;
+/** A handle costs half as much as reading a page, so it is kept for this long after a job. */
+const HANDLE_MS = 1000;
+/** A store that is being closed waits for this check. */
+const CHECK_MS = 50;
+/** Measuring a wait costs a third as much as reading a page. The other jobs report the same wait for each page. */
+const MEASURED_EVERY = 4;
 
 interface Handle extends RowSource {
   readonly family: Family;
@@ -37,6 +41,9 @@ const handles = new Map<number, Handle>();
 /** One for each store that a job reads. */
 const memories: RowMemory[] = [];
 let timer: NodeJS.Timeout | undefined;
+let usedMs = 0;
+let jobs = 0;
+let pageWaitMs = 0;
 
 /** Null if the store is being closed. */
 function handleOf({ dir, opening, gate }: SharedStore): Handle | null {
@@ -49,7 +56,7 @@ function handleOf({ dir, opening, gate }: SharedStore): Handle | null {
       family.read(gte, lt, UNLIMITED, bytes, fillsCache ? 'rows' : 'check', memory, isLast);
     const handle = { family, gate, rangePart };
     handles.set(opening, handle);
-    timer ??= setTimeout(closeHandles, HANDLE_MS);
+    timer ??= setInterval(checkHandles, CHECK_MS);
     return handle;
   } catch (err) {
     leave(gate, thread);
@@ -57,8 +64,13 @@ function handleOf({ dir, opening, gate }: SharedStore): Handle | null {
   }
 }
 
+function checkHandles(): void {
+  const isUnused = performance.now() - usedMs >= HANDLE_MS;
+  if (isUnused || [...handles.values()].some(({ gate }) => isClosed(gate))) closeHandles();
+}
+
 function closeHandles(): void {
-  clearTimeout(timer);
+  clearInterval(timer);
   timer = undefined;
   for (const { family, gate } of handles.values()) {
     family.db.close();
@@ -83,10 +95,12 @@ function read(job: Job): void {
 }
 
 function reportOf(job: Job): Report {
-  const before = threadTimes();
+  const before = jobs++ % MEASURED_EVERY === 0 ? threadTimes() : null;
+  usedMs = performance.now();
   try {
     read(job);
-    return waitedSince(before);
+    if (before) pageWaitMs = waitedSince(before) / job.count;
+    return pageWaitMs * job.count;
   } catch (err) {
     return errorMessage(err);
   }
