@@ -37,6 +37,8 @@ const DENSE_SHARE = 0.75;
 const WARM_SHARE = 0.25;
 /** After an answer that is of no use, no other region is asked for until so many blocks have been missed. */
 const QUIET_BLOCKS = 128;
+/** That number doubles with each further such answer, up to this many times. */
+const QUIET_DOUBLINGS = 3;
 const PASSED_BLOCKS = 2 ** 20;
 
 /** A storage node that names pages. */
@@ -96,6 +98,7 @@ export class PoolNames {
   private isWarm = false;
   /** Blocks to be missed before the next question. */
   private quiet = 0;
+  private uselessInRow = 0;
 
   /** Call it before PostgreSQL starts. Throws the file system's errors. */
   constructor(private readonly options: PoolNamesOptions) {
@@ -299,7 +302,12 @@ export class PoolNames {
     if (!this.isInUse && !isUseless) this.names.set('isInUse');
     this.isInUse ||= !isUseless;
     this.hasPool = true;
-    this.quiet = isUseless ? Math.min(QUIET_BLOCKS, answer.blocks) : 0;
+    const doublings = Math.min(this.uselessInRow, QUIET_DOUBLINGS);
+    // A small relation says little about the others.
+    const quiet =
+      answer.blocks < REGION_BLOCKS ? Math.min(QUIET_BLOCKS, answer.blocks) : QUIET_BLOCKS << doublings;
+    this.quiet = isUseless ? quiet : 0;
+    this.uselessInRow = isUseless ? this.uselessInRow + 1 : 0;
     this.isWarm = answer.pooled > 0 && (isScan ? !isSparse : answer.pooled >= answer.blocks * WARM_SHARE);
     if (isUseless || (isScan && isSparse)) return false;
     // The volume's own pages also go to the disk, which a warm start keeps.
