@@ -36,6 +36,7 @@ const { thread, addonFile } = workerData as ThreadData;
 const port = parentPort!;
 const addon = joinAddon(addonFile);
 const key = new PageVersionKey();
+const endKey = new PageVersionKey();
 /** By the store's opening. */
 const handles = new Map<number, Handle>();
 /** One for each store that a job reads. */
@@ -82,14 +83,21 @@ function closeHandles(): void {
 /** Makes the same range reads as PageStore.readPages(), in each store down to the one with a page's base version. */
 function read(job: Job): void {
   const { first, count, oldest, stores } = job;
-  const end = Buffer.from(key.setPage(job, job.fork, first + count - 1).endOf(count === 1 ? oldest : OLDEST));
+  const end = endKey.setPage(job, job.fork, first + count - 1).endOf(count === 1 ? oldest : OLDEST);
+  key.setPage(job, job.fork, first);
   const readers: ChainReader[] = [];
   for (let blkno = first; blkno < first + count; blkno++) {
-    for (const [depth, store] of stores.entries()) {
+    for (let depth = 0; depth < stores.length; depth++) {
+      const store = stores[depth]!;
       const handle = handleOf(store);
       if (handle === null) return closeHandles();
-      readers[depth] ??= new ChainReader(handle, (memories[depth] ??= new RowMemory()), end, count);
-      if (endsInBase(readers[depth].take(key.setBlock(blkno), store.at, oldest))) break;
+      const reader = (readers[depth] ??= new ChainReader(
+        handle,
+        (memories[depth] ??= new RowMemory()),
+        end,
+        count,
+      ));
+      if (endsInBase(reader.take(key.setBlock(blkno), store.at, oldest))) break;
     }
   }
 }
