@@ -66,7 +66,7 @@ export async function listHotBlocks(prewarmer: Prewarmer, file: string, bytes: n
  * has. Throws COMPUTE_PREWARM.
  */
 export async function hotRuns(prewarmer: Prewarmer): Promise<BlockRun[]> {
-  const { child, ended } = start(prewarmer, `list ${SHARED_BYTES / BLCKSZ}`, ['ignore', 'pipe', 'pipe']);
+  const { child, ended } = start(prewarmer, `runs ${SHARED_BYTES / BLCKSZ}`, ['ignore', 'pipe', 'pipe']);
   const chunks: Buffer[] = [];
   child.stdout!.on('data', (chunk: Buffer) => chunks.push(chunk));
   await ended.catch((err: unknown) => {

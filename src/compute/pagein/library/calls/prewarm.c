@@ -18,11 +18,14 @@
 /* The most blocks on one line. A client that wants one of them waits until all have arrived. */
 #define LINE_BLOCKS 64
 
+/* Blocks on the disk, by whether the kernel has them in memory. */
+enum choice { IN_MEMORY, NOT_IN_MEMORY, ALL };
+
 /*
- * Prints up to `left` blocks on the disk that the kernel has, or has not, in memory, and returns how many
- * more may follow. It goes backwards, so that the page agent will not take their fetch for a scan.
+ * Prints up to `left` of those blocks, and returns how many more may follow. It goes backwards, so that the
+ * page agent will not take their fetch for a scan.
  */
-static uint64_t list_file(const struct opened *file, bool in_memory, uint64_t left)
+static uint64_t list_file(const struct opened *file, enum choice choice, uint64_t left)
 {
     for (uint32_t stretch = (file->nblocks + RUN_MAX - 1) / RUN_MAX; stretch-- > 0 && left > 0;) {
         uint8_t wanted[RUN_MAX];
@@ -30,9 +33,10 @@ static uint64_t list_file(const struct opened *file, bool in_memory, uint64_t le
         uint32_t size = file->nblocks - first < RUN_MAX ? file->nblocks - first : RUN_MAX;
         for (uint32_t i = 0; i < size; i++) present += file->map[first + i] != REMOTE;
         if (present == 0) continue;
-        find_in_memory(file, first, size, wanted);
+        if (choice != ALL) find_in_memory(file, first, size, wanted);
         for (uint32_t i = 0; i < size; i++)
-            wanted[i] = file->map[first + i] != REMOTE && wanted[i] == in_memory;
+            wanted[i] =
+                file->map[first + i] != REMOTE && (choice == ALL || wanted[i] == (choice == IN_MEMORY));
         for (uint32_t end = size; end > 0 && left > 0;) {
             uint32_t count = 0;
             while (count < end && count < LINE_BLOCKS && count < left && wanted[end - count - 1]) count++;
@@ -44,17 +48,38 @@ static uint64_t list_file(const struct opened *file, bool in_memory, uint64_t le
     return left;
 }
 
-/* Blocks in the kernel's memory were used last, so they come first. */
-static int list_blocks(uint64_t left)
+static uint64_t list_chosen(enum choice choice, uint64_t left)
+{
+    for (size_t i = 0; i < files_count() && left > 0; i++) {
+        struct opened file;
+        if (!open_listed(&file, i)) continue;
+        left = list_file(&file, choice, left);
+        close_opened(&file);
+    }
+    return left;
+}
+
+static bool has_at_most(uint64_t limit)
+{
+    uint64_t present = 0;
+    for (size_t i = 0; i < files_count() && present <= limit; i++) {
+        struct opened file;
+        if (!open_listed(&file, i)) continue;
+        for (uint32_t block = 0; block < file.nblocks; block++) present += file.map[block] != REMOTE;
+        close_opened(&file);
+    }
+    return present <= limit;
+}
+
+/*
+ * Blocks in the kernel's memory were used last, so they come first. That cuts a file into many short runs if
+ * the kernel has a part of it. `wants_runs`: the order does not matter if all blocks can be listed.
+ */
+static int list_blocks(uint64_t limit, bool wants_runs)
 {
     list_files();
-    for (int pass = 0; pass < 2; pass++)
-        for (size_t i = 0; i < files_count() && left > 0; i++) {
-            struct opened file;
-            if (!open_listed(&file, i)) continue;
-            left = list_file(&file, pass == 0, left);
-            close_opened(&file);
-        }
+    if (wants_runs && has_at_most(limit)) list_chosen(ALL, limit);
+    else list_chosen(NOT_IN_MEMORY, list_chosen(IN_MEMORY, limit));
     return fflush(stdout) != 0 || ferror(stdout);
 }
 
@@ -89,7 +114,8 @@ int prewarm_main(const char *job)
     unsigned long long limit;
     unsigned first, count;
     prctl(PR_SET_NAME, "aurora-prewarm");
-    if (sscanf(job, "list %llu", &limit) == 1) return list_blocks(limit);
+    if (sscanf(job, "list %llu", &limit) == 1) return list_blocks(limit, false);
+    if (sscanf(job, "runs %llu", &limit) == 1) return list_blocks(limit, true);
     neighbours_disable(); /* they would not count towards the daemon's limit */
     while (fgets(line, sizeof line, stdin)) {
         if (sscanf(line, "%4095s %u %u", rel, &first, &count) != 3) return 2;

@@ -4,7 +4,7 @@
 
 #pragma GCC visibility push(hidden)
 
-/* Does the job, "list BLOCKS" or "fetch", and returns the exit status. */
+/* Does the job, "list BLOCKS", "runs BLOCKS" or "fetch", and returns the exit status. */
 int prewarm_main(const char *job);
 
 #pragma GCC visibility pop
