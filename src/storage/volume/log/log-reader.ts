@@ -8,6 +8,7 @@ import type { ControlState } from '../../../engine/control/state.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
+import { majorOf } from '../../../engine/majors.js';
 import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { historyUpTo } from '../../../engine/quorum/history.js';
@@ -98,6 +99,7 @@ export class CommittedLogReader {
       startLsn: from,
       segmentSize,
       systemId: BigInt(systemIdentifier),
+      postgresMajor: majorOf(control.state).postgresMajor,
       lastRecordLsn,
     });
     let visited = 0;
