@@ -7,6 +7,8 @@ set -eu
 deadline=$(($(date +%s) + ${UPDATE_TIMEOUT:-3600}))
 fields='{.metadata.namespace} {.metadata.generation} {.spec.replicas} {.status.observedGeneration} {.status.updateRevision} {.status.readyReplicas}'
 members=app.kubernetes.io/name=openaurora,app.kubernetes.io/component=member
+# A pod's successor has the same name, and may be there by the time of the request.
+eviction='{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "%s"}, "deleteOptions": {"preconditions": {"uid": "%s"}}}'
 said=
 
 while [ "$(date +%s)" -lt "$deadline" ]; do
@@ -15,22 +17,25 @@ while [ "$(date +%s)" -lt "$deadline" ]; do
 $state
 END
   if [ "$observed" = "$generation" ]; then
-    old=$(kubectl "$@" get pods -l "$members,controller-revision-hash!=$revision" -o 'jsonpath={.items[*].metadata.name}')
+    old=$(kubectl "$@" get pods -l "$members,controller-revision-hash!=$revision" \
+      -o 'jsonpath={range .items[*]}{.metadata.name}:{.metadata.uid} {end}')
     new=$(kubectl "$@" get pods -l "$members,controller-revision-hash=$revision" \
       -o 'jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp}{"\n"}{end}')
     if [ -z "$old" ] && [ "$(echo "$new" | grep -cx True)" = "$replicas" ]; then
       echo "all $replicas pods are up to date and ready"
       exit 0
     fi
-    line="${ready:-0} of $replicas pods are ready; to be replaced: ${old:-none}"
+    names=$(echo "$old" | sed 's/:[^ ]*//g; s/ $//')
+    line="${ready:-0} of $replicas pods are ready; to be replaced: ${names:-none}"
     [ "$line" = "$said" ] || echo "$line"
     said=$line
     for pod in $old; do
-      answer=$(printf '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "%s"}}' "$pod" |
-        kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$pod/eviction" -f - 2>&1) ||
+      name=${pod%:*}
+      answer=$(printf "$eviction" "$name" "${pod#*:}" |
+        kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$name/eviction" -f - 2>&1) ||
         case $answer in
-          *TooManyRequests* | *NotFound*) ;;
-          *) echo "update.sh: could not evict $pod: $answer" >&2 && exit 1 ;;
+          *TooManyRequests* | *NotFound* | *Conflict*) ;;
+          *) echo "update.sh: could not evict $name: $answer" >&2 && exit 1 ;;
         esac
     done
   fi
