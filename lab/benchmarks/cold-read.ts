@@ -6,7 +6,6 @@
  * blocks that no pass has read before, in random order, while another client updates random rows. That is done with the
  * machine's own disk, and then with DELAY_MS added to each read that misses a modelled cache of 8 MiB (lab/slow-disk/).
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Figures } from '../../src/experiment/index.js';
 import { metricsAt, valueOf } from '../experiments/metrics.js';
 import type { LabBench } from '../servers/bench.js';
@@ -19,6 +18,7 @@ import { describeMachine, numberSetting, onBench, print } from './benchmark.js';
 import { buildsToCompare } from './builds.js';
 import type { Comparison } from './comparison.js';
 import { runSteps, type Step } from './runner.js';
+import { randomBelow, whileWriting } from './while-writing.js';
 
 const sizeGb = numberSetting('SIZE_GB', 0.3);
 const delayMs = numberSetting('DELAY_MS', 2);
@@ -36,7 +36,6 @@ const FIRST_PASSES = 2;
  */
 const stride = Math.max(10, 2 * (FIRST_PASSES + rounds));
 const READS_MAX = 12_000;
-const UPDATE_EVERY_MS = 20;
 /** Without autovacuum, which would read the whole table into the compute. */
 const LOAD = [
   `create table t with (autovacuum_enabled = off) as select i id, 0 k, m || reverse(m) || repeat(left(m, 8), 12) c
@@ -44,7 +43,7 @@ const LOAD = [
   'vacuum analyze t',
 ];
 const UPDATE = 'update t set k = k + 1 where ctid = $1::tid';
-const below = (limit: number): number => Math.floor(Math.random() * limit);
+const randomRow = (): string => `(${randomBelow(blocks)},${1 + randomBelow(ROWS_PER_BLOCK)})`;
 
 /** The passes that a cluster has had. */
 const passes = new Map<BuildCluster, number>();
@@ -57,23 +56,6 @@ const TIME = "the nodes' processor time for a page, µs";
 async function pagesServed({ nodePorts }: BuildCluster): Promise<number> {
   const all = await Promise.all(nodePorts.map((port) => metricsAt(port)));
   return all.reduce((sum, metrics) => sum + valueOf(metrics, 'aurora_storage_pages_served_total'), 0);
-}
-
-/** Updates random rows until `work` has ended. Returns the time of each transaction in milliseconds. */
-async function whileWriting(cluster: BuildCluster, work: () => Promise<unknown>): Promise<number[]> {
-  const client = await cluster.client();
-  const timesMs: number[] = [];
-  let isDone = false;
-  const write = async (): Promise<void> => {
-    while (!isDone) {
-      const begun = performance.now();
-      await client.query(UPDATE, [`(${below(blocks)},${1 + below(ROWS_PER_BLOCK)})`]);
-      timesMs.push(performance.now() - begun);
-      await sleep(Math.max(0, begun + UPDATE_EVERY_MS - performance.now()));
-    }
-  };
-  await Promise.all([write(), work().finally(() => (isDone = true))]);
-  return timesMs;
 }
 
 function coldReads(
@@ -114,9 +96,13 @@ function coldReads(
     const [msBefore, before] = [cluster.nodesMs(), disk.counts];
     let out = '';
     disk.setDelay(ms);
-    const updatesMs = await whileWriting(cluster, async () => {
-      out = await pgbench(cluster, args, { input: script, signal: bench.signal });
-    }).finally(() => disk.setDelay(0));
+    const writer = await cluster.client();
+    const updatesMs = await whileWriting(
+      () => writer.query(UPDATE, [randomRow()]),
+      async () => {
+        out = await pgbench(cluster, args, { input: script, signal: bench.signal });
+      },
+    ).finally(() => disk.setDelay(0));
     const [nodesMs, after] = [cluster.nodesMs() - msBefore, disk.counts];
     const pages = (await pagesServed(cluster)) - pagesBefore;
     const delayed = after.reads - before.reads;

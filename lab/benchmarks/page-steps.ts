@@ -9,11 +9,13 @@ import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { pgbench } from '../workloads/pgbench.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';
+import { randomBelow, whileWriting } from './while-writing.js';
 
 const run = promisify(execFile);
-export const STEP_NAMES = ['scan', 'restart', 'wake', 'switchover', 'lookups', 'update'] as const;
-/** For each unit of the scale: a quarter of the table. */
-const UPDATED_ROWS = 25_000;
+export const STEP_NAMES = ['scan', 'written', 'restart', 'wake', 'switchover', 'lookups', 'update'] as const;
+/** For each unit of the scale. */
+const ROWS = 100_000;
+const UPDATED_ROWS = ROWS / 4;
 const LOOKUPS = 150;
 /** After a write the nodes must be idle for this long: longer than they hold back any work that it causes. */
 export const IDLE_AFTER_WRITE_MS = 3000;
@@ -52,7 +54,26 @@ async function scan(session: Session, expected = 0): Promise<void> {
   if (rows[0]!.sum !== String(expected)) throw new Error(`a scan found ${rows[0]!.sum}, not ${expected}`);
 }
 
-type Key = 'load' | 'coldScan' | 'restart' | 'wake' | 'switchover' | 'lookups' | 'update' | 'updatedScan';
+/** Another client writes new versions of random rows, with the same values. */
+async function scanWhileWriting(session: Session, server: Server, rows: number): Promise<void> {
+  const writer = await server.client();
+  const update = 'update pgbench_accounts set abalance = abalance where aid = $1';
+  await whileWriting(
+    () => writer.query(update, [1 + randomBelow(rows)]),
+    () => scan(session),
+  ).finally(() => writer.end());
+}
+
+type Key =
+  | 'load'
+  | 'coldScan'
+  | 'writtenScan'
+  | 'restart'
+  | 'wake'
+  | 'switchover'
+  | 'lookups'
+  | 'update'
+  | 'updatedScan';
 
 /** The steps at pgbench's `scale`, in the order in which they run. */
 export function pageSteps(scale: number): Record<Key, PageStep> {
@@ -61,6 +82,12 @@ export function pageSteps(scale: number): Record<Key, PageStep> {
   return {
     load: { title: '`pgbench -i`', work: (_, server, bench) => bench.fill(server, scale) },
     coldScan: { title: 'cold scan', name: 'scan', after: 'erase', work: (session) => scan(session) },
+    writtenScan: {
+      title: 'cold scan beside updates',
+      name: 'written',
+      after: 'erase',
+      work: (session, server) => scanWhileWriting(session, server, scale * ROWS),
+    },
     restart: {
       title: 'scan after a clean restart',
       name: 'restart',

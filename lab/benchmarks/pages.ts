@@ -2,7 +2,7 @@
  * npm run bench -- pages: bulk writes, cold reads, and reads after a restart, on three storage nodes and on plain
  * PostgreSQL. Each round begins with new servers, which take turns at every step. EARLIER (none; another
  * OpenAurora to compare with: a directory with a build, or a commit), SCALE (40), ROUNDS (3; the median
- * counts), STEPS ("scan,restart,wake,switchover,lookups,update"; the load is always measured). Prints Markdown.
+ * counts), STEPS ("scan,written,restart,wake,switchover,lookups,update"; the load is always measured). Prints Markdown.
  */
 import type { LabBench } from '../servers/bench.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
