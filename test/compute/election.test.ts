@@ -158,7 +158,10 @@ describe('elect', () => {
   it('never starts from a shorter WAL because the only others cannot be read', async () => {
     nodes[1]!.failing.logTail = new DbError('LOG_DAMAGED', 'damaged');
     up(1, 2);
-    await assert.rejects(run(SOON_MS), (err) => isDbError(err, 'QUORUM_LOST'));
+    await assert.rejects(run(SOON_MS), {
+      code: 'QUORUM_LOST',
+      message: 'the end of the newest WAL cannot be read (storage node 2: damaged)',
+    });
   });
 
   it('chooses the donor again when a promise comes while it is read', async () => {

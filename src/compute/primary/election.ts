@@ -79,7 +79,8 @@ export async function elect(
       await assertAllHaveModes(links, log, deadline);
     const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1, kind });
     await gatherPromises(core, links, log);
-    const election = await leadFromDonor(core, links, log, deadline, timeoutMs);
+    const unread: string[] = [];
+    const election = await leadFromDonor(core, links, log, { deadline, timeoutMs }, unread);
     if (election) {
       assertAdmits(modeOf(core.history), kind);
       return election;
@@ -93,6 +94,7 @@ export async function elect(
     }
     if (core.phase === 'fenced') contended++;
     else if (performance.now() > deadline) {
+      if (unread.length > 0) throw unreadableWal(unread);
       const learners = core.allProgress().filter((node) => node.learner !== null);
       throw quorumLost(links, config, learners.length);
     }
@@ -112,14 +114,14 @@ export async function elect(
 /**
  * Reads the end of the donor's WAL and begins the epoch there. The donor may have a large backlog to apply
  * first, so it gets the whole timeout. Returns null when no donor is left, or another writer has overtaken
- * us.
+ * us. The reason of each donor that fails is added to `unread`.
  */
 async function leadFromDonor(
   core: WriterCore,
   links: StorageLinks,
   log: Logger,
-  deadline: number,
-  timeoutMs: number,
+  { deadline, timeoutMs }: { deadline: number; timeoutMs: number },
+  unread: string[],
 ): Promise<Election | null> {
   while (core.phase === 'elected' && !core.newer) {
     const donor = core.donor!;
@@ -138,6 +140,7 @@ async function leadFromDonor(
       return { core, recoveryLsn: recordEnd, state };
     } catch (err) {
       log.warn({ node: donor.nodeId, err: errorMessage(err) }, 'donor cannot be read');
+      unread.push(`storage node ${donor.nodeId}: ${errorMessage(err)}`);
       core.dropGrant(donor.nodeId);
     }
   }
@@ -242,4 +245,10 @@ function quorumLost(links: StorageLinks, config: QuorumConfig, learners: number)
     `not enough storage nodes answer: ${connectedVoters(links, config)} of ${config.voters.length} are connected${rebuilt}, ${config.electQuorum} are needed`,
     { hint: 'Start the missing storage nodes; check them with: aurora status' },
   );
+}
+
+function unreadableWal(reasons: readonly string[]): DbError {
+  return new DbError('QUORUM_LOST', `the end of the newest WAL cannot be read (${reasons.join('; ')})`, {
+    hint: 'Start any storage node that is down. If all run, their logs have the cause; check them with: aurora status',
+  });
 }
