@@ -3,7 +3,7 @@
  * pages, and the answers with those from before.
  */
 import { strict as assert } from 'node:assert';
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { readdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
@@ -11,6 +11,7 @@ import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import type { CacheStatus } from '../../src/compute/control/status.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { childrenOf } from '../../src/compute/postgres/children.js';
+import { bufferListOf } from '../../src/compute/warm/sudden-end.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { pdLsn } from '../../src/engine/page/header.js';
@@ -182,6 +183,16 @@ describe('a warm start', function () {
     await stop('primary', 'immediate');
     await start('primary');
     await checkWarm('primary');
+  });
+
+  it('does not follow an immediate stop that finds no space for the list of buffers', async () => {
+    await write('primary', 'update big set n = n + 1');
+    symlinkSync('/dev/full', `${bufferListOf(realpathSync(path.join(cluster.computeDir, 'pgdata')))}.new`);
+    await stop('primary', 'immediate');
+    assert.match(await cluster.logs(25), /could not keep the cache: No space left on device/);
+    await start('primary');
+    await check('primary');
+    assert.equal((await cacheOf('primary')).coldReason, 'unclean-stop');
   });
 
   it('leaves out the pages and hints of WAL that reached no quorum', async () => {
