@@ -1,7 +1,8 @@
 /** Every file of tests is run by one of the three tiers (bin/tiers.js), and CI and the nightly workflow run those. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
 import path from 'node:path';
 import { importsOf } from '../helpers/imports.js';
 
@@ -60,6 +61,20 @@ describe('the tiers of tests', () => {
       files.filter((file) => !reached.has(file)),
       [],
     );
+  });
+
+  it('fail a test that leaves a rejection unhandled', () => {
+    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-rejection-'));
+    try {
+      const file = path.join(dir, 'lost.test.mjs');
+      writeFileSync(file, "it('waits', (_done) => void Promise.reject(new Error('lost')));");
+      const args = ['node_modules/mocha/bin/mocha.js', '--timeout=5000', file];
+      const { status, stdout } = spawnSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' });
+      assert.equal(status, 1);
+      assert.match(stdout, /Uncaught Error: lost/);
+    } finally {
+      rmSync(dir, { recursive: true, force: true });
+    }
   });
 
   it('are run by CI and by the nightly workflow', () => {
