@@ -63,6 +63,11 @@ const untilAnswer = (cluster: BuildCluster, start?: () => Promise<void>): Promis
   });
 
 async function sysbenchMs(bench: LabBench, cluster: BuildCluster): Promise<number> {
+  // Some kernels drop idle files from their cache, so the cluster that was loaded first would read its disk more often.
+  await sql(
+    cluster,
+    `select pg_prewarm(name, 'read') from unnest('{sbtest1,sbtest1_pkey,k_1}'::regclass[]) name`,
+  );
   const args = ['--threads=8', `--time=${seconds}`, 'oltp_read_write', 'run'];
   const ran = await sysbench(cluster, rows, args, bench.signal);
   return (ran.seconds * 1000) / ran.events;
@@ -85,6 +90,7 @@ const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildClu
     async prepare(cluster) {
       await sysbench(cluster, rows, ['oltp_read_write', 'prepare'], bench.signal);
       await sql(cluster, 'vacuum analyze sbtest1');
+      await sql(cluster, 'create extension pg_prewarm');
       await sysbenchMs(bench, cluster); // warms up
     },
     measure: async (cluster) => ({
