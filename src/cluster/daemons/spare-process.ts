@@ -1,6 +1,6 @@
 /**
- * A compute's process that is spawned before its start, so that Node.js loads it while the storage nodes start, or
- * make its branch. It does nothing until it is told to begin, and ends when its channel closes before that.
+ * A compute's process that is spawned before its start, so that Node.js loads it while the storage nodes make its
+ * branch. It does nothing until it is told to begin, and ends when its channel closes before that.
  */
 import type { ChildProcess } from 'node:child_process';
 

@@ -10,7 +10,7 @@ import { needsAllPages } from '../../storage/fetch/source-file.js';
 import { loadPendingRestore } from '../../storage/import/pending-restore.js';
 import { recordWalDirectory } from '../../storage/wal-directory.js';
 import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
-import { endDaemon, spawnSpare, startDaemon, cancelPendingRestart } from './daemon-process.js';
+import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { clearUpPointInTime } from '../directory/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
@@ -140,7 +140,6 @@ async function startMissing(
   options: StartOptions,
 ): Promise<Started> {
   const started: string[] = [];
-  let dropSpare = (): void => undefined;
   try {
     await memberTls(layout, manifest.volume, 'tool'); // renewed with the others
     await clearUpPointInTime(layout);
@@ -182,12 +181,9 @@ async function startMissing(
       manifest.setComputePort(compute.name, port);
     }
     linkSocket(layout, volume, port);
-    const name = computeDaemonName(compute.name);
-    // A new branch has its spare already, and starts no nodes.
-    if (!volume.isBranch)
-      dropSpare = spawnSpare({ name, runDir: layout.run, logFile: daemonLogFile(layout, name) });
     const inTime = (await startStorage(layout, manifest, volume, options, started)) !== 'late';
     options.progress?.('starting the compute: electing an epoch, making a data directory from storage');
+    const name = computeDaemonName(compute.name);
     const tls = await memberTls(layout, volume, `compute:${compute.name}`);
     const config = computeConfig(layout, manifest, volume, { ...compute, port }, tls, options);
     const spec = {
@@ -217,8 +213,6 @@ async function startMissing(
     if (isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
     for (const name of started.reverse()) await endDaemon(layout.run, name, 'SIGTERM', 10_000);
     throw err;
-  } finally {
-    dropSpare();
   }
 }
 
