@@ -9,7 +9,7 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
-import { SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
+import { isOwnPidRecorded, SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
 import { recordUnwanted } from '../net/daemon/wanted-file.js';
 import { loadComputeConfig, unknownComputeSettings, type ComputeConfig } from './config.js';
@@ -82,13 +82,13 @@ export async function run(args: readonly string[]): Promise<number> {
   }
 }
 
-/** Loads the daemon while the parent prepares its start. False: the parent has gone. */
+/** Loads the daemon while the parent prepares its start. False: the parent has gone without starting it. */
 async function isToldToBegin(): Promise<boolean> {
   delete process.env[SPARE_VARIABLE];
   const told = new Promise<boolean>((resolve) => {
     process.once('message', () => resolve(true));
-    // Node.js delivers a message that came before any listener in the next tick.
-    const onGone = (): void => void setImmediate(resolve, false);
+    // A message is lost if the channel has closed before there was a listener. The parent has then recorded our pid.
+    const onGone = (): void => resolve(isOwnPidRecorded());
     if (process.connected) process.once('disconnect', onGone);
     else onGone();
   });

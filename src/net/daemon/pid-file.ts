@@ -24,6 +24,12 @@ export function writeOwnPid(): void {
   writePid(file, process.pid);
 }
 
+/** Whether the parent has written this daemon's pid. Only valid before writeOwnPid(). */
+export function isOwnPidRecorded(): boolean {
+  const file = process.env[PID_FILE_VARIABLE];
+  return file !== undefined && pidIn(file) === process.pid;
+}
+
 /** Returns the name of the pid file of the watchdog, the process that stands by to restart a daemon. */
 export function watchdogFile(pidFile: string): string {
   return `${pidFile.replace(/\.pid$/, '')}.next`;
