@@ -13,7 +13,7 @@ const REASONS: Readonly<Record<ColdReason, string>> = {
   remount: 'the disk was mounted again',
   moved: 'its directory was moved or copied',
   upgrade: 'OpenAurora or PostgreSQL has changed',
-  'other-volume': 'the database was restored or reset',
+  'other-volume': 'after a restore, reset or new timeline',
   'other-history': 'the WAL is not that of the last run',
   changed: 'too much has changed since the last run',
   unreadable: 'the old cache could not be checked',
