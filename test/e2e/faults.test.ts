@@ -5,7 +5,9 @@
  */
 import { strict as assert } from 'node:assert';
 import type pg from 'pg';
+import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { endDaemon, startDaemon } from '../../src/cluster/daemons/daemon-process.js';
+import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { promises as fs, readFileSync } from 'node:fs';
@@ -281,6 +283,27 @@ describe('e2e: under faults,', function () {
       return now.state === 'running' && now.epoch! > before.epoch! && now.postgresPid !== before.postgresPid;
     });
     assert.equal(cluster.computePid(), before.pid, 'the daemon itself continues');
+    await auditBank(await cluster.client(), acknowledged, unknown);
+  });
+
+  it('a compute is not said to be running once its postmaster has exited', async () => {
+    const socket = controlSocketPath(cluster.socketDir, 'primary');
+    const status = (): Promise<ComputeStatus> => controlRequest(socket, 'GET', '/status', PATIENCE_MS);
+    const postmaster = (await status()).postgresPid!;
+    // The daemon waits for the last messages of this backend, so the run ends well after the postmaster.
+    const { processID: backend } = (await cluster.client()) as pg.Client & { processID: number };
+    freeze(backend);
+    try {
+      process.kill(postmaster, 'SIGKILL');
+      const { state, postgresPid } = await eventually('the daemon has noticed', async () => {
+        const now = await status();
+        return now.postgresPid !== postmaster && now;
+      });
+      assert.ok(state === 'starting' || postgresPid !== null, `it is ${state} without PostgreSQL`);
+    } finally {
+      if (isAlive(backend)) process.kill(backend, 'SIGKILL');
+    }
+    await eventually('it runs again', async () => (await status()).state === 'running');
     await auditBank(await cluster.client(), acknowledged, unknown);
   });
 

@@ -53,17 +53,19 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
   const { primary, replica } = present;
   const past = present.role === 'past' ? present.past : null;
   const parts = primary?.parts;
+  const { agent, cache, postgres, point } = parts ?? replica?.parts ?? past?.parts ?? {};
+  // After a crash, the daemon first closes the services of the run, and only then begins the next start.
+  const state = present.state === 'running' && !postgres?.running ? 'starting' : present.state;
   const writer = parts?.writer ?? present.following?.epoch.writer;
   const shares = new Map(reader.shares().map((share) => [share.nodeId, share]));
   const progress = new Map(writer?.nodes().map((node) => [node.nodeId, node]) ?? []);
   const { writeQuorum, voters } = knownQuorum(context);
   const up = links.connected().filter(({ nodeId }) => voters.includes(nodeId)).length;
   const tooFew = present.role === 'primary' && up < writeQuorum;
-  const stalled = present.state === 'running' && (tooFew || (writer?.stalledForMs ?? 0) > STALLED_MS);
+  const stalled = state === 'running' && (tooFew || (writer?.stalledForMs ?? 0) > STALLED_MS);
   const pressure = parts ? backPressureOf(parts) : null;
   const { lagBytes: lag = 0, bytesPerSecond: rate = Infinity } = pressure ?? {};
-  const throttled = present.state === 'running' && (pressure?.isActive ?? false);
-  const { agent, cache, postgres, point } = parts ?? replica?.parts ?? past?.parts ?? {};
+  const throttled = state === 'running' && (pressure?.isActive ?? false);
   const policyErrors = context.policies?.errors ?? [];
   return {
     name: config.name,
@@ -74,7 +76,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     clockMs: Date.now(),
     pid: process.pid,
     postgresPid: postgres?.running ? postgres.pid : null,
-    state: stalled ? 'stalled' : throttled ? 'throttled' : present.state,
+    state: stalled ? 'stalled' : throttled ? 'throttled' : state,
     epoch: writer?.epoch ?? (replica ? replica.parts.relay.epoch : null),
     startLsn: point ? formatLsn(point.lsn) : null,
     commitLsn: writer ? formatLsn(writer.commitLsn) : null,
