@@ -1,7 +1,7 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import type { TlsFiles } from '../../src/net/tls.js';
+import type { TlsFiles } from '../../src/net/security/tls.js';
 
 export default class CertIssue extends ClusterCommand {
   static override summary = 'Issue a certificate for a storage node, compute or tool on another machine.';

@@ -6,7 +6,7 @@
 import { createHmac } from 'node:crypto';
 import path from 'node:path';
 import { DbError, isDbError } from '../engine/errors.js';
-import { loadSecret } from '../net/secret.js';
+import { loadSecret } from '../net/security/secret.js';
 import { VolumeStore, writeVolumeFacts, type Owner, type VolumeFacts } from './format/volume.js';
 import { compareLog, otherHistory, type CommittedSource } from './log/log-archive.js';
 import type { ObjectStore } from './stores/object-store.js';

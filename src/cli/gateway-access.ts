@@ -15,8 +15,8 @@ import { DbError, isDbError } from '../engine/errors.js';
 import type { KnownBranch } from '../gateway/branch-choice.js';
 import type { BranchSource } from '../gateway/branch-routes.js';
 import type { VolumeAccess } from '../gateway/nodes.js';
-import { loadSecret } from '../net/secret.js';
-import { isLoopback, TlsCredentials, type TlsFiles } from '../net/tls.js';
+import { loadSecret } from '../net/security/secret.js';
+import { isLoopback, TlsCredentials, type TlsFiles } from '../net/security/tls.js';
 import { addressOf } from './flags/storage-flags.js';
 
 /** A volume that is named by flags alone. */

@@ -9,7 +9,7 @@ import { POLICY_SETTINGS, policySettings, type PolicySettings } from '../engine/
 import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
 import { isRoutes, routed, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
-import { requireTls, tlsFilesOf, type TlsFiles } from '../net/tls.js';
+import { requireTls, tlsFilesOf, type TlsFiles } from '../net/security/tls.js';
 import { CACHE_BYTES_MIN, isCacheSize } from './cache-size.js';
 import { MAX_SOCKET_DIR } from './dirs.js';
 import type { StorageNodeEndpoint } from './nodes/links.js';

@@ -19,7 +19,7 @@ import { bestSuccessor } from '../engine/computes/policy.js';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { requestedMajor, UNRECORDED_MAJOR } from '../engine/majors.js';
-import { RefusalLog } from '../net/refusal-log.js';
+import { RefusalLog } from '../net/security/refusal-log.js';
 import { IsolationWatch } from './failover/isolation.js';
 import { Beacon } from './failover/beacon.js';
 import { DiskWatch } from './failover/disk-watch.js';

@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
-import { RefusalLog } from '../net/refusal-log.js';
+import { RefusalLog } from '../net/security/refusal-log.js';
 import type { ComputeConfig, PointInTimeConfig } from './config.js';
 import { controlSocketPath, type ComputeState, type ComputeStatus } from './control/status.js';
 import { statusReport, type PresentPointInTime } from './control/report.js';

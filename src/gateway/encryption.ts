@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import tls from 'node:tls';
 import { DbError, errorMessage } from '../engine/errors.js';
-import { isLoopback } from '../net/tls.js';
+import { isLoopback } from '../net/security/tls.js';
 import { serverLeg } from './branch-choice.js';
 import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
 import { Client } from './client.js';

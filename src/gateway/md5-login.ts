@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { isLoopback } from '../net/tls.js';
+import { isLoopback } from '../net/security/tls.js';
 import { cstring, errorResponse, frameAt, int32, message, type Frame } from '../pgwire/frames.js';
 import { PACKET_BYTES_MAX } from '../pgwire/startup.js';
 

@@ -4,7 +4,7 @@ import type { Server, Socket } from 'node:net';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
 import { errorMessage } from '../engine/errors.js';
 import { addClientTlsMetric, addTlsMetrics, metricsPage } from '../net/metrics.js';
-import { notAfterOf } from '../net/tls.js';
+import { notAfterOf } from '../net/security/tls.js';
 import type { Gateway, GatewayOptions } from './gateway.js';
 import { workerRestarts } from './supervisor.js';
 

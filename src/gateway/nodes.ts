@@ -19,7 +19,7 @@ import { MainTracker } from '../net/main-tracker.js';
 import { walRefusal } from '../net/node-problems.js';
 import type { MainBranchStatus } from '../net/node-status.js';
 import type { Endpoint, StorageClient } from '../net/storage-client.js';
-import type { TlsCredentials } from '../net/tls.js';
+import type { TlsCredentials } from '../net/security/tls.js';
 
 const ASK_MS = 250;
 const ANSWER_MS = 1000;

@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
 import { WebSocket } from 'ws';
 import { DbError, errorMessage } from '../engine/errors.js';
-import { NONCE_BYTES, handshakeMac, newNonce, sameMac, type Handshake } from './auth.js';
+import { NONCE_BYTES, handshakeMac, newNonce, sameMac, type Handshake } from './security/auth.js';
 import type { Connection, KeepAlive } from './connection.js';
 import type { DelayLine } from './time/delay-line.js';
 import { DialedConnection } from './dialed-connection.js';
@@ -11,7 +11,13 @@ import { DistantConnection } from './distant-connection.js';
 import { FrameReader } from './frame-reader.js';
 import * as m from './messages.js';
 import type { Role } from './node-status.js';
-import { channelOf, identityError, serverIdentityCheck, tlsFailure, type TlsCredentials } from './tls.js';
+import {
+  channelOf,
+  identityError,
+  serverIdentityCheck,
+  tlsFailure,
+  type TlsCredentials,
+} from './security/tls.js';
 import type { Of, Shape } from './wire.js';
 
 export interface Endpoint {

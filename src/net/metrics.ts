@@ -4,7 +4,7 @@
  */
 import { Gauge, type Registry } from 'prom-client';
 import { isDbError } from '../engine/errors.js';
-import type { TlsCredentials } from './tls.js';
+import type { TlsCredentials } from './security/tls.js';
 
 /**
  * prom-client writes a value that is not a number as "Nan" (the mean lag of the event loop has none when two

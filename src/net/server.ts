@@ -12,14 +12,22 @@ import type { Duplex } from 'node:stream';
 import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from 'node:tls';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { DbError, errorMessage } from '../engine/errors.js';
-import { NONCE_BYTES, handshakeMac, isName, isRole, newNonce, sameMac, type Handshake } from './auth.js';
+import {
+  NONCE_BYTES,
+  handshakeMac,
+  isName,
+  isRole,
+  newNonce,
+  sameMac,
+  type Handshake,
+} from './security/auth.js';
 import { Connection, type KeepAlive } from './connection.js';
 import { CHANNEL_MAGIC, TICKET_ID_BYTES } from './append-channel.js';
 import { listenOn } from './listen.js';
 import * as m from './messages.js';
 import type { Role } from './node-status.js';
-import { UnauthenticatedConnections, remoteOf, type Stranger } from './unauthenticated.js';
-import { channelOf, identitiesOf, identityError, type TlsCredentials } from './tls.js';
+import { UnauthenticatedConnections, remoteOf, type Stranger } from './security/unauthenticated.js';
+import { channelOf, identitiesOf, identityError, type TlsCredentials } from './security/tls.js';
 
 /** An authenticated connection as the server sees it. */
 export interface Session {

@@ -10,7 +10,7 @@ import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/en
 import { PAGES_MAX } from '../net/messages.js';
 import { isRoutes, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
-import { requireTls, tlsFilesOf, type TlsFiles } from '../net/tls.js';
+import { requireTls, tlsFilesOf, type TlsFiles } from '../net/security/tls.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { timerMs } from '../engine/timers.js';
 import { readUserText } from '../engine/user-file.js';

@@ -25,7 +25,7 @@ import { ancestorsAmong } from '../../src/cluster/backup/lineage.js';
 import { lackAfterStop } from '../../src/cluster/daemons/backup-warning.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { MainPeriod } from '../../src/engine/main-periods.js';
-import { newSecret } from '../../src/net/secret.js';
+import { newSecret } from '../../src/net/security/secret.js';
 import type { LastUpload } from '../../src/storage/volume/archive/last-upload.js';
 import { tempDirectory } from '../commands/cli.js';
 

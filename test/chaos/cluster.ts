@@ -11,7 +11,7 @@ import { changePlacement } from '../../src/cluster/hosts/placement/change-placem
 import { isDbError } from '../../src/engine/errors.js';
 import type { Placement } from '../../src/engine/placement/placement.js';
 import { votersOf } from '../../src/engine/quorum/index.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';

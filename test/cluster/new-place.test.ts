@@ -22,7 +22,7 @@ import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/directory/manifest.js';
 import { whileStartingHere } from '../../src/cluster/directory/new-place.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
-import { loadFileSecret, loadSecret } from '../../src/net/secret.js';
+import { loadFileSecret, loadSecret } from '../../src/net/security/secret.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 
 /** The configuration that daemons would get. */

@@ -10,7 +10,7 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import type { EpochHistory } from '../../src/engine/quorum/types.js';
 import { encodeRecord, placeRecord, type PlacedRecord } from '../../src/engine/wal/writer.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { aurora, type CliResult } from './cli.js';

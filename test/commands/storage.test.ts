@@ -11,7 +11,7 @@ import type { HistorySetting } from '../../src/cluster/hosts/members/history-win
 import type { StorageList } from '../../src/cluster/hosts/members/nodes.js';
 import { DbError } from '../../src/engine/errors.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually } from '../helpers/cluster.js';
 import { aurora, processesWith, tempDirectory } from './cli.js';

@@ -24,7 +24,7 @@ import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { formatLsn, lsn as lsnOf, parseLsn } from '../../src/engine/lsn.js';
-import type { TlsFiles } from '../../src/net/tls.js';
+import type { TlsFiles } from '../../src/net/security/tls.js';
 import { md5Verifier } from '../../src/pgwire/client/password.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

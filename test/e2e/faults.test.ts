@@ -13,7 +13,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { StorageClient } from '../../src/net/storage-client.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { lsn, parseLsn } from '../../src/engine/lsn.js';
 import { auditBank, createBank, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

@@ -5,7 +5,7 @@
  */
 import { strict as assert } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { parseLsn } from '../../src/engine/lsn.js';

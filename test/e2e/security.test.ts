@@ -16,7 +16,7 @@ import { controlSocketPath } from '../../src/compute/control/status.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { GossipTool } from '../../src/inspect/live/gossip.js';
 import { StorageClient } from '../../src/net/storage-client.js';
-import { TlsCredentials } from '../../src/net/tls.js';
+import { TlsCredentials } from '../../src/net/security/tls.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';

@@ -10,7 +10,7 @@ import tls from 'node:tls';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { selfSigned } from '../../src/cluster/tls/certificates.js';
-import { notAfterOf } from '../../src/net/tls.js';
+import { notAfterOf } from '../../src/net/security/tls.js';
 import { SSL_REQUEST_PACKET } from '../../src/pgwire/startup.js';
 import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';

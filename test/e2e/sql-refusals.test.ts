@@ -8,7 +8,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import type { DbError } from '../../src/engine/errors.js';

@@ -15,7 +15,7 @@ import { clusterLayout, storageDir } from '../../src/cluster/directory/layout.js
 import { Manifest, type StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { PageStore } from '../../src/engine/pages/store.js';
-import { loadFileSecret, newSecret } from '../../src/net/secret.js';
+import { loadFileSecret, newSecret } from '../../src/net/security/secret.js';
 import { TEST_MAJOR, testPostgres } from './major.js';
 import { startPlainPostgres } from './plain-postgres.js';
 import { DROP_TEMPLATES } from './small-catalog.js';

@@ -17,7 +17,7 @@ import { MAIN } from '../../src/cluster/branches/registry/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { Moment } from '../../src/engine/moment.js';
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { TEST_MAJOR } from './major.js';
 

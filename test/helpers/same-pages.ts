@@ -3,7 +3,7 @@ import { strict as assert } from 'node:assert';
 import { isDbError } from '../../src/engine/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { isStriped } from '../../src/engine/placement/striping.js';
-import { loadSecret } from '../../src/net/secret.js';
+import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually, type TestCluster } from './cluster.js';
 

@@ -13,7 +13,7 @@ import {
   newNonce,
   sameMac,
   type Handshake,
-} from '../../src/net/auth.js';
+} from '../../src/net/security/auth.js';
 import * as m from '../../src/net/messages.js';
 import type { Shape } from '../../src/net/wire.js';
 import { FrameServers } from './frame-server.js';

@@ -7,7 +7,7 @@ import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import * as m from '../../src/net/messages.js';
-import { TlsCredentials } from '../../src/net/tls.js';
+import { TlsCredentials } from '../../src/net/security/tls.js';
 import { FrameServers } from './frame-server.js';
 
 /** Both forms of the header, and more than a socket's buffers hold. */

@@ -24,7 +24,7 @@ import {
   requireTls,
   type TlsFiles,
   type TlsIdentity,
-} from '../../src/net/tls.js';
+} from '../../src/net/security/tls.js';
 import { FrameServers } from './frame-server.js';
 import { certificateWarnings } from '../../src/cluster/tls/tool.js';
 import { clockWarning } from '../../src/cluster/hosts/join/fetch-invitation.js';

@@ -11,7 +11,7 @@ import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { encodeChannelAppend, AppendChannel, type ChannelTicket } from '../../src/net/append-channel.js';
 import * as m from '../../src/net/messages.js';
 import { StorageClient } from '../../src/net/storage-client.js';
-import { TlsCredentials, type TlsFiles } from '../../src/net/tls.js';
+import { TlsCredentials, type TlsFiles } from '../../src/net/security/tls.js';
 import { eventually } from '../helpers/cluster.js';
 import { TestVolume } from './volume.js';
 

@@ -5,7 +5,7 @@ import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assertNotCancelled, type OperationOptions } from '../../cluster/manager/operation.js';
 import { DbError, errorMessage, type ErrorCode } from '../../engine/errors.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 
 export interface ApiAddress {
   /** With or without /api/v2 at its end. */

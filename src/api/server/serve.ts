@@ -8,7 +8,7 @@ import { whileServingApi } from '../../cluster/directory/lock.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { DbError, errnoWords, errorMessage } from '../../engine/errors.js';
 import { addressText } from '../../net/routes.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import { Project, type ProjectOptions } from '../project/project.js';
 import { openApiDatabase } from '../store/database.js';
 import { Operations } from '../store/operations.js';

@@ -3,12 +3,12 @@ import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { DbError } from '../../engine/errors.js';
 import { MEMBERS_MAX } from '../../engine/quorum/membership.js';
-import type { TlsFiles } from '../../net/tls.js';
+import type { TlsFiles } from '../../net/security/tls.js';
 import type { ClusterOptions } from '../../cluster/create/create.js';
 import { cacheSizeFlag } from './flags.js';
 import { copiesFlag, networkFlags, walDirFlag } from './storage-flags.js';
 import { networkOf, otherHostAddress } from '../../cluster/network.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import { terminalProgress } from '../../terminal/progress.js';
 
 const USUAL_COPIES = 3;

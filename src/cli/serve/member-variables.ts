@@ -3,7 +3,7 @@ import { linkSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { readIfThere } from '../../engine/absent-files.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
-import { newSecret } from '../../net/secret.js';
+import { newSecret } from '../../net/security/secret.js';
 import { parsePeers, type PeerSettings, type TokenSettings } from '../../serve/settings.js';
 
 export interface MemberVariables {

@@ -4,7 +4,7 @@ import { Flags, type Interfaces } from '@oclif/core';
 import { networkOf } from '../../cluster/network.js';
 import { DbError } from '../../engine/errors.js';
 import { environmentSettings } from '../../net/daemon/environment.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import {
   DEFAULT_PEER_PORT,
   DEFAULT_PORT,

@@ -6,7 +6,7 @@ import { lastDue } from '../../archive/schedule.js';
 import { storePlace } from '../../archive/stores/open.js';
 import { DbError } from '../../engine/errors.js';
 import { microsOf, parseMoment } from '../../engine/moment.js';
-import { certificateLifetimeMs } from '../../net/renewal.js';
+import { certificateLifetimeMs } from '../../net/security/renewal.js';
 import type { BackupWish, RestoreWish, ServeSettings } from '../../serve/settings.js';
 import { readGiven } from '../../serve/upkeep/given-certificate.js';
 import { baseEveryFlag, passphrase, retentionFlag } from '../flags/backup-flags.js';

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { sourceFileIn } from '../../compute/dirs.js';
 import { announcedGateways, type Announcement } from '../../gateway/announcement.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';

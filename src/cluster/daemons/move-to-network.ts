@@ -3,7 +3,7 @@
  * checks that this host still has its address.
  */
 import { DbError, isDbError } from '../../engine/errors.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { ClusterTls, Manifest } from '../directory/manifest.js';
 import { computePid, isStorageActive } from '../directory/running.js';

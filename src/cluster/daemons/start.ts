@@ -26,7 +26,7 @@ import { shellWord } from '../shell-word.js';
 import { memberTls } from '../tls/access.js';
 import { sslSettings } from '../tls/ssl-file.js';
 import { addressText } from '../../net/routes.js';
-import type { TlsFiles } from '../../net/tls.js';
+import type { TlsFiles } from '../../net/security/tls.js';
 import { storageDaemonName, computeDaemonName, computePid, storagePid } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';

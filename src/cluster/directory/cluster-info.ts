@@ -1,6 +1,6 @@
 /** Types of the data in cluster.db: the volume, its storage nodes and its computes. */
 import type { ComputeRole } from '../../engine/computes/types.js';
-import type { TlsFiles } from '../../net/tls.js';
+import type { TlsFiles } from '../../net/security/tls.js';
 import type { Network } from '../network.js';
 import type { Place } from './place.js';
 

@@ -4,7 +4,7 @@
  * Each change of the format adds a number and a migration.
  *
  * 1: a new cluster.
- * 2: the secret's file may have two lines (net/secret.ts), which older releases would read as one secret. It
+ * 2: the secret's file may have two lines (net/security/secret.ts), which older releases would read as one secret. It
  *    is marked when the cluster is copied or moved.
  * 3: a host that joined a cluster. It may have no compute, whereas older releases expect one.
  * 4: a branch, which has no storage nodes of its own.

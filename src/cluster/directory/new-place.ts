@@ -30,7 +30,7 @@ import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { renewSecret } from '../../net/secret.js';
+import { renewSecret } from '../../net/security/secret.js';
 import { isOfThisHost } from '../network.js';
 import { freePort, portIsFree } from '../ports.js';
 import { unassignedPort } from './cluster-ports.js';

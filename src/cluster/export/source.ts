@@ -23,7 +23,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
-import { loadFileSecret } from '../../net/secret.js';
+import { loadFileSecret } from '../../net/security/secret.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
 
 const CLIENT = 'export';

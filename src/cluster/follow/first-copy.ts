@@ -6,7 +6,7 @@ import type { PgInstall } from '../../compute/postgres/install.js';
 import { connectToPrimary, sourceName, writeSource, type Source } from '../../compute/replication/source.js';
 import { runningSettings } from '../../compute/settings/source-settings.js';
 import { errorMessage } from '../../engine/errors.js';
-import { loadFileSecret } from '../../net/secret.js';
+import { loadFileSecret } from '../../net/security/secret.js';
 import { openBaseBackup } from '../../storage/import/base-backup.js';
 import { createNodes } from '../../storage/import/import.js';
 import type { Progress } from '../../terminal/progress.js';

@@ -7,7 +7,7 @@ import { eachServer, SECRET_CHECK_SETTING, secretCheck } from '../../compute/rep
 import type { ReplicationClient } from '../../compute/replication/client.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { loadSecret } from '../../net/secret.js';
+import { loadSecret } from '../../net/security/secret.js';
 import { connectionString, isConnectionString } from '../../pgwire/client/connection-string.js';
 import { resolveConnection } from '../../pgwire/client/options.js';
 import { passwordFromFile } from '../../pgwire/client/passfile.js';

@@ -13,7 +13,7 @@ import {
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
 import type { Timeline } from '../../engine/copies/timeline.js';
 import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
-import { loadFileSecret } from '../../net/secret.js';
+import { loadFileSecret } from '../../net/security/secret.js';
 import { startCluster } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';
 import { FORMAT_FOLLOW } from '../directory/format.js';

@@ -1,5 +1,5 @@
 /** The operations of a ClusterManager on TLS certificates. All can throw CLUSTER_NO_TLS. */
-import type { TlsFiles } from '../../net/tls.js';
+import type { TlsFiles } from '../../net/security/tls.js';
 import type { MemberCertificate } from '../tls/certificates.js';
 import type { Scope } from './operation.js';
 

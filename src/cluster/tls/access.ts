@@ -1,7 +1,7 @@
 /** Certificates for daemons and tools of a cluster, from its own CA or from given files. */
 import { DbError } from '../../engine/errors.js';
-import { loadSecret } from '../../net/secret.js';
-import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
+import { loadSecret } from '../../net/security/secret.js';
+import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { ensureMember, memberFiles } from './certificates.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';

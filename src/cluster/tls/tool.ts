@@ -2,8 +2,8 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { isDue } from '../../net/renewal.js';
-import { daysUntil, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
+import { isDue } from '../../net/security/renewal.js';
+import { daysUntil, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { CertificateAuthority, describeCertificate, type MemberCertificate } from './certificates.js';
 import { type ClusterLayout } from '../directory/layout.js';
 import { type VolumeInfo } from '../directory/manifest.js';

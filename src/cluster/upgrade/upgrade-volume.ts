@@ -19,7 +19,7 @@ import { DbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { majorOf, requestedMajor } from '../../engine/majors.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
-import { loadFileSecret } from '../../net/secret.js';
+import { loadFileSecret } from '../../net/security/secret.js';
 import { readCopy } from '../branches/copy-notice.js';
 import { rollBackPrepared } from '../branches/init-sql/run.js';
 import { withPrivateServer } from '../branches/private-server.js';

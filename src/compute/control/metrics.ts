@@ -2,7 +2,7 @@
 import { isAbsolute } from 'node:path';
 import { Counter, Gauge, Registry, collectDefaultMetrics, type Metric } from 'prom-client';
 import { readIfThere } from '../../engine/absent-files.js';
-import { notAfterOf } from '../../net/tls.js';
+import { notAfterOf } from '../../net/security/tls.js';
 import type { ComputeConfig } from '../config.js';
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';
 import type { LatencyHistogram } from '../nodes/latency-histogram.js';

@@ -7,7 +7,7 @@ import { Pace } from '../../net/time/pace.js';
 import { StorageClient, type Endpoint } from '../../net/storage-client.js';
 import { routed, type Routes } from '../../net/routes.js';
 import type { DelayLine } from '../../net/time/delay-line.js';
-import type { TlsCredentials } from '../../net/tls.js';
+import type { TlsCredentials } from '../../net/security/tls.js';
 import type { Configuration } from '../../engine/quorum/types.js';
 import { Holders } from './holders.js';
 

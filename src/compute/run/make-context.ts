@@ -3,8 +3,8 @@
  */
 import { rmSync } from 'node:fs';
 import type { Logger } from 'pino';
-import { loadFileSecret, loadSecret } from '../../net/secret.js';
-import { TlsCredentials } from '../../net/tls.js';
+import { loadFileSecret, loadSecret } from '../../net/security/secret.js';
+import { TlsCredentials } from '../../net/security/tls.js';
 import type { ComputeConfig } from '../config.js';
 import { computeDirs, activatorSocketPath } from '../dirs.js';
 import { Distances } from '../nodes/distances.js';

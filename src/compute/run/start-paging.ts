@@ -7,7 +7,7 @@ import type { RelationFork } from '../../engine/pages/types.js';
 import { groupOf } from '../../engine/placement/striping.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import { POOL_FEATURE } from '../../net/features.js';
-import { RefusalLog } from '../../net/refusal-log.js';
+import { RefusalLog } from '../../net/security/refusal-log.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { RunDirs } from '../dirs.js';
 import type { ReadRouter } from '../nodes/read-router.js';

@@ -2,9 +2,9 @@
 import { isHeard } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage } from '../../engine/errors.js';
-import { loadSecret } from '../../net/secret.js';
+import { loadSecret } from '../../net/security/secret.js';
 import { StorageClient } from '../../net/storage-client.js';
-import { TlsCredentials } from '../../net/tls.js';
+import { TlsCredentials } from '../../net/security/tls.js';
 import { askVoters, votersFirst } from '../nodes/voters.js';
 import type { Activity } from '../control/status.js';
 import type { RunContext } from '../run/context.js';

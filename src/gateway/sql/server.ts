@@ -13,7 +13,7 @@ import { WebSocketServer } from 'ws';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { fastify } from '../../net/framework.js';
 import { within } from '../../net/time/waiting.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import type { Refusal } from '../../pgwire/startup.js';
 import { SOCKET_OPTIONS } from '../session.js';
 import { assertNoToken, credentialsInHeaders, credentialsOf } from './credentials.js';

@@ -7,7 +7,7 @@ import { settleAsSameMember } from '../../cluster/directory/new-place.js';
 import { computePid, isStorageActive } from '../../cluster/directory/running.js';
 import type { Network } from '../../cluster/network.js';
 import { isDbError } from '../../engine/errors.js';
-import { isLoopback } from '../../net/tls.js';
+import { isLoopback } from '../../net/security/tls.js';
 import { markIfCopied } from '../forming/copy.js';
 import type { Say } from '../output.js';
 import { ownNetwork, type ServeSettings } from '../settings.js';

@@ -5,7 +5,7 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
-import { isDue, renewalCheckMs } from '../../net/renewal.js';
+import { isDue, renewalCheckMs } from '../../net/security/renewal.js';
 import { addressText } from '../../net/routes.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { warnOfSqlAscii } from '../first-start/encoding.js';

@@ -7,8 +7,8 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
-import { isDue, renewalCheckMs } from '../../net/renewal.js';
-import { notAfterOf } from '../../net/tls.js';
+import { isDue, renewalCheckMs } from '../../net/security/renewal.js';
+import { notAfterOf } from '../../net/security/tls.js';
 import type { OwnCommands } from './own-commands.js';
 
 export class CertificateRenewal {

@@ -14,7 +14,7 @@ import type { Connection } from '../../net/connection.js';
 import * as m from '../../net/messages.js';
 import type { Role } from '../../net/node-status.js';
 import type { Pace } from '../../net/time/pace.js';
-import { RefusalLog } from '../../net/refusal-log.js';
+import { RefusalLog } from '../../net/security/refusal-log.js';
 import type { Session } from '../../net/server.js';
 import type { Of, Shape } from '../../net/wire.js';
 import type { Borrower } from './log/lent-end.js';

@@ -23,7 +23,7 @@ import { DbError, errorMessage } from '../../../engine/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf, type Major } from '../../../engine/majors.js';
 import type { DataDirFrame } from '../../../engine/pages/types.js';
-import { loadFileSecret } from '../../../net/secret.js';
+import { loadFileSecret } from '../../../net/security/secret.js';
 import { markTimelineFormat } from '../../backup/segment-names.js';
 import { whileWritten } from '../../computes/own-writer.js';
 import { readNodeSettings, untilAnswered } from '../../hosts/members/node-settings.js';

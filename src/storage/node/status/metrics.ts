@@ -14,7 +14,7 @@ import { namedGroups, type Placement } from '../../../engine/placement/placement
 import { addTlsMetrics } from '../../../net/metrics.js';
 import { nodeProblems, PROBLEM_KINDS } from '../../../net/node-problems.js';
 import type { BackupStatus, NodeStatus, RestoringStatus } from '../../../net/node-status.js';
-import type { TlsCredentials } from '../../../net/tls.js';
+import type { TlsCredentials } from '../../../net/security/tls.js';
 import type { BackupService } from '../../volume/archive/backup-service.js';
 import type { GcService } from '../../volume/history/gc-service.js';
 import type { GossipService } from '../../volume/members/gossip-service.js';

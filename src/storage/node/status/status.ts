@@ -6,7 +6,7 @@
 import { copiedAfter } from '../../../engine/placement/history-start.js';
 import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
-import { daysUntil } from '../../../net/tls.js';
+import { daysUntil } from '../../../net/security/tls.js';
 import type { Volume } from '../../volume/volume.js';
 import type { Balancer } from '../placement/balancer.js';
 import type { Mover } from '../placement/mover.js';

@@ -16,7 +16,7 @@ import type { PeerConfig, StorageConfig } from '../../config.js';
 import type { LogService } from '../log/log-service.js';
 import { routed, type Routes } from '../../../net/routes.js';
 import type { Peers } from './peers.js';
-import type { TlsCredentials } from '../../../net/tls.js';
+import type { TlsCredentials } from '../../../net/security/tls.js';
 
 const JOIN_MS_MIN = 200;
 const JOIN_MS_MAX = 5000;

@@ -22,7 +22,7 @@ import { GOSSIP_DETAILS_FEATURE, lacking } from '../../../net/features.js';
 import { checkNodeStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { StorageClient } from '../../../net/storage-client.js';
-import type { TlsCredentials } from '../../../net/tls.js';
+import type { TlsCredentials } from '../../../net/security/tls.js';
 import type { PeerConfig } from '../../config.js';
 import { factsHash, peerStatusOf, positionsOf, type PeerStatus } from './peer-status.js';
 

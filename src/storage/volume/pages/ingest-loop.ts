@@ -16,7 +16,7 @@ import { LiveVerifier } from '../../../engine/verify/index.js';
 import { WalStreamDecoder } from '../../../engine/wal/stream.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import type { NodeStatus } from '../../../net/node-status.js';
-import { loadFileSecret } from '../../../net/secret.js';
+import { loadFileSecret } from '../../../net/security/secret.js';
 import type { StorageConfig } from '../../config.js';
 import { Rests } from '../giving-way.js';
 import { needsAllPages } from '../../fetch/source-file.js';

@@ -14,7 +14,7 @@
  * possible: loopback only.
  */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import type { Role } from './node-status.js';
+import type { Role } from '../node-status.js';
 
 export const NONCE_BYTES = 32;
 export const MAC_BYTES = 32;
