@@ -414,6 +414,21 @@ describe('over the lifecycle of a cluster,', function () {
     assert.equal(await ok('psql', '-At', '-U', 'alice', '-c', 'show work_mem', 'postgres'), '7MB\n');
   });
 
+  it('restart leaves the server running if a value is wrong or the new port is in use', async () => {
+    const { computes, storage } = await report();
+    const mistakes = [
+      [['-o', '-c work_mem=much'], /invalid value for parameter "work_mem"/],
+      [['-p', String(storage[0]!.port)], /is already in use/],
+    ] as const;
+    for (const [args, reason] of mistakes) {
+      const { status, stderr } = await aurora(['restart', '-D', root, ...args]);
+      assert.equal(status, 1);
+      assert.match(stderr, reason);
+      assert.match(stderr, /The server was not stopped/);
+    }
+    assert.equal((await report()).computes[0]!.postgresPid, computes[0]!.postgresPid);
+  });
+
   it('restart, interrupted, is finished all the same', async () => {
     const { status, stderr } = await aurora(['restart', '-D', root], {
       started: (child) => child.stdout!.once('data', () => child.kill('SIGINT')),

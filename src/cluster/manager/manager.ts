@@ -249,6 +249,8 @@ export class ClusterManager {
     const { root, timeoutMs, progress, cancellation } = operation;
     const { mode, port, logFile, wait = true } = options;
     const settings = options.settings ?? (await import('../daemons/last-start.js')).runningOptions(root);
+    if (port !== undefined || options.settings)
+      await (await import('../daemons/restart-check.js')).checkRestart(root, options);
     const { Interrupt } = await import('../daemons/interrupt.js');
     const { startCluster } = await import('../daemons/start.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');
