@@ -256,8 +256,11 @@ async function startReplicas(
       startCompute(layout, manifest, volume, compute, { ...options, logFile: undefined }),
     ),
   );
+  // An interrupted start has killed them itself.
+  const isInterrupted = options.hooks?.signal?.aborted;
   for (const result of results)
-    if (result.status === 'rejected') options.progress?.(`warning: ${(result.reason as Error).message}`);
+    if (result.status === 'rejected' && !isInterrupted)
+      options.progress?.(`warning: ${(result.reason as Error).message}`);
   return results.some((result) => result.status === 'fulfilled');
 }
 

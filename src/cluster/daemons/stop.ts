@@ -46,7 +46,7 @@ export interface StopOptions extends Pick<WarningOptions, 'warn'> {
   timeoutMs: number;
   wait: boolean;
   progress?: (line: string) => void;
-  /** Returns the name of the branch in a directory, for its warnings. */
+  /** Returns the name of the branch in a directory, for its messages. */
   nameOfBranch?: (root: string) => string;
 }
 
@@ -69,10 +69,14 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     for (const { run } of [layout, ...branchLayouts(layout)])
       for (const name of wantedIn(run)) recordUnwanted(run, name);
     // Always wait for branches, because the storage nodes must not stop before they have.
-    const { warn, nameOfBranch = path.basename } = options;
+    const { warn, progress, nameOfBranch = path.basename } = options;
     for (const root of runningBranches(layout)) {
-      const warnOfBranch = warn && ((line: string) => warn(`${line}, on branch "${nameOfBranch(root)}"`));
-      await stopDaemons({ ...options, root, wait: true, warn: warnOfBranch }, true);
+      const onBranch = (say: StopOptions['progress']): StopOptions['progress'] =>
+        say && ((line) => say(`${line}, on branch "${nameOfBranch(root)}"`));
+      await stopDaemons(
+        { ...options, root, wait: true, warn: onBranch(warn), progress: onBranch(progress) },
+        true,
+      );
     }
     const past = pointInTimeComputes(layout);
     const running = [...manifest.computes, ...past].filter(({ name }) => computePid(layout, name) !== null);
