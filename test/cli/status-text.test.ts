@@ -133,6 +133,10 @@ describe('the text of aurora status', () => {
     assert.match(text, /^cache of compute1: warm start, 612 MB adopted$/m);
     assert.match(shown(compute('compute1', { cache: { ...warm, isAdopting: true } })), / adopted so far$/m);
     assert.match(
+      shown(compute('compute1', { cache: { ...warm, prewarmedBytes: 2 ** 20 } })),
+      / adopted\n {2}prewarmed with 1/,
+    );
+    assert.match(
       text,
       /: cold start \(too much has changed .*\)\n {2}prewarming: 40 % done, 245 MB fetched$/m,
     );

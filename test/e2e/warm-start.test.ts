@@ -80,7 +80,18 @@ describe('a warm start', function () {
   const switchTo = (name: string, force = false): Promise<unknown> =>
     promote({ root, name, force, timeoutMs: PATIENCE_MS });
   const cacheOf = async (name: string): Promise<CacheStatus> => (await computes.report(name)).cache!;
+  const prewarmed = (): Promise<CacheStatus> =>
+    eventually('the cache is prewarmed', async () => {
+      const { cache } = await computes.report('primary');
+      return cache?.prewarmProgress === null && cache;
+    });
   const dirOf = (name: string): string => path.join(path.dirname(cluster.computeDir), name);
+
+  async function stopAndRemoveCache(): Promise<void> {
+    await stop('primary');
+    for (const name of readdirSync(cluster.computeDir))
+      if (name.startsWith('term-')) rmSync(path.join(cluster.computeDir, name), { recursive: true });
+  }
 
   /** Checks the answers, and returns the number of blocks that they needed from storage. */
   async function check(name: string): Promise<number> {
@@ -112,8 +123,8 @@ describe('a warm start', function () {
     for (const file of files as string[]) {
       const contents = parseDataPath(file);
       assert.equal(contents.kind, 'relation');
-      const local = readFileSync(path.join(dirOf(name), 'pgdata', file));
       const marks = readFileSync(`${dirOf(name)}/pgdata/../maps/${file}`);
+      const local = readFileSync(path.join(dirOf(name), 'pgdata', file));
       const fork = { ...contents.rel, fork: 0, lsn };
       await cluster.withNode('1', async (node) => {
         const count = (await node.relationSize(fork))!;
@@ -192,7 +203,7 @@ describe('a warm start', function () {
     assert.match(await cluster.logs(25), /could not keep the cache: No space left on device/);
     await start('primary');
     await check('primary');
-    assert.equal((await cacheOf('primary')).coldReason, 'unclean-stop');
+    assert.equal((await prewarmed()).coldReason, 'unclean-stop');
   });
 
   it('leaves out the pages and hints of WAL that reached no quorum', async () => {
@@ -259,10 +270,7 @@ describe('a warm start', function () {
 
   it('does not follow the death of all processes at once: the hot blocks are fetched in the background instead', async () => {
     // A run that dies before its own prewarming has ended leaves the earlier list of hot blocks in use.
-    await eventually(
-      'the last start is prewarmed',
-      async () => (await cacheOf('primary')).prewarmProgress === null,
-    );
+    await prewarmed();
     await write('primary', 'update big set n = n + 1 where id = 5');
     const { pid, postgresPid } = await computes.report('primary');
     for (const parent of [pid!, postgresPid!]) process.kill(parent, 'SIGSTOP');
@@ -270,10 +278,7 @@ describe('a warm start', function () {
     for (const one of all) process.kill(one, 'SIGKILL');
     for (const one of all) assert.ok(await gone(one, PATIENCE_MS));
     await start('primary');
-    const cache = await eventually('the cache is prewarmed', async () => {
-      const now = await cacheOf('primary');
-      return now.prewarmProgress === null && now;
-    });
+    const cache = await prewarmed();
     assert.deepEqual([cache.start, cache.coldReason, cache.adoptedBytes], ['cold', 'unclean-stop', 0]);
     assert.ok(cache.prewarmedBytes >= TABLE_BYTES * 0.9, `${cache.prewarmedBytes} bytes were fetched`);
     const fetched = await check('primary');
@@ -282,21 +287,31 @@ describe('a warm start', function () {
     await eventually('the old directory is removed', () => runs().length === 1);
   });
 
+  it('continues a fetch of the hot blocks that stops have cut short', async () => {
+    await stopAndRemoveCache();
+    // The fetch begins a second after a start.
+    for (let i = 0; i < 2; i++) {
+      await start('primary');
+      await stop('primary');
+    }
+    await start('primary');
+    assert.equal((await prewarmed()).start, 'warm');
+    const fetched = await check('primary');
+    assert.ok(fetched < TABLE_BYTES / BLCKSZ / 3, `${fetched} blocks were fetched`);
+    await stop('primary');
+    await start('primary');
+    assert.equal((await cacheOf('primary')).prewarmProgress, null, 'a finished fetch is not repeated');
+  });
+
   thorough(
     'needs the last directory, but the list of hot blocks does not; a limit bounds their fetch',
     async () => {
-      await stop('primary');
-      for (const name of readdirSync(cluster.computeDir))
-        if (name.startsWith('term-')) rmSync(path.join(cluster.computeDir, name), { recursive: true });
+      await stopAndRemoveCache();
       const cacheBytes = 5 * 1024 * 1024;
       await withEnvironment({ AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes }) }, () =>
         start('primary'),
       );
-      await eventually(
-        'the cache is prewarmed',
-        async () => (await cacheOf('primary')).prewarmProgress === null,
-      );
-      const { coldReason, prewarmedBytes } = await cacheOf('primary');
+      const { coldReason, prewarmedBytes } = await prewarmed();
       assert.equal(coldReason, 'no-cache');
       assert.ok(prewarmedBytes > 0 && prewarmedBytes <= cacheBytes, `${prewarmedBytes} bytes were fetched`);
       await check('primary');

@@ -24,16 +24,16 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
   return computes.flatMap(({ name, cache }) => {
     if (!cache) return [];
     const { coldReason, adoptedBytes, isAdopting, prewarmedBytes, prewarmProgress } = cache;
-    if (coldReason === null)
-      return [
-        `cache of ${name}: warm start, ${shortBytes(adoptedBytes)} adopted${isAdopting ? ' so far' : ''}`,
-      ];
     // A compute of a later release may know other reasons.
-    const cold = `cache of ${name}: cold start (${REASONS[coldReason] ?? printable(coldReason)})`;
+    const how =
+      coldReason === null
+        ? `warm start, ${shortBytes(adoptedBytes)} adopted${isAdopting ? ' so far' : ''}`
+        : `cold start (${REASONS[coldReason] ?? printable(coldReason)})`;
+    const start = `cache of ${name}: ${how}`;
     const fetched = shortBytes(prewarmedBytes);
     if (prewarmProgress !== null)
-      return [cold, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
-    return prewarmedBytes > 0 ? [cold, `  prewarmed with ${fetched}`] : [cold];
+      return [start, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
+    return prewarmedBytes > 0 ? [start, `  prewarmed with ${fetched}`] : [start];
   });
 }
 

@@ -1,7 +1,7 @@
 /**
  * What a run does for a warm cache, its own and the next run's. After a warm start it adopts the remaining
- * files; after a cold one it fetches the blocks that were in use. At its end it describes what it leaves.
- * None of this can fail a start or a stop.
+ * files; after a cold one it fetches the blocks that were in use, and later runs finish that fetch. At its end
+ * it describes what it leaves. None of this can fail a start or a stop.
  */
 import { existsSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -25,6 +25,8 @@ import type { ColdReason, Extent } from './rule.js';
 
 /** The list of hot blocks. It is in the compute's directory, so that it outlives those of the runs. */
 const HOT_BLOCKS = 'hot-blocks';
+/** Next to that list, from a cold start until its fetch has ended. */
+const UNFINISHED = 'hot-blocks.unfinished';
 /** Next to a data directory whose blocks say less than that list does, or the same. */
 const LISTED = 'listed';
 /** The clients that have waited for the start come first. */
@@ -44,7 +46,7 @@ export interface CacheStatus {
   adoptedBytes: number;
   /** Set while files of the last run still wait to be adopted. */
   isAdopting?: true;
-  /** Bytes fetched in the background after a cold start. */
+  /** Bytes that this run has fetched in the background after a cold start, its own or an earlier one. */
   prewarmedBytes: number;
   /** How far that fetch is, from 0 to 1; null when none is under way. */
   prewarmProgress: number | null;
@@ -82,6 +84,7 @@ export class CacheWarmer {
   private readonly stopping = new AbortController();
   private readonly closing = new AbortController();
   private work: Promise<void> = Promise.resolve();
+  private fetching: Promise<void> = Promise.resolve();
   private lastWork: Promise<void> = Promise.resolve();
 
   constructor(
@@ -109,28 +112,19 @@ export class CacheWarmer {
    */
   start(parts: CacheWarmerParts): Promise<void> {
     const { adoption } = this;
-    if (adoption) {
-      parts.cache?.adopted(adoption.bytes);
-      adoption.onAdopted = (bytes) => parts.cache?.adopted(bytes);
-      this.work = this.attempt('could not adopt all of the cache', async () => {
-        await this.headStart().catch(() => undefined); // a stop wants the files too
-        await adoption.adoptAll(parts.directories);
-      });
-      void this.work.then(() => this.attempt('could not remove the old cache', () => adoption.removeRest()));
-      // Removing gigabytes of old WAL would slow the first queries.
-      return this.work;
-    }
+    if (adoption) return this.startWarm(adoption, parts);
     const { config, dirs } = this.options;
     const last = existsSync(path.join(dirs.current, 'base')) ? realpathSync(dirs.current) : null;
     if (config.prewarmBytes === 0 || (last === null && !existsSync(this.listFile))) return Promise.resolve();
     this.isPrewarming = true;
     const listed = this.attempt('could not list the blocks of the last run', async () => {
       writeFileSync(listedMarker(dirs.data), '');
+      writeFileSync(this.unfinishedFile, '');
       await this.headStart();
       if (last !== null)
         await this.list(last, AbortSignal.any([this.stopping.signal, AbortSignal.timeout(LIST_MS)]));
     });
-    this.work = listed.then(() => this.attempt('could not prewarm the cache', () => this.prewarm(parts)));
+    this.work = listed.then(() => this.startPrewarm(parts));
     return listed;
   }
 
@@ -171,7 +165,7 @@ export class CacheWarmer {
     this.closing.abort();
     this.adoption?.close();
     // An adoption may be waiting for storage, but it is closed.
-    await Promise.all([this.lastWork, this.adoption ? undefined : this.work]);
+    await Promise.all([this.lastWork, this.adoption ? this.fetching : this.work]);
   }
 
   /** Describes the files after a clean stop, which spares the next start some reading. Call this after released(). */
@@ -179,6 +173,28 @@ export class CacheWarmer {
     const { dirs, programs, start } = this.options;
     const { volume, isPrimary } = start;
     this.describe(() => keepCache(dirs.data, programs, { ...extent, volume, isPrimary }));
+  }
+
+  private startWarm(adoption: Adoption, parts: CacheWarmerParts): Promise<void> {
+    const { config, dirs } = this.options;
+    parts.cache?.adopted(adoption.bytes);
+    adoption.onAdopted = (bytes) => parts.cache?.adopted(bytes);
+    const continues = config.prewarmBytes > 0 && existsSync(this.unfinishedFile) && existsSync(this.listFile);
+    this.isPrewarming = continues;
+    if (continues) this.describe(() => writeFileSync(listedMarker(dirs.data), ''));
+    const adopted = this.attempt('could not adopt all of the cache', async () => {
+      await this.headStart().catch(() => undefined); // a stop wants the files too
+      await adoption.adoptAll(parts.directories);
+    });
+    this.work = continues ? adopted.then(() => this.startPrewarm(parts)) : adopted;
+    void adopted.then(() => this.attempt('could not remove the old cache', () => adoption.removeRest()));
+    // Removing gigabytes of old WAL would slow the first queries.
+    return adopted;
+  }
+
+  private startPrewarm(parts: CacheWarmerParts): Promise<void> {
+    this.fetching = this.attempt('could not prewarm the cache', () => this.prewarm(parts));
+    return this.fetching;
   }
 
   private record(isReleased: boolean): void {
@@ -200,6 +216,10 @@ export class CacheWarmer {
 
   private get listFile(): string {
     return path.join(this.options.dirs.root, HOT_BLOCKS);
+  }
+
+  private get unfinishedFile(): string {
+    return path.join(this.options.dirs.root, UNFINISHED);
   }
 
   private headStart(): Promise<void> {
@@ -229,7 +249,8 @@ export class CacheWarmer {
       log.info({ bytes: this.progress.fetchedBytes }, 'the cache is prewarmed');
     } finally {
       this.isPrewarming = false;
-      if (!signal.aborted) rmSync(listedMarker(dirs.data), { force: true });
+      if (!signal.aborted)
+        for (const file of [this.unfinishedFile, listedMarker(dirs.data)]) rmSync(file, { force: true });
     }
   }
 
