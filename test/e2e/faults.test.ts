@@ -283,6 +283,8 @@ describe('e2e: under faults,', function () {
       return now.state === 'running' && now.epoch! > before.epoch! && now.postgresPid !== before.postgresPid;
     });
     assert.equal(cluster.computePid(), before.pid, 'the daemon itself continues');
+    const cause = new RegExp(`ended unexpectedly .*PID ${victim}\\) was terminated by signal 9: \\w+"`);
+    assert.match(await cluster.logs(100), cause, 'its log names the cause, and no statement');
     await auditBank(await cluster.client(), acknowledged, unknown);
   });
 

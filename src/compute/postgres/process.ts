@@ -6,6 +6,7 @@ import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { mustReopen } from '../../net/daemon/daemon-log.js';
 import { notWaitedFor } from '../../net/time/waiting.js';
+import { crashCause } from './crash-cause.js';
 import { serverCommand, type PgInstall } from './install.js';
 import { endLateSenders } from './late-senders.js';
 
@@ -73,8 +74,14 @@ export class PostgresProcess {
     return !this.gone;
   }
 
-  /** PostgreSQL's last errors, for our own error messages. */
-  get lastWords(): string {
+  /** Why it has ended after it was ready; '' if its log does not say. */
+  get crashCause(): string {
+    // A line that was cut may be the rest of a statement.
+    return crashCause(this.tail.length < TAIL_BYTES ? this.tail : this.tail.replace(/^.*/, ''));
+  }
+
+  /** The last errors of a start, when no client's statement can be among them. */
+  private get lastWords(): string {
     const lines = this.tail
       .split('\n')
       .filter((line) => /FATAL|PANIC|ERROR|HINT|DETAIL|could not/.test(line));

@@ -56,7 +56,7 @@ export abstract class PostgresRun {
       this.context.log.error({ err: errorMessage(err) }, `${this.what} did not end cleanly`),
     );
     const how = signal ?? `exit code ${code}`;
-    const words = this.postgres.lastWords || 'no error in its log';
+    const words = this.postgres.crashCause || 'see its log';
     // Exit 0: another process asked the postmaster to shut down; the compute ends with it.
     this.finish(
       code === 0
