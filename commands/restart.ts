@@ -15,7 +15,7 @@ import { terminalProgress } from '../src/terminal/progress.js';
 export default class Restart extends ClusterCommand {
   static override summary = 'Stop a cluster and start it again.';
   static override description =
-    'A new port and the values in --options are checked before the stop. Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C, the command finishes the restart but does not wait for the server. As with pg_ctl, --no-wait waits only for the stop, and without --options the running server keeps those that it was started with.';
+    'A new port and the values in --options are checked before the stop, except for whether there is enough memory. Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C, the command finishes the restart but does not wait for the server. As with pg_ctl, --no-wait waits only for the stop, and without --options the running server keeps those that it was started with.';
   static override examples = ['<%= config.bin %> restart -D ./aurora-data'];
   static override flags = {
     ...clusterFlag,

@@ -418,6 +418,8 @@ describe('over the lifecycle of a cluster,', function () {
     const { computes, storage } = await report();
     const mistakes = [
       [['-o', '-c work_mem=much'], /invalid value for parameter "work_mem"/],
+      [['-o', '-c shared_preload_libraries=not_there'], /could not access file "not_there"/],
+      [['-o', '-c max_wal_senders=0'], /one is needed to ship the WAL/],
       [['-p', String(storage[0]!.port)], /is already in use/],
     ] as const;
     for (const [args, reason] of mistakes) {

@@ -17,7 +17,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { StopMode } from '../../compute/postgres/process.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError, reworded } from '../../engine/errors.js';
 import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
 import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
 import type { ResumedRestore } from '../create/resume-restore.js';
@@ -268,7 +268,13 @@ export class ClusterManager {
         progress('server was not running; starting it anyway');
       }
       const wanted = { root, port, timeoutMs, wait, enough: interrupt.signal, logFile, settings, progress };
-      const started = await watchingStart(operation, () => startCluster(wanted));
+      const started = await watchingStart(operation, () => startCluster(wanted)).catch((err: unknown) => {
+        if (!isDbError(err, 'COMPUTE_PG_START')) throw err;
+        const hint = [err.hint, 'The server is stopped. Start it with: aurora start']
+          .filter(Boolean)
+          .join(' ');
+        throw reworded(err, err.message, { reaction: err.reaction, hint });
+      });
       interrupt.check(`The server is up on port ${started.port}.`);
       await this.finishReplacements(options);
       await announceBranch(root, options.warn);

@@ -23,7 +23,7 @@ type Context = Pick<RunContext, 'config' | 'install' | 'log' | 'warnings'>;
  */
 const LAST_GOOD = 'last-good-settings.json';
 /** The WAL cannot be shipped unless each of these is at least 1. */
-const AT_LEAST_ONE = ['max_wal_senders', 'max_replication_slots'];
+export const AT_LEAST_ONE = ['max_wal_senders', 'max_replication_slots'];
 
 /** PostgreSQL's default for each setting that raiseTooSmall() checks. */
 const DEFAULT_COUNT = 10;
