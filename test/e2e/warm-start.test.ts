@@ -80,10 +80,10 @@ describe('a warm start', function () {
   const switchTo = (name: string, force = false): Promise<unknown> =>
     promote({ root, name, force, timeoutMs: PATIENCE_MS });
   const cacheOf = async (name: string): Promise<CacheStatus> => (await computes.report(name)).cache!;
-  const prewarmed = (): Promise<CacheStatus> =>
-    eventually('the cache is prewarmed', async () => {
-      const { cache } = await computes.report('primary');
-      return cache?.prewarmProgress === null && cache;
+  const prewarmed = (name = 'primary'): Promise<CacheStatus> =>
+    eventually('the cache is adopted or prewarmed', async () => {
+      const { cache } = await computes.report(name);
+      return cache?.prewarmProgress === null && !cache.isAdopting && cache;
     });
   const dirOf = (name: string): string => path.join(path.dirname(cluster.computeDir), name);
 
@@ -108,6 +108,8 @@ describe('a warm start', function () {
     assert.ok(adoptedBytes >= TABLE_BYTES, `${adoptedBytes} bytes were adopted`);
     assert.ok(fetched < TABLE_BYTES / BLCKSZ / 3, `${fetched} blocks were fetched`);
     await compareWithStorage(name);
+    // After an earlier end, the next run would fetch blocks in the background while a test counts them.
+    await prewarmed(name);
   }
 
   /** Nothing has been written since the start. Hints apart, the LSN and the bounds identify a page's version. */
@@ -263,14 +265,12 @@ describe('a warm start', function () {
         return now.state === 'running' && now.postgresPid !== postgresPid;
       });
       const fetched = await check('primary');
-      assert.equal((await cacheOf('primary')).coldReason, reason);
+      assert.equal((await prewarmed()).coldReason, reason);
       if (reason === null) assert.ok(fetched >= 100, `${fetched} blocks were fetched`);
     }
   });
 
   it('does not follow the death of all processes at once: the hot blocks are fetched in the background instead', async () => {
-    // A run that dies before its own prewarming has ended leaves the earlier list of hot blocks in use.
-    await prewarmed();
     await write('primary', 'update big set n = n + 1 where id = 5');
     const { pid, postgresPid } = await computes.report('primary');
     for (const parent of [pid!, postgresPid!]) process.kill(parent, 'SIGSTOP');
@@ -301,6 +301,16 @@ describe('a warm start', function () {
     await stop('primary');
     await start('primary');
     assert.equal((await cacheOf('primary')).prewarmProgress, null, 'a finished fetch is not repeated');
+  });
+
+  it('fetches the blocks of the files that a sudden end has kept it from adopting', async () => {
+    await stop('primary');
+    await start('primary');
+    await stop('primary', 'immediate');
+    await start('primary');
+    await prewarmed();
+    const fetched = await check('primary');
+    assert.ok(fetched < TABLE_BYTES / BLCKSZ / 3, `${fetched} blocks were fetched`);
   });
 
   thorough(

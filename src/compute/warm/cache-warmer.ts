@@ -25,7 +25,7 @@ import type { ColdReason, Extent } from './rule.js';
 
 /** The list of hot blocks. It is in the compute's directory, so that it outlives those of the runs. */
 const HOT_BLOCKS = 'hot-blocks';
-/** Next to that list, from a cold start until its fetch has ended. */
+/** Next to that list, from a start until its files are adopted and its blocks are fetched. */
 const UNFINISHED = 'hot-blocks.unfinished';
 /** Next to a data directory whose blocks say less than that list does, or the same. */
 const LISTED = 'listed';
@@ -46,7 +46,7 @@ export interface CacheStatus {
   adoptedBytes: number;
   /** Set while files of the last run still wait to be adopted. */
   isAdopting?: true;
-  /** Bytes that this run has fetched in the background after a cold start, its own or an earlier one. */
+  /** Bytes that this run has fetched in the background after a cold start, or for an earlier run that ended too soon. */
   prewarmedBytes: number;
   /** How far that fetch is, from 0 to 1; null when none is under way. */
   prewarmProgress: number | null;
@@ -118,8 +118,7 @@ export class CacheWarmer {
     if (config.prewarmBytes === 0 || (last === null && !existsSync(this.listFile))) return Promise.resolve();
     this.isPrewarming = true;
     const listed = this.attempt('could not list the blocks of the last run', async () => {
-      writeFileSync(listedMarker(dirs.data), '');
-      writeFileSync(this.unfinishedFile, '');
+      this.markUnfinished();
       await this.headStart();
       if (last !== null)
         await this.list(last, AbortSignal.any([this.stopping.signal, AbortSignal.timeout(LIST_MS)]));
@@ -176,17 +175,21 @@ export class CacheWarmer {
   }
 
   private startWarm(adoption: Adoption, parts: CacheWarmerParts): Promise<void> {
-    const { config, dirs } = this.options;
     parts.cache?.adopted(adoption.bytes);
     adoption.onAdopted = (bytes) => parts.cache?.adopted(bytes);
-    const continues = config.prewarmBytes > 0 && existsSync(this.unfinishedFile) && existsSync(this.listFile);
+    const hasList = this.options.config.prewarmBytes > 0 && existsSync(this.listFile);
+    const continues = hasList && existsSync(this.unfinishedFile);
     this.isPrewarming = continues;
-    if (continues) this.describe(() => writeFileSync(listedMarker(dirs.data), ''));
+    // A sudden end loses the files that still wait, so the next run must then fetch their blocks.
+    if (hasList) this.describe(() => this.markUnfinished());
     const adopted = this.attempt('could not adopt all of the cache', async () => {
       await this.headStart().catch(() => undefined); // a stop wants the files too
       await adoption.adoptAll(parts.directories);
     });
-    this.work = continues ? adopted.then(() => this.startPrewarm(parts)) : adopted;
+    this.work = adopted.then(async () => {
+      if (continues) await this.startPrewarm(parts);
+      else if (!this.closing.signal.aborted) this.describe(() => this.markFinished());
+    });
     void adopted.then(() => this.attempt('could not remove the old cache', () => adoption.removeRest()));
     // Removing gigabytes of old WAL would slow the first queries.
     return adopted;
@@ -222,6 +225,16 @@ export class CacheWarmer {
     return path.join(this.options.dirs.root, UNFINISHED);
   }
 
+  /** Keeps the list from being replaced by one of this run's blocks, and has the next run fetch it. */
+  private markUnfinished(): void {
+    for (const file of [listedMarker(this.options.dirs.data), this.unfinishedFile]) writeFileSync(file, '');
+  }
+
+  private markFinished(): void {
+    for (const file of [this.unfinishedFile, listedMarker(this.options.dirs.data)])
+      rmSync(file, { force: true });
+  }
+
   private headStart(): Promise<void> {
     return sleep(HEAD_START_MS, undefined, { signal: this.stopping.signal });
   }
@@ -235,7 +248,7 @@ export class CacheWarmer {
   }
 
   private async prewarm({ agent, cache, beforePrewarm }: CacheWarmerParts): Promise<void> {
-    const { config, dirs, install, pagein, log } = this.options;
+    const { config, install, pagein, log } = this.options;
     const { signal } = this.stopping;
     const limits = {
       bytes: config.prewarmBytes,
@@ -249,8 +262,7 @@ export class CacheWarmer {
       log.info({ bytes: this.progress.fetchedBytes }, 'the cache is prewarmed');
     } finally {
       this.isPrewarming = false;
-      if (!signal.aborted)
-        for (const file of [this.unfinishedFile, listedMarker(dirs.data)]) rmSync(file, { force: true });
+      if (!signal.aborted) this.markFinished();
     }
   }
 
