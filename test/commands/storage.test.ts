@@ -172,4 +172,19 @@ describe('aurora storage', function () {
     client.close();
     await ok('createdb', 'without_far');
   });
+
+  it('keeps the time at which history begins over a crash, after the only node was replaced', async () => {
+    await ok('stop', '-m', 'immediate');
+    root = path.join(dir, 'single');
+    const ask = async (sql: string, ...more: string[]): Promise<string> =>
+      (await ok('psql', ...more, '-XAtc', sql, 'postgres')).trim();
+    await ok('initdb', '-p', String(await freePort()), '--storage-nodes', '1', '-A', 'trust');
+    await ok('start');
+    await ask('create table t as select 1 as n');
+    await ok('storage', 'replace', '1', '2', '--delete-data');
+    const moment = await ask('select now()');
+    await ask('update t set n = 2');
+    await ok('restart', '-m', 'immediate');
+    assert.equal(await ask('select n from t', '--as-of', moment), '1');
+  });
 });

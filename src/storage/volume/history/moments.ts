@@ -350,8 +350,10 @@ export class LogTimes {
       if (!this.past.isWhole) await sleep(pauseMs, undefined, { signal: this.stopping.signal });
     }
     // No transaction has ended since the beginning, so any earlier one is over by now.
-    if (this.past.isWhole && samples.head?.latest === 0)
+    if (this.past.isWhole && samples.head?.latest === 0) {
       this.past.begin(this.parts.clock(), { lsn: pages.appliedLsn, lastRecordLsn: pages.lastRecordLsn });
+      await pages.flush();
+    }
   }
 
   private async takeUpSome(from: RecordEnd): Promise<void> {
@@ -383,5 +385,7 @@ export class LogTimes {
     const time = isStopped ? checkpoint.time * 1_000_000 : await this.parts.askPeers(control.lsn);
     while (this.past.clear()) await turn();
     this.past.begin(time, { lsn: control.lsn, lastRecordLsn });
+    // After a crash the WAL cannot give this time again, and the peer may have been replaced by this node.
+    if (!isStopped && time > 0) await pages.flush();
   }
 }
