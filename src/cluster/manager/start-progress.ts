@@ -9,6 +9,8 @@ import { warnOfStart } from '../computes/start-warning.js';
 import { clusterStatus, type ClusterReport } from '../status/status.js';
 import type { Operation, OperationOptions } from './operation.js';
 
+/** An ordinary start is over by then. A status would take processor time from it, and delay its return. */
+const FIRST_ASK_MS = 2000;
 const ASK_EVERY_MS = 1000;
 /** The prefix that status.ts gives to the problem of a waiting compute. */
 const WAITS = /^waits for /;
@@ -52,8 +54,8 @@ async function watch(
 ): Promise<void> {
   let from: number | null = null;
   const said = new Set<string>();
-  for (;;) {
-    await sleep(ASK_EVERY_MS, undefined, { signal }).catch(() => undefined); // the start is over: the loop ends
+  for (let pauseMs = FIRST_ASK_MS; ; pauseMs = ASK_EVERY_MS) {
+    await sleep(pauseMs, undefined, { signal }).catch(() => undefined); // the start is over: the loop ends
     if (signal.aborted) return;
     const report = await statusOrNull(root);
     const lag = report && ingestLag(report);
