@@ -154,12 +154,12 @@ export class Relay {
       else if (typeOf(said) === 'E') throw source.failure(said);
       else if (said[0] !== COPY_DATA) continue;
       else if (said[HEAD_BYTES] === KEEPALIVE) {
-        if (!open) this.advance(readLsnBE(said, HEAD_BYTES + 1));
+        if (!open) this.advance(lsn(Math.min(readLsnBE(said, HEAD_BYTES + 1), limit.lsn)));
       } else
         switch (String.fromCharCode(said[PAYLOAD]!)) {
           case 'B': {
             const commit = readLsnBE(said, PAYLOAD + 1);
-            this.advance(commit);
+            this.advance(lsn(Math.min(commit, limit.lsn)));
             if (commit >= limit.lsn || limit.admits?.(said.readUInt32BE(PAYLOAD + 17)) === false) {
               this.held = said;
               await send();
