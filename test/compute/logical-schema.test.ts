@@ -67,13 +67,13 @@ describe('following a schema', function () {
     await server.sql(statements, 'source');
     const at = (database: string): Connections =>
       new Connections({ main: { socketDir, port, superuser: 'postgres', database } });
-    const kept = await at('copy').during(async (over) => {
-      const main = await over.main();
+    const kept = await at('copy').during(async (connections) => {
+      const main = await connections.main();
       const { entries } = adapt(await dumpMain(install.bindir, at('source')), {
         service: await serviceOf(main),
         role: '',
       });
-      const dump = (): ReturnType<typeof dumpMain> => dumpMain(install.bindir, over);
+      const dump = (): ReturnType<typeof dumpMain> => dumpMain(install.bindir, connections);
       const change = new SchemaChange(
         await wantedOf(entries, new Map()),
         main,
@@ -83,7 +83,7 @@ describe('following a schema', function () {
       await change.dropStale(records, []);
       const { keptTables } = change;
       await change.createTables();
-      await change.createIndexes(over);
+      await change.createIndexes(connections);
       if (!isCutShort) await change.createRest();
       records = await change.records(new Set());
       assert.deepEqual(change.leftOut, []);

@@ -75,8 +75,8 @@ const facts = (name: string): string => `select current_setting('server_version_
 /** Leaves the source as it was. Throws FOLLOW_OBSTACLE, FOLLOW_NO_SOURCE. */
 export function checkSource(options: CheckOptions): Promise<Checked> {
   const { connection, name, exclusions, areExclusionsGiven, install } = options;
-  return new Connections({ source: { connection, name } }).during(async (over) => {
-    const source = await over.source();
+  return new Connections({ source: { connection, name } }).during(async (connections) => {
+    const source = await connections.source();
     const found = (await source.objects<Facts>(facts(name)))[0]!;
     const newest = Number.parseInt(install.version, 10);
     if (found.major < OLDEST_MAJOR || found.major > newest)
@@ -86,7 +86,7 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
     const scope = await scopeOf(source, name, exclusions);
     const relations = await readRelations(source, scope);
     const obstacles = settingObstacles(found, scope);
-    const systemId = await over
+    const systemId = await connections
       .source(true)
       .then((sender) => sender.value('IDENTIFY_SYSTEM'))
       .catch((err: unknown) => {

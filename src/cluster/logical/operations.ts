@@ -71,7 +71,7 @@ export async function rehearseLogical(root: string, timeoutMs: number): Promise<
 /** Throws FOLLOW_NO_SOURCE. */
 async function cleanSource({ connection, slot }: LogicalSource): Promise<void> {
   await new Connections({ source: { connection: connection!, name: slot } })
-    .during(async (over) => removeAll(await over.source(), slot))
+    .during(async (connections) => removeAll(await connections.source(), slot))
     .catch((cause: unknown) => {
       throw new DbError(
         'FOLLOW_NO_SOURCE',

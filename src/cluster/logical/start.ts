@@ -158,7 +158,7 @@ export async function awaitConsistent(
   timeoutMs: number,
   progress: (line: string) => void,
 ): Promise<FollowStatus> {
-  for (let said: string | null = null; ;) {
+  for (let shown: string | null = null; ;) {
     const status = await awaitWriter(
       root,
       timeoutMs,
@@ -174,7 +174,7 @@ export async function awaitConsistent(
       },
     );
     if (status.state === 'streaming') return status;
-    if (status.problem !== said) progress((said = status.problem!));
+    if (status.problem !== shown) progress((shown = status.problem!));
     await sleep(PROGRESS_MS);
   }
 }

@@ -29,11 +29,11 @@ const patternOf = (text: string): string =>
 /** As of an exported snapshot. Throws SQL_FAILED. */
 export function dumpSource(
   bindir: string,
-  over: Connections,
+  connections: Connections,
   scope: Scope,
   snapshot: string,
 ): Promise<Entry[]> {
-  const { connection, name } = over.servers.source!;
+  const { connection, name } = connections.servers.source!;
   const { password, ...parameters } = parseConnectionString(connection);
   const target = connectionString({ ...parameters, application_name: name, target_session_attrs: 'primary' });
   const args = [
@@ -44,12 +44,12 @@ export function dumpSource(
     ...scope.tables.map((parts) => `--exclude-table-and-children=${parts.map(patternOf).join('.')}`),
   ];
   const env = { PGPASSWORD: password, PGOPTIONS: '-c standard_conforming_strings=on' };
-  return dump('the source', bindir, args, env, over.signal);
+  return dump('the source', bindir, args, env, connections.signal);
 }
 
 /** Throws SQL_FAILED. */
-export function dumpMain(bindir: string, over: Connections): Promise<Entry[]> {
-  const { socketDir: host, port, superuser: user, database: dbname } = over.servers.main!;
+export function dumpMain(bindir: string, connections: Connections): Promise<Entry[]> {
+  const { socketDir: host, port, superuser: user, database: dbname } = connections.servers.main!;
   const target = connectionString({
     host,
     port: String(port),
@@ -57,7 +57,13 @@ export function dumpMain(bindir: string, over: Connections): Promise<Entry[]> {
     dbname,
     application_name: MAIN_SESSIONS,
   });
-  return dump('main', bindir, [`--dbname=${target}`], { PGOPTIONS: sessionOptions(AT_MAIN) }, over.signal);
+  return dump(
+    'main',
+    bindir,
+    [`--dbname=${target}`],
+    { PGOPTIONS: sessionOptions(AT_MAIN) },
+    connections.signal,
+  );
 }
 
 async function dump(
@@ -74,9 +80,9 @@ async function dump(
     [...OPTIONS, ...args],
     options,
   ).catch((cause: unknown) => {
-    const said = (cause as { stderr?: Buffer }).stderr?.toString().trim().split('\n')[0];
-    const isLasting = /invalid byte sequence|has no equivalent in encoding/.test(said ?? '');
-    throw new DbError('SQL_FAILED', `${side}: ${said || errorMessage(cause)}`, {
+    const firstLine = (cause as { stderr?: Buffer }).stderr?.toString().trim().split('\n')[0];
+    const isLasting = /invalid byte sequence|has no equivalent in encoding/.test(firstLine ?? '');
+    throw new DbError('SQL_FAILED', `${side}: ${firstLine || errorMessage(cause)}`, {
       cause,
       details: { side, isLasting },
       ...(isLasting && {

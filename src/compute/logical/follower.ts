@@ -225,16 +225,16 @@ export class LogicalFollower {
       main: { ...context.config, database: keeper.state.database },
     };
     for (let pauseMs = RETRY_MS_MIN; !stop.aborted && !this.isClosed;) {
-      const over = new Connections(servers);
+      const connections = new Connections(servers);
       const end = (): void => {
         this.position = this.link?.relay?.position ?? this.position;
-        over.close();
+        connections.close();
         this.link?.close();
       };
       const begun = performance.now();
       stop.addEventListener('abort', end);
-      const err = await this.follow(from, over).catch((caught: unknown) =>
-        over.signal.aborted ? (over.signal.reason as unknown) : caught,
+      const err = await this.follow(from, connections).catch((caught: unknown) =>
+        connections.signal.aborted ? (connections.signal.reason as unknown) : caught,
       );
       stop.removeEventListener('abort', end);
       const first = this.link?.relay?.first ?? null;
@@ -263,7 +263,7 @@ export class LogicalFollower {
   }
 
   /** Ends only with an error, or with a promotion. */
-  private async follow(from: LogicalSource, over: Connections): Promise<void> {
+  private async follow(from: LogicalSource, connections: Connections): Promise<void> {
     const { context, keeper, workers } = this;
     const onActivity = (text: string, isWaiting = false): void => {
       // Waits count as one until something arrives.
@@ -272,15 +272,15 @@ export class LogicalFollower {
       if (!isWaiting) this.failure = null;
     };
     const onProgress = (): void => onActivity(this.activity.text);
-    const link = await Link.open({ context, from, over, keeper, workers, onActivity, onProgress });
+    const link = await Link.open({ context, from, connections, keeper, workers, onActivity, onProgress });
     this.link = link;
     await link.synchronize();
     this.isStreaming = true;
     while (!this.isClosed) {
       this.nudge = new AbortController();
       const pauseMs = Math.min(Math.max(POLL_MS, SHARE * link.pollMs), POLL_MS_MAX);
-      if (!this.job) await within(pauseMs, [over.signal, this.nudge.signal], untilAborted);
-      over.signal.throwIfAborted();
+      if (!this.job) await within(pauseMs, [connections.signal, this.nudge.signal], untilAborted);
+      connections.signal.throwIfAborted();
       if (this.job) {
         await this.job.run(link);
         this.job = null;

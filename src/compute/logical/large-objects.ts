@@ -28,8 +28,8 @@ function listing(scope: Scope): string {
 }
 
 /** Returns the number of those that were added, replaced or removed. Each is replaced as a whole. */
-export function copyLargeObjects(over: Connections, snapshot: string, scope: Scope): Promise<number> {
-  return over.during(async (inner) => {
+export function copyLargeObjects(connections: Connections, snapshot: string, scope: Scope): Promise<number> {
+  return connections.during(async (inner) => {
     const [source, main] = await Promise.all([inner.source(), inner.main()]);
     await source.query(inSnapshot(snapshot));
     await main.query(`create temp table wanted (oid oid, size int8, digest bytea, rights text);

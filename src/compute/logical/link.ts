@@ -41,7 +41,7 @@ const END_BLOCKERS = `with ours as (select pid from pg_stat_activity
 export interface LinkParts {
   readonly context: RunContext;
   readonly from: LogicalSource;
-  readonly over: Connections;
+  readonly connections: Connections;
   readonly keeper: StateKeeper;
   readonly workers: subscription.WorkerSocket;
   /** Says what it is doing. `isWaiting`: that should take only a moment. */
@@ -51,7 +51,7 @@ export interface LinkParts {
 }
 
 /** Runs while main equals the source at this moment. */
-export type Inspection<T> = (over: Connections, moment: Moment, schema: Schema) => Promise<T>;
+export type Inspection<T> = (connections: Connections, moment: Moment, schema: Schema) => Promise<T>;
 
 export class Link {
   relay: Relay | null = null;
@@ -77,16 +77,16 @@ export class Link {
   ) {}
 
   static async open(parts: LinkParts): Promise<Link> {
-    const { over, from, context } = parts;
-    const source = await over.source();
+    const { connections, from, context } = parts;
+    const source = await connections.source();
     await publication.endSessions(source, from.slot);
-    const main = await over.main();
+    const main = await connections.main();
     await publication.endSessions(main, MAIN_SESSIONS);
-    over.repeat(await over.main(), BLOCKERS_MS, END_BLOCKERS, (pid) =>
+    connections.repeat(await connections.main(), BLOCKERS_MS, END_BLOCKERS, (pid) =>
       context.log.warn({ pid }, 'a session on main was ended, because its locks held up following'),
     );
     // The source's shutdown waits for its WAL senders, and ends other sessions first. So it need not wait for main.
-    over.repeat(await over.source(), ALIVE_MS, 'select where false', () => undefined);
+    connections.repeat(await connections.source(), ALIVE_MS, 'select where false', () => undefined);
     return new Link(parts, source, main, await scopeOf(source, from.slot, from.exclusions));
   }
 
@@ -105,12 +105,12 @@ export class Link {
   /** Tries until the source's schema has held still for long enough. `inspect` returns null to be called again. */
   async synchronize<T = true>(inspect?: Inspection<T | null>): Promise<T> {
     for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
-      const result = await this.givingWay(async (over) => {
-        const reached = await this.reachMoment(over);
-        return reached && (inspect ? inspect(over, reached, this.schema!) : (true as T));
+      const result = await this.givingWay(async (connections) => {
+        const reached = await this.reachMoment(connections);
+        return reached && (inspect ? inspect(connections, reached, this.schema!) : (true as T));
       });
       if (result !== null) return result;
-      await this.parts.over.pause(pauseMs);
+      await this.parts.connections.pause(pauseMs);
     }
   }
 
@@ -128,9 +128,9 @@ export class Link {
     this.parts.onActivity(activity);
   }
 
-  schemaChange(over: Connections, { wanted }: Schema): SchemaChange {
+  schemaChange(connections: Connections, { wanted }: Schema): SchemaChange {
     const { install, log } = this.parts.context;
-    return new SchemaChange(wanted, this.main, () => dumpMain(install.bindir, over), log);
+    return new SchemaChange(wanted, this.main, () => dumpMain(install.bindir, connections), log);
   }
 
   /**
@@ -191,50 +191,50 @@ export class Link {
 
   /** Main stays consistent apart from what it names as older, so any snapshot will do, and none must be waited for. */
   private refresh(): Promise<'reached' | 'changed' | 'locked'> {
-    return this.givingWay(async (over) => {
-      const [reader, timeMs] = [await over.source(), Date.now()];
+    return this.givingWay(async (connections) => {
+      const [reader, timeMs] = [await connections.source(), Date.now()];
       const name = await reader.value('begin isolation level repeatable read; select pg_export_snapshot()');
       const done = await this.catchUp(reader);
       if (done !== 'reached') return done;
       const snapshot = { name: name!, timeMs, reader };
-      await this.finish(snapshot, await this.copy(over, snapshot, () => false));
+      await this.finish(snapshot, await this.copy(connections, snapshot, () => false));
       return done;
     });
   }
 
   /** Runs work that locks tables of the source. A session of ours is ended as soon as another waits for it. */
-  private givingWay<T>(work: (over: Connections) => Promise<T>): Promise<T> {
-    const { over: all, context, from } = this.parts;
-    return all.during(async (over) => {
-      over.repeat(await over.source(), GIVE_WAY_MS, publication.givingWay(from.slot), (pid) =>
+  private givingWay<T>(work: (connections: Connections) => Promise<T>): Promise<T> {
+    const { connections: all, context, from } = this.parts;
+    return all.during(async (connections) => {
+      connections.repeat(await connections.source(), GIVE_WAY_MS, publication.givingWay(from.slot), (pid) =>
         context.log.info(
           { pid },
           'a session of ours at the source was ended, because another waited for its lock',
         ),
       );
-      return work(over);
+      return work(connections);
     });
   }
 
   /** Null: it must be tried again. */
-  private async reachMoment(over: Connections): Promise<Moment | null> {
+  private async reachMoment(connections: Connections): Promise<Moment | null> {
     const { context, keeper, onActivity } = this.parts;
     const { source, scope } = this;
     this.relay?.pause();
     await this.look(source);
-    await this.ensureStream(over);
+    await this.ensureStream(connections);
     onActivity('publishing tables', true);
     const postponed = await publication.updatePublication(source, scope);
     this.isGuarded = await publication.isGuarded(source, scope.name);
     onActivity('waiting for transactions that are running at the source', true);
-    const moment = await takeMoment(over);
+    const moment = await takeMoment(connections);
     if (moment.lsn < this.relay!.position) {
       context.log.warn('the source has gone back to an earlier state');
       await keeper.beginChange({ origin: null });
       return null;
     }
     onActivity("reading the source's schema", true);
-    const schema = await readSchema(over, moment, {
+    const schema = await readSchema(connections, moment, {
       scope,
       bindir: context.install.bindir,
       known: this.schema,
@@ -246,17 +246,17 @@ export class Link {
     this.seen = '';
     const isChanged = keeper.state.changing !== null || keeper.state.schema !== schema.digest;
     const isReached = await (isChanged
-      ? this.change(over, moment, schema)
-      : this.continueTo(over, moment, schema));
+      ? this.change(connections, moment, schema)
+      : this.continueTo(connections, moment, schema));
     this.relay!.pause();
     return isReached ? moment : null;
   }
 
   /** Creates the slot and the subscription, unless they continue main's tables. Then all tables will be copied. */
-  private async ensureStream(over: Connections): Promise<void> {
+  private async ensureStream(connections: Connections): Promise<void> {
     const { context, from, keeper, workers, onActivity } = this.parts;
     const { source, main } = this;
-    const [systemId, timeline] = await over.during(async (inner) => {
+    const [systemId, timeline] = await connections.during(async (inner) => {
       return (await (await inner.source(true)).query('IDENTIFY_SYSTEM'))[0]!;
     });
     if (systemId !== from.systemId)
@@ -283,20 +283,25 @@ export class Link {
       main.query(
         "set local synchronous_commit = on; select pg_logical_emit_message(true, 'aurora_follower', '')",
       );
-    this.relay ??= new Relay(this.parts.over, await workers.worker(over.signal), keeper.state.since, flush);
+    this.relay ??= new Relay(
+      this.parts.connections,
+      await workers.worker(connections.signal),
+      keeper.state.since,
+      flush,
+    );
   }
 
   /** The schema is as main has it, so main is consistent throughout. */
-  private async continueTo(over: Connections, moment: Moment, schema: Schema): Promise<boolean> {
+  private async continueTo(connections: Connections, moment: Moment, schema: Schema): Promise<boolean> {
     await this.findSequences(schema);
     if (!(await this.advanceSequences())) return false;
     await this.pass(schema.streamed, moment, moment.timeMs);
     this.parts.keeper.consistentAtMs = moment.timeMs;
-    return this.finish(moment, await this.copy(over, moment, () => false));
+    return this.finish(moment, await this.copy(connections, moment, () => false));
   }
 
   /** Constraints that have changed are dropped before the stream continues, and created after it has reached the moment. */
-  private async change(over: Connections, moment: Moment, schema: Schema): Promise<boolean> {
+  private async change(connections: Connections, moment: Moment, schema: Schema): Promise<boolean> {
     const { context, from, keeper, onActivity } = this.parts;
     const { main } = this;
     const { roles, streamed, atRelease } = schema;
@@ -308,7 +313,7 @@ export class Link {
     });
     this.copies++;
     await applyRoles(main, roles, former);
-    const change = this.schemaChange(over, schema);
+    const change = this.schemaChange(connections, schema);
     await change.dropStale(keeper.state.objects, keeper.state.suspects);
     const kept = change.keptTables;
     await change.createTables();
@@ -317,12 +322,12 @@ export class Link {
       { tables: schema.relations.filter(isNew).length },
       'the schema has changed; copying tables',
     );
-    const copied = await this.copy(over, moment, isNew);
+    const copied = await this.copy(connections, moment, isNew);
     const continued = new Map([...streamed].filter(([oid]) => kept.has(oid)));
     if (continued.size > 0) await this.pass(continued, moment, moment.timeMs);
     this.relay!.pause(moment.lsn);
     onActivity('creating indexes and constraints');
-    await change.createIndexes(over);
+    await change.createIndexes(connections);
     const isComplete = copied.failures.size === 0;
     if (isComplete) await change.createRest();
     await subscription.subscribeTo(
@@ -357,13 +362,19 @@ export class Link {
   }
 
   private async copy(
-    over: Connections,
+    connections: Connections,
     snapshot: Snapshot,
     isNew: (table: Relation) => boolean,
   ): Promise<Copied> {
     const { scope, main } = this;
     const onProgress = this.parts.onActivity;
-    const copied = await copyRows(over, snapshot, { scope, main, schema: this.schema!, isNew, onProgress });
+    const copied = await copyRows(connections, snapshot, {
+      scope,
+      main,
+      schema: this.schema!,
+      isNew,
+      onProgress,
+    });
     this.copies += copied.changes;
     return copied;
   }

@@ -31,20 +31,20 @@ export interface Moment extends Snapshot {
   readonly lsn: Lsn;
 }
 
-/** It waits for the transactions that are running at the source, and lasts until `over` is closed. */
-export async function takeMoment(over: Connections): Promise<Moment> {
-  const sender = await over.source(true);
-  const slot = `${over.servers.source!.name}_${randomBytes(4).toString('hex')}`;
+/** It waits for the transactions that are running at the source, and lasts until `connections` is closed. */
+export async function takeMoment(connections: Connections): Promise<Moment> {
+  const sender = await connections.source(true);
+  const slot = `${connections.servers.source!.name}_${randomBytes(4).toString('hex')}`;
   await sender.query('set lock_timeout = 0');
   const [created] = await sender.query(
     `CREATE_REPLICATION_SLOT ${slot} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT`,
   );
   const timeMs = Date.now();
-  const reader = await over.source();
+  const reader = await connections.source();
   // With a snapshot that the reader exports, the slot is no longer needed.
   const name = await reader.value(`${inSnapshot(created![2]!)}; select pg_export_snapshot()`);
   await sender.query(`DROP_REPLICATION_SLOT ${slot}`);
-  over.end(sender);
+  connections.end(sender);
   return { name: name!, timeMs, reader, lsn: parseLsn(created![1]!) };
 }
 
@@ -63,7 +63,7 @@ export interface Schema extends Omit<Adapted, 'entries'> {
  * right. Throws FOLLOW_OBSTACLE.
  */
 export async function readSchema(
-  over: Connections,
+  connections: Connections,
   { name, reader }: Moment,
   { scope, bindir, known }: { scope: Scope; bindir: string; known: Schema | null },
 ): Promise<Schema | null> {
@@ -71,9 +71,9 @@ export async function readSchema(
   const relations = await readRelations(reader, scope);
   const obstacles = await readingObstacles(reader, relations, scope);
   const isKnown = fingerprint === known?.fingerprint;
-  const dumping = isKnown || obstacles.length > 0 ? null : dumpSource(bindir, over, scope, name);
+  const dumping = isKnown || obstacles.length > 0 ? null : dumpSource(bindir, connections, scope, name);
   await Promise.allSettled([dumping]);
-  if (fingerprint !== (await over.during(async (now) => readFingerprint(await now.source(), scope))))
+  if (fingerprint !== (await connections.during(async (now) => readFingerprint(await now.source(), scope))))
     return null;
   refuseFor(
     obstacles,
@@ -89,7 +89,7 @@ export async function readSchema(
     ...tables.map((pattern) => `table ${pattern}: it is excluded`),
   );
   const wanted = await wantedOf(entries, new Map(relations.map(({ oid, stamp }) => [oid, stamp])));
-  const roles = await readRoles(reader, scope, over.servers.main!.superuser);
+  const roles = await readRoles(reader, scope, connections.servers.main!.superuser);
   const configured = await reader.query(
     'select unnest(extconfig)::regclass, extname from pg_extension order by 1',
   );

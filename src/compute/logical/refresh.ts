@@ -25,13 +25,17 @@ export interface CopyOptions {
   readonly onProgress: (text: string) => void;
 }
 
-export async function copyRows(over: Connections, snapshot: Snapshot, options: CopyOptions): Promise<Copied> {
+export async function copyRows(
+  connections: Connections,
+  snapshot: Snapshot,
+  options: CopyOptions,
+): Promise<Copied> {
   const { scope, schema, main, isNew, onProgress } = options;
   const tables = schema.relations.filter(({ kind }) => kind === 'r');
   const unstreamed = tables.filter(({ oid }) => !schema.streamed.has(oid));
   const due = tables.filter((table) => isNew(table) || !schema.streamed.has(table.oid));
   let [begun, changes] = [0, 0];
-  const failures = await forEachTable(over, snapshot.name, due, async (table, source, receiver) => {
+  const failures = await forEachTable(connections, snapshot.name, due, async (table, source, receiver) => {
     onProgress(`copying ${table.name}, table ${++begun} of ${due.length}`);
     if (!isNew(table) && !needsCopy(await compareTable(table, source, receiver))) return;
     await copyTable(table, source, receiver, { encoding: scope.encoding, isNew: isNew(table) });
@@ -43,7 +47,7 @@ export async function copyRows(over: Connections, snapshot: Snapshot, options: C
   const hasObjects = await hasLargeObjects(snapshot.reader);
   if (hasObjects || (await hasLargeObjects(main))) {
     onProgress('copying large objects');
-    changes += await copyLargeObjects(over, snapshot.name, scope);
+    changes += await copyLargeObjects(connections, snapshot.name, scope);
   }
   const names = [...unstreamed, ...viewsOf(schema)].map(({ name }) => name).sort();
   return { changes, failures, refreshed: [...(hasObjects ? ['large objects'] : []), ...names] };

@@ -56,7 +56,7 @@ export class Relay {
   private timer: NodeJS.Timeout | undefined;
 
   constructor(
-    private readonly over: Connections,
+    private readonly connections: Connections,
     private readonly worker: Worker,
     since: Lsn,
     /** Returns once all that main has committed is durable. */
@@ -89,14 +89,14 @@ export class Relay {
   /** Ends the stream until the next pass(). A new one describes each table again. `position`: where that is to begin. */
   pause(position = this.position): void {
     clearInterval(this.timer);
-    if (this.source) this.over.end(this.source);
+    if (this.source) this.connections.end(this.source);
     this.source = this.held = null;
     this.advance(position);
   }
 
   private async connect(tables: readonly number[]): Promise<Session> {
-    const { name } = this.over.servers.source!;
-    const source = await this.over.source(true);
+    const { name } = this.connections.servers.source!;
+    const source = await this.connections.source(true);
     // The worker takes the bytes as they are.
     await source.query("select set_config('client_encoding', getdatabaseencoding(), false)");
     const publications = [name, ...tables.map((oid) => publicationOf(name, oid))];
@@ -140,66 +140,66 @@ export class Relay {
     let end: Lsn | null = null;
     /** The transaction's Begin message is sent only with its first change. */
     let open: { readonly begin: Buffer; readonly lsn: Lsn; isSent: boolean } | null = null;
-    const change = (said: Buffer, oids: readonly number[]): void => {
+    const change = (frame: Buffer, oids: readonly number[]): void => {
       if (!open!.isSent) out.push(open!.begin);
       open!.isSent = true;
-      out.push(said);
+      out.push(frame);
       this.first ??= { lsn: open!.lsn, tables: new Set() };
       if (this.first.lsn === open!.lsn) for (const oid of oids) this.first.tables.add(oid);
     };
     while (open || (this.position < limit.lsn && performance.now() < deadline)) {
-      const said: Buffer | null = this.held ?? source.channel.take();
+      const frame: Buffer | null = this.held ?? source.channel.take();
       this.held = null;
-      if (said === null) await (out.length > 0 ? send() : source.channel.more());
-      else if (typeOf(said) === 'E') throw source.failure(said);
-      else if (said[0] !== COPY_DATA) continue;
-      else if (said[HEAD_BYTES] === KEEPALIVE) {
-        if (!open) this.advance(lsn(Math.min(readLsnBE(said, HEAD_BYTES + 1), limit.lsn)));
+      if (frame === null) await (out.length > 0 ? send() : source.channel.more());
+      else if (typeOf(frame) === 'E') throw source.failure(frame);
+      else if (frame[0] !== COPY_DATA) continue;
+      else if (frame[HEAD_BYTES] === KEEPALIVE) {
+        if (!open) this.advance(lsn(Math.min(readLsnBE(frame, HEAD_BYTES + 1), limit.lsn)));
       } else
-        switch (String.fromCharCode(said[PAYLOAD]!)) {
+        switch (String.fromCharCode(frame[PAYLOAD]!)) {
           case 'B': {
-            const commit = readLsnBE(said, PAYLOAD + 1);
+            const commit = readLsnBE(frame, PAYLOAD + 1);
             this.advance(lsn(Math.min(commit, limit.lsn)));
-            if (commit >= limit.lsn || limit.admits?.(said.readUInt32BE(PAYLOAD + 17)) === false) {
-              this.held = said;
+            if (commit >= limit.lsn || limit.admits?.(frame.readUInt32BE(PAYLOAD + 17)) === false) {
+              this.held = frame;
               await send();
               return { isReached: true, end };
             }
-            open = { begin: said, lsn: commit, isSent: false };
+            open = { begin: frame, lsn: commit, isSent: false };
             break;
           }
           case 'C':
-            this.advance(readLsnBE(said, PAYLOAD + 10));
-            this.committedAtMs = Number(said.readBigInt64BE(PAYLOAD + 18) / 1000n) + PG_EPOCH_MS;
+            this.advance(readLsnBE(frame, PAYLOAD + 10));
+            this.committedAtMs = Number(frame.readBigInt64BE(PAYLOAD + 18) / 1000n) + PG_EPOCH_MS;
             if (open!.isSent) {
-              out.push(said);
-              end = readLsnBE(said, PAYLOAD + 10);
+              out.push(frame);
+              end = readLsnBE(frame, PAYLOAD + 10);
               this.transactions++;
             }
             open = null;
             break;
           case 'R': {
-            const table = tables.get(said.readUInt32BE(PAYLOAD + 1));
-            if (table) out.push(asNamed(said, table));
+            const table = tables.get(frame.readUInt32BE(PAYLOAD + 1));
+            if (table) out.push(asNamed(frame, table));
             break;
           }
           case 'I':
           case 'U':
           case 'D': {
-            const oid = said.readUInt32BE(PAYLOAD + 1);
-            if (tables.has(oid)) change(said, [oid]);
+            const oid = frame.readUInt32BE(PAYLOAD + 1);
+            if (tables.has(oid)) change(frame, [oid]);
             break;
           }
           case 'T': {
-            const oids = truncated(said).filter((oid) => tables.has(oid));
-            if (oids.length > 0) change(truncation(said, oids), oids);
+            const oids = truncated(frame).filter((oid) => tables.has(oid));
+            if (oids.length > 0) change(truncation(frame, oids), oids);
             break;
           }
           case 'Y': // a type's name, which the worker does not use
           case 'O': // the origin of a transaction that the source has itself received
             break;
           default:
-            throw new DbError('NET_PG_PROTOCOL', `the source has sent an unknown message ${said[PAYLOAD]}`);
+            throw new DbError('NET_PG_PROTOCOL', `the source has sent an unknown message ${frame[PAYLOAD]}`);
         }
     }
     await send();
@@ -211,20 +211,20 @@ export class Relay {
  * A Relation message with the table's present name. The worker goes by names, and the schema may have had another one for
  * a moment.
  */
-function asNamed(said: Buffer, { sentName }: Relation): Buffer {
+function asNamed(frame: Buffer, { sentName }: Relation): Buffer {
   const names = PAYLOAD + 5;
-  const rest = said.indexOf(0, said.indexOf(0, names) + 1) + 1;
-  return message('d', said.subarray(HEAD_BYTES, names), Buffer.from(sentName, 'hex'), said.subarray(rest));
+  const rest = frame.indexOf(0, frame.indexOf(0, names) + 1) + 1;
+  return message('d', frame.subarray(HEAD_BYTES, names), Buffer.from(sentName, 'hex'), frame.subarray(rest));
 }
 
-const truncated = (said: Buffer): number[] =>
-  Array.from({ length: said.readUInt32BE(PAYLOAD + 1) }, (_, i) => said.readUInt32BE(PAYLOAD + 6 + 4 * i));
+const truncated = (frame: Buffer): number[] =>
+  Array.from({ length: frame.readUInt32BE(PAYLOAD + 1) }, (_, i) => frame.readUInt32BE(PAYLOAD + 6 + 4 * i));
 
 /** A Truncate message for these tables. It has no RESTART IDENTITY, which would put sequences behind later rows. */
-const truncation = (said: Buffer, oids: readonly number[]): Buffer =>
+const truncation = (frame: Buffer, oids: readonly number[]): Buffer =>
   message(
     'd',
-    said.subarray(HEAD_BYTES, PAYLOAD + 1),
+    frame.subarray(HEAD_BYTES, PAYLOAD + 1),
     int32(oids.length),
     Buffer.alloc(1),
     ...oids.map(int32),

@@ -15,8 +15,8 @@ export async function release(
   keeper: StateKeeper,
 ): Promise<void> {
   const { database, exclusions, atRelease } = keeper.state;
-  await new Connections({ main: { ...config, database } }).during(async (over) => {
-    const main = await over.main();
+  await new Connections({ main: { ...config, database } }).during(async (connections) => {
+    const main = await connections.main();
     await dropSubscription(main);
     for (const statement of atRelease)
       await main.query(statement).catch((err: unknown) => {

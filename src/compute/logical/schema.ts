@@ -103,7 +103,7 @@ export class SchemaChange {
   }
 
   /** Partitions are attached only now. Otherwise they would get their parent's indexes, under other names. */
-  async createIndexes(over: Connections): Promise<void> {
+  async createIndexes(connections: Connections): Promise<void> {
     const { missing } = this;
     const tables = new Set([...this.wanted.values()].flatMap(({ kind, id }) => (kind === 'TABLE' ? id : [])));
     const byTable = new Map<number, Wanted[]>();
@@ -112,7 +112,7 @@ export class SchemaChange {
       if (table === undefined || !entry.isPostData || !['INDEX', 'CONSTRAINT'].includes(entry.kind)) continue;
       byTable.set(table, [...(byTable.get(table) ?? []), entry]);
     }
-    await over.during((inner) =>
+    await connections.during((inner) =>
       inLanes([...byTable.values()], () => {
         let session: Session | undefined;
         return async (entries) => {

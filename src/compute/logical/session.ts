@@ -73,8 +73,8 @@ export class Session {
       else if (typeOf(run) === 'E') throw this.failure(run);
       else if (typeOf(run) === 'c') break;
       // A receiver that has failed would discard all the rest.
-      for (let said; (said = receiver.channel.take());)
-        if (typeOf(said) === 'E') throw receiver.failure(said);
+      for (let frame; (frame = receiver.channel.take());)
+        if (typeOf(frame) === 'E') throw receiver.failure(frame);
     }
     await this.answer('Z');
     await receiver.channel.write(message('c'));
@@ -110,12 +110,12 @@ export class Session {
     const rows: Row[] = [];
     let failure: DbError | null = null;
     for (;;) {
-      const said: Buffer =
+      const frame: Buffer =
         this.channel.take() ??
         (await this.channel.next().catch((err: unknown) => Promise.reject(failure ?? (err as Error))));
-      const type = typeOf(said);
-      if (type === 'D') rows.push(rowOf(said));
-      else if (type === 'E') failure ??= this.failure(said);
+      const type = typeOf(frame);
+      if (type === 'D') rows.push(rowOf(frame));
+      else if (type === 'E') failure ??= this.failure(frame);
       else if (type === 'Z') this.isBusy = false;
       if (type === 'Z' && failure) throw failure;
       if (type === last) return rows;
@@ -123,13 +123,13 @@ export class Session {
   }
 }
 
-export const typeOf = (said: Buffer): string => String.fromCharCode(said[0]!);
+export const typeOf = (frame: Buffer): string => String.fromCharCode(frame[0]!);
 
-function rowOf(said: Buffer): Row {
+function rowOf(frame: Buffer): Row {
   let at = HEAD_BYTES + 2;
-  return Array.from({ length: said.readUInt16BE(HEAD_BYTES) }, () => {
-    const length = said.readInt32BE(at);
+  return Array.from({ length: frame.readUInt16BE(HEAD_BYTES) }, () => {
+    const length = frame.readInt32BE(at);
     at += 4;
-    return length < 0 ? null : said.toString('utf8', at, (at += length));
+    return length < 0 ? null : frame.toString('utf8', at, (at += length));
   });
 }

@@ -112,9 +112,9 @@ export class Worker {
 
   private async listen(): Promise<never> {
     for (;;) {
-      const said = await this.channel.next();
-      if (said[0] !== COPY_DATA) throw lost('it has closed its connection');
-      const reply = parseStandbyMessage(said.subarray(HEAD_BYTES));
+      const frame = await this.channel.next();
+      if (frame[0] !== COPY_DATA) throw lost('it has closed its connection');
+      const reply = parseStandbyMessage(frame.subarray(HEAD_BYTES));
       // It answers only between messages, so it has acted on all that it has received.
       if (reply?.kind === 'status') this.applied = reply.status.written;
       this.wake();
@@ -152,7 +152,7 @@ export class WorkerSocket {
   /** PostgreSQL runs one at a time, so any earlier worker has ended. Throws FOLLOW_STALLED. */
   async worker(signal: AbortSignal): Promise<Worker> {
     if (!this.current || this.current.isLost)
-      await within(WORKER_MS, [signal], (over) => once(this.arrivals, 'worker', { signal: over })).catch(
+      await within(WORKER_MS, [signal], (ended) => once(this.arrivals, 'worker', { signal: ended })).catch(
         () => {
           throw new DbError('FOLLOW_STALLED', "main's apply worker does not start", {
             hint: 'See "aurora logs postgresql". It needs max_logical_replication_workers and max_worker_processes.',
@@ -180,9 +180,9 @@ export class WorkerSocket {
     const channel = new Channel(socket, lost);
     channel.post(backend.welcome({ server_version: this.install.version }));
     for (;;) {
-      const said = await channel.next();
-      if (typeOf(said) !== 'Q') return channel.close();
-      const start = /^START_REPLICATION SLOT \S+ LOGICAL (\S+)/.exec(said.toString('utf8', HEAD_BYTES))?.[1];
+      const frame = await channel.next();
+      if (typeOf(frame) !== 'Q') return channel.close();
+      const start = /^START_REPLICATION SLOT \S+ LOGICAL (\S+)/.exec(frame.toString('utf8', HEAD_BYTES))?.[1];
       if (start !== undefined) {
         channel.post(backend.copyBoth());
         this.dismiss();

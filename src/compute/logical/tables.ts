@@ -22,13 +22,13 @@ export const inSnapshot = (snapshot: string): string =>
  * their oids: they were changed since the snapshot, or the session had to give way to a migration.
  */
 export async function forEachTable(
-  over: Connections,
+  connections: Connections,
   snapshot: string,
   tables: readonly Relation[],
   work: (table: Relation, source: Session, main: Session) => Promise<void>,
 ): Promise<Map<number, string>> {
   const failures = new Map<number, string>();
-  await over.during((inner) =>
+  await connections.during((inner) =>
     inLanes(tables, () => {
       let pair: [Session, Session] | null = null;
       return async (table) => {

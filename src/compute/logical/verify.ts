@@ -32,9 +32,9 @@ export async function verify(
   keeper: StateKeeper,
   bytesMax = Infinity,
 ): Promise<{ verified: Verified; skipped: string[] }> {
-  return link.synchronize(async (over, moment, schema) => {
+  return link.synchronize(async (connections, moment, schema) => {
     const { objects, leftOut } = keeper.state;
-    const definitions = (await link.schemaChange(over, schema).differences(objects)).filter(
+    const definitions = (await link.schemaChange(connections, schema).differences(objects)).filter(
       (label) => !leftOut.some((line) => line.startsWith(`${label}: `)),
     );
     const all = definitions.length > 0 ? [] : schema.relations.filter(({ kind }) => kind === 'r');
@@ -51,7 +51,7 @@ export async function verify(
     }
     const tables: Comparison[] = [];
     const suspects: number[] = [];
-    const failures = await forEachTable(over, moment.name, chosen, async (table, source, main) => {
+    const failures = await forEachTable(connections, moment.name, chosen, async (table, source, main) => {
       link.say(`comparing ${table.name}`);
       const comparison = await compareTable(table, source, main);
       tables.push(comparison);
