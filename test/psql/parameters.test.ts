@@ -329,8 +329,9 @@ describe('connection parameters of docs/CLIENTS.md', function () {
     const all = Object.entries(harmless).map(([name, value]) => `${name}=${value}`);
     await answers('1', socket, all.join(' '), 'select 1');
     await answers('1', socket, `postgresql:///?${all.join('&')}`, 'select 1');
-    for (const name of ['channel_binding', 'gssencmode'])
-      await refused(new RegExp(`${name} value "require" is not supported`), socket, `${name}=require`);
+    await refused(/gssencmode value "require" is not supported/, socket, 'gssencmode=require');
+    await refused(/channel binding required, but/, socket, 'channel_binding=require');
+    await refused(/invalid channel_binding value/, socket, 'channel_binding=requier');
     const unread = {
       PGCHANNELBINDING: 'require',
       PGGSSENCMODE: 'require',

@@ -25,7 +25,11 @@ export interface SourceOptions {
 }
 
 /** Throws USAGE_CONNECTION. */
-export async function resolveSource(url: string, options: SourceOptions): Promise<string> {
+export async function resolveSource(
+  url: string,
+  options: SourceOptions,
+  wantsPassword = replicationWantsPassword,
+): Promise<string> {
   const { env = {}, askPassword, warn = () => undefined } = options;
   if (!isConnectionString(url))
     throw new DbError('USAGE_CONNECTION', 'the source must be given as a URL or a connection string', {
@@ -51,6 +55,7 @@ export async function resolveSource(url: string, options: SourceOptions): Promis
     dbname,
     connect_timeout: given.connect_timeout,
     sslmode: target.ssl,
+    channel_binding: given.channel_binding ?? (env['PGCHANNELBINDING'] || undefined),
     sslrootcert: given.sslrootcert === 'system' ? 'system' : absolute(given.sslrootcert),
     sslcrl: absolute(given.sslcrl ?? (revoked && existsSync(revoked) ? revoked : undefined)),
     sslcrldir: absolute(given.sslcrldir),
@@ -67,7 +72,7 @@ export async function resolveSource(url: string, options: SourceOptions): Promis
   return connectionString({ ...parameters, password: await askPassword(user) });
 }
 
-async function wantsPassword(connection: string): Promise<boolean> {
+async function replicationWantsPassword(connection: string): Promise<boolean> {
   for await (const { client, why } of eachServer({ connection })) {
     client?.destroy();
     if (client || why.includes('no password supplied')) return !client;

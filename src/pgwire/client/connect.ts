@@ -1,6 +1,7 @@
 /** Connects as libpq does: server after server, with and without TLS, until one fits target_session_attrs. */
 import pg from 'pg';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { requireChannelBinding } from './channel-binding.js';
 import type { ConnectionOptions, ResolvedConnection, ServerAddress, SessionWish } from './options.js';
 import { passwordFromFile } from './passfile.js';
 import { BEFORE_SESSION, formatServerMessage } from './server-message.js';
@@ -130,12 +131,14 @@ class Round {
       user,
       database,
       password: async () => {
+        binding?.beforePassword();
         const password = await this.passwordFor(server);
         if (/\P{ASCII}/u.test(password)) (await import('./password.js')).proveAsLibpq(client, password);
         return password;
       },
       ssl: encrypted,
     });
+    const binding = extra.enableChannelBinding ? requireChannelBinding(client, tls) : null;
     const parameters = new Map<string, string>();
     client.connection.on('parameterStatus', (message: { parameterName: string; parameterValue: string }) =>
       parameters.set(message.parameterName, message.parameterValue),
@@ -143,6 +146,7 @@ class Round {
     this.options.onClient?.(client);
     try {
       await client.connect();
+      binding?.afterLogin();
       return { client, parameters };
     } catch (err) {
       await client.end().catch(() => undefined); // the failure to report is the one before

@@ -26,6 +26,7 @@ const ENVIRONMENT = {
   sslcert: 'PGSSLCERT',
   sslkey: 'PGSSLKEY',
   sslpassword: '',
+  channel_binding: '',
 } as const;
 
 export type Keyword = keyof typeof ENVIRONMENT;
@@ -33,7 +34,6 @@ export type ConnectionParameters = Partial<Record<Keyword, string>>;
 
 /** Options of libpq that are accepted and ignored: they hold here anyway, or Node.js tunes them itself. */
 const HARMLESS = new Set([
-  'channel_binding',
   'gssencmode',
   'keepalives',
   'keepalives_count',
@@ -67,14 +67,11 @@ export function parametersFromEnv(env: NodeJS.ProcessEnv): ConnectionParameters 
   return given;
 }
 
-/** Harmless options that are refused when their value demands a protection which we cannot give. */
-const UNMET = new Set(['channel_binding', 'gssencmode']);
-
 /** Throws USAGE_CONNECTION for a parameter that is not known, or asks for more than we can do. */
 export function setParameter(given: ConnectionParameters, keyword: string, value: string): void {
   if (Object.hasOwn(ENVIRONMENT, keyword)) given[keyword as Keyword] = value;
   else if (!HARMLESS.has(keyword)) throw refuse(`invalid connection option "${keyword}"`);
-  else if (UNMET.has(keyword) && value === 'require')
+  else if (keyword === 'gssencmode' && value === 'require')
     throw refuse(`${keyword} value "require" is not supported`);
 }
 

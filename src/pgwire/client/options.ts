@@ -136,6 +136,8 @@ function clientOptions(
   { applicationName, sessionOptions = '' }: ConnectionOptions,
 ): pg.ClientConfig {
   const extra: pg.ClientConfig & { replication?: string } = {};
+  if (choose('channel_binding', given.channel_binding, ['prefer', 'disable', 'require']) === 'require')
+    extra.enableChannelBinding = true;
   if (given.replication !== undefined) extra.replication = given.replication;
   const optionsText = [sessionOptions, given.options ?? '', ...settingsFromEnv(env)].join(' ').trim();
   if (optionsText) extra.options = optionsText;
