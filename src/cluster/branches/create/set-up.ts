@@ -23,6 +23,7 @@ import { firstOf, homeOf } from '../registry/branch-directory.js';
 import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { removeBranch } from '../delete/delete.js';
 import { changeBranches } from '../registry/hosts.js';
+import { revokeReplication, warnIfPrivileged } from '../init-sql/rights.js';
 import { flushCommits, runInitSql } from '../init-sql/run.js';
 import { removeSavedStatistics, renewStatistics, resetStatementTexts } from '../init-sql/statistics.js';
 import { storeInitSql } from '../init-sql/stored-script.js';
@@ -135,12 +136,14 @@ async function withInitVolume(
     // In this order the script can create the password's role, and give passwords to other roles.
     if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, [password]));
     if (initSql !== null) {
+      await inSession(server, null, (wire) => revokeReplication(wire, progress));
       await runInitSql(server, database, initSql);
       await renewStatistics(server, progress);
       await removeSavedStatistics(init.root);
     }
     return inSession(server, null, async (wire) => {
       if (password) await setOwnPassword(wire, home, password);
+      if (password && initSql !== null) await warnIfPrivileged(wire, password.role, progress);
       await resetStatementTexts(wire);
       return flushCommits(wire);
     });
