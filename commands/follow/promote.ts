@@ -12,7 +12,7 @@ It also refuses if the superuser could not log in, or this host lacks a locale, 
 
 --force promotes with the WAL that has arrived, and with warnings instead of those refusals. It cannot stop the source, so make sure that clients no longer write there.
 
-With logical replication, stop the source's applications and leave the source running. The command copies what replication does not carry, refuses if the source is still written or differs, and removes its slot and publication. --check compares all tables, as "aurora follow verify" does.`;
+With logical replication, run it with --check while the source's applications still run: that compares all tables, as "aurora follow verify" does. Then stop the applications and leave the source running. The command first compares each table that has not been compared since its last copy, which --timeout does not limit and only --force skips. It copies what replication does not carry, refuses if the source is still written or differs, and removes its slot and publications.`;
   static override examples = [
     '<%= config.bin %> follow promote -D ./copy --check',
     '<%= config.bin %> follow promote -D ./copy --create-slot',
@@ -41,6 +41,7 @@ With logical replication, stop the source's applications and leave the source ru
     const { flags } = await this.parse(FollowPromote);
     if (flags.check) {
       const checked = await this.cluster(flags.pgdata).follow.checkPromotion({
+        warn: this.printWarning,
         timeoutMs: flags.timeout * 1000,
       });
       for (const line of checked.notice) this.printNotice(line);
@@ -51,6 +52,7 @@ With logical replication, stop the source's applications and leave the source ru
       force: flags.force,
       after: flags.after,
       createsSlot: flags['create-slot'],
+      warn: this.printWarning,
       timeoutMs: flags.timeout * 1000,
     });
     const { lsn, lastCommitAt, notice } = promoted;

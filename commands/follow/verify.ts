@@ -9,14 +9,17 @@ export default class FollowVerify extends ClusterCommand {
   static override summary = 'Compare main with the database that it follows, table by table.';
   static override description = `This is for "aurora follow start --logical". Both sides are read as of the same commit, so the source's applications can go on writing. It reads all rows at both ends, and main applies no changes meanwhile.
 
-The exit status is 1 if anything differs. That is then copied again.`;
+The exit status is 1 if anything differs, or cannot be compared. What differs is then copied again.`;
   static override examples = ['<%= config.bin %> follow verify -D ./copy'];
   static override flags = { ...directoryFlag, ...timeoutFlag('seconds to wait', 3600) };
   static override enableJsonFlag = true;
 
   async run(): Promise<Verified> {
     const { flags } = await this.parse(FollowVerify);
-    const verified = await this.cluster(flags.pgdata).follow.verify({ timeoutMs: flags.timeout * 1000 });
+    const verified = await this.cluster(flags.pgdata).follow.verify({
+      timeoutMs: flags.timeout * 1000,
+      warn: this.printWarning,
+    });
     for (const object of verified.definitions) this.log(`DIFFERS  ${printable(object)}: its definition`);
     for (const { table, rows, sourceRows, isEqual, differsOnlyInGenerated } of verified.tables)
       this.log(
@@ -26,6 +29,7 @@ The exit status is 1 if anything differs. That is then copied again.`;
             ? `DIFFERS  ${printable(table)}: its generated columns`
             : `DIFFERS  ${printable(table)}: ${rows} rows here, ${sourceRows} at the source`,
       );
+    for (const line of verified.notCompared ?? []) this.log(`MISSING  ${printable(line)}`);
     for (const line of verified.leftOut)
       this.printNotice(`warning: not as at the source: ${printable(line)}`);
     this.log(

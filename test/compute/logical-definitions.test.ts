@@ -14,7 +14,11 @@ const entry = (kind: string, create: string, more: Partial<Entry> = {}): Entry =
   create,
   ...more,
 });
-const scope = { service: { roles: ['rds_*'], extensions: ['aws_*'] } as unknown as Service, role: 'us' };
+const scope = {
+  service: { roles: ['rds_*'], extensions: ['aws_*'] } as unknown as Service,
+  role: 'us',
+  groups: [],
+};
 
 describe('logical following', () => {
   it('knows which transactions a snapshot sees, also across a wraparound', () => {

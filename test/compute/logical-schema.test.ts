@@ -72,20 +72,16 @@ describe('following a schema', function () {
       const { entries } = adapt(await dumpMain(install.bindir, at('source')), {
         service: await serviceOf(main),
         role: '',
+        groups: [],
       });
       const dump = (): ReturnType<typeof dumpMain> => dumpMain(install.bindir, connections);
-      const change = new SchemaChange(
-        await wantedOf(entries, new Map()),
-        main,
-        dump,
-        pino({ enabled: false }),
-      );
+      const change = new SchemaChange(await wantedOf(entries), main, dump, pino({ enabled: false }));
       await change.dropStale(records, []);
       const { keptTables } = change;
       await change.createTables();
       await change.createIndexes(connections);
       if (!isCutShort) await change.createRest();
-      records = await change.records(new Set());
+      records = await change.records();
       assert.deepEqual(change.leftOut, []);
       return entries
         .filter(({ kind, oid }) => kind === 'TABLE' && keptTables.has(oid))
@@ -102,6 +98,18 @@ describe('following a schema', function () {
 
   it('changes them, and keeps the tables that do not depend on them', async () =>
     assert.deepEqual(await follow(CHANGED), ['bird', 'bough', 'leaf', 'steady', 'tree']));
+
+  it('sets and resets storage settings in place', async () => {
+    const all = await follow('select');
+    for (const change of [
+      `set (fillfactor = 70, toast.autovacuum_enabled = off), alter s set storage external, alter s set compression pglz,
+        alter n set statistics 7, alter n set (n_distinct = -0.5, n_distinct_inherited = 3)`,
+      'reset (fillfactor), alter s set storage main, alter n reset (n_distinct)',
+      `reset (toast.autovacuum_enabled), alter s set storage extended, alter s set compression default,
+        alter n set statistics -1, alter n reset (n_distinct_inherited)`,
+    ])
+      assert.deepEqual(await follow(`alter table t ${change}`), all);
+  });
 
   it('keeps what a change has created before a table could not be copied', async () => {
     const more = `create table s.split (n int) partition by list (n); create index on s.split (n);

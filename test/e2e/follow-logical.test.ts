@@ -115,7 +115,7 @@ describe('a cluster that follows a database by logical replication', function ()
 
   it('names the risks, and copies the schema, roles and rows', async () => {
     const said: string[] = [];
-    const started = await cluster.manager.follow.start(source.url, {
+    const started = await cluster.manager.follow.start(`${source.url}&channel_binding=require`, {
       env,
       isLogical: true,
       excludedSchemas: ['unfoll*'],
@@ -130,7 +130,8 @@ describe('a cluster that follows a database by logical replication', function ()
     for (const risk of [
       /may not create event triggers/,
       /max_slot_wal_keep_size in the parameter group/,
-      /left out.*rds_superuser/,
+      /left out.*rdsadmin/,
+      /copied for the rights.*rds_superuser/,
     ])
       assert.match(said.join('\n'), risk);
     assert.match(started.warning!, /event triggers/);
@@ -144,7 +145,15 @@ describe('a cluster that follows a database by logical replication', function ()
     const roles = `select rolname, rolsuper, rolconfig, pg_has_role(oid, 'reader', 'usage') and rolname = 'app' as reads
       from pg_roles where rolname ~ '^(app|reader|replicator)' order by 1`;
     assert.deepEqual(await main(roles), await source.sql(roles));
-    assert.deepEqual(await main(`select from pg_roles where rolname ~ '^rds'`), []);
+    assert.deepEqual(
+      await main(
+        `select rolname, rolcanlogin or rolsuper as may from pg_roles where rolname ~ '^rds' order by 1`,
+      ),
+      [
+        { rolname: 'rds_replication', may: false },
+        { rolname: 'rds_superuser', may: false },
+      ],
+    );
     assert.deepEqual(await main('show search_path'), await source.sql('show search_path'));
   });
 
@@ -180,6 +189,7 @@ describe('a cluster that follows a database by logical replication', function ()
         for (const table of ['orders', 'customer', 'audit', 'carts'])
           await sql(`insert into ${table} default values`);
         assert.deepEqual(await sql('select from pg_subscription'), []);
+        assert.deepEqual(await sql('select from pg_roles where rolreplication and not rolsuper'), []);
         assert.deepEqual(await sql(`select tgenabled from pg_trigger where tgname = 'audit'`), [
           { tgenabled: 'A' },
         ]);
@@ -240,7 +250,7 @@ describe('a cluster that follows a database by logical replication', function ()
       create table taxed (id int primary key, tax int generated always as (id * public.rate()) stored);
       insert into taxed values (1)`);
     await caughtUp();
-    await source.sql(`delete from amounts where scale(n) = 2; ${rate(2)}`);
+    await source.sql(`delete from amounts where scale(n) = 2; ${rate(2)}; alter table taxed add note text`);
     const found = await command('follow', 'verify');
     assert.deepEqual(found.stdout.match(/^DIFFERS .*/gm), ['DIFFERS  public.taxed: its generated columns']);
     assert.deepEqual(await main('table amounts'), [{ n: '1.0' }]);
@@ -309,12 +319,17 @@ describe('a cluster that follows a database by logical replication', function ()
     await assertEqual();
   });
 
-  it('stops rather than let row security hide rows', async () => {
+  it('leaves a table out rather than let row security hide rows, and follows the others', async () => {
     await source.server.sql('alter role replicator nobypassrls');
-    await eventually('it has failed', async () => (await status()).state === 'failed');
-    assert.match((await status()).problem!, /would hide rows of public\.tenant/);
-    assert.deepEqual(await main('table tenant'), [{ id: 2 }]);
+    await source.sql('insert into parts values (6)');
+    await caughtUp();
+    assert.match((await status()).logical!.leftOut[0]!, /^table public\.tenant: row security would hide/);
+    await assert.rejects(main('table tenant'), /does not exist/);
+    assert.deepEqual(await main('select id from parts where id = 6'), [{ id: 6 }]);
+    await assert.rejects(cluster.manager.follow.promote(), /differs .* table public\.tenant/);
     await source.server.sql('alter role replicator bypassrls');
+    await caughtUp();
+    await assertEqual();
   });
 
   it('removes all that it has created at a stop, and copies again at the next start', async () => {

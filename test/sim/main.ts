@@ -10,6 +10,7 @@ import { runLifecycle } from './lifecycle-run.js';
 import { runPlacement } from './placement-run.js';
 import { runRegister } from './register-run.js';
 import { run } from './seeds.js';
+import { runTablePositions } from './table-positions-run.js';
 
 const { values } = parseArgs({
   options: {
@@ -25,6 +26,7 @@ const count = Number(values.seeds ?? (values.seed === undefined ? 1000 : 1));
 /** The quickest first. Each returns what has happened in it. */
 const SIMULATIONS: Readonly<Record<string, () => object>> = {
   lifecycle: () => ({ cases: runLifecycle(first, count).size }),
+  'table-positions': () => runTablePositions(first, count),
   forming: () => runForming(first, count),
   register: () => runRegister(first, count),
   quorum: () =>

@@ -8,6 +8,7 @@ import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
 import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
+import { logicalStateOf } from '../../engine/copies/logical-state.js';
 import { subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errnoWords } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -25,6 +26,8 @@ import { ExportSource } from './source.js';
 
 /** Disk space left free, so that PostgreSQL can start. */
 const SPARE_BYTES = 64 * 1024 * 1024;
+const SUSPENDED_CHECKS =
+  'warning: while main follows a database, some CHECK constraints accept all rows, and so they do in this export. Export a branch to have them enforced.';
 const NO_WORKERS = `warning: replay may enable subscriptions, so ${ALTERED_FILE} sets max_logical_replication_workers = 0. Remove that line once those that must not run are disabled.`;
 
 export interface ExportOptions {
@@ -110,6 +113,7 @@ async function fill(
     manifest: { ...manifest, relations, files: await plainFiles(withoutCronJobs(copy), warn) },
   };
   const notice = await inheritedNotice(copy);
+  if (logicalStateOf(copy.files)?.hasSuspendedChecks) notice.push(SUSPENDED_CHECKS);
   // The WAL that it replays may enable a subscription again, or bring a new one.
   const mayEnable = point.wanted !== null && (await hasSubscriptions(source, [at, point.wanted]));
 

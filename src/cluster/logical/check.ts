@@ -8,22 +8,29 @@ import {
   type Relation,
   type Scope,
 } from '../../compute/logical/catalog.js';
+import {
+  CONNECTIONS_MAX,
+  CONNECTIONS_MIN,
+  readAllowance,
+  shortageOf,
+} from '../../compute/logical/connection-limits.js';
 import { Connections } from '../../compute/logical/connections.js';
+import { stateOfLargeObjects, UNREADABLE_OBJECTS } from '../../compute/logical/large-objects.js';
+import { readSchema } from '../../compute/logical/moment.js';
 import { createGuard, GUARD_LIMIT, UNGUARDED } from '../../compute/logical/publication.js';
 import { matches } from '../../compute/logical/services.js';
 import { identifier, isFrom, textArray, type Session } from '../../compute/logical/session.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { inventoryOf, LIBC_LOCALE } from '../../compute/postgres/inventory.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';
+import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../engine/errors.js';
 import { assertNoObstacles } from '../follow/survey.js';
 
 const OLDEST_MAJOR = 14;
 /** One for the stream, and one for a snapshot. */
 const SLOTS = 2;
-/** The most that are open at once, while tables are copied. */
-const SESSIONS = 10;
 
 export interface CheckOptions {
   readonly connection: string;
@@ -54,7 +61,6 @@ interface Facts {
   readonly walLimit: string;
   readonly freeSlots: number;
   readonly freeSenders: number;
-  readonly freeSessions: number;
   readonly mayCreate: boolean;
   /** Its row of pg_database, whose columns differ between versions. */
   readonly database: Readonly<Record<string, string | null | undefined>>;
@@ -67,15 +73,27 @@ const facts = (name: string): string => `select current_setting('server_version_
     (select count(*) from pg_replication_slots where slot_name::text !~ '^${name}') as "freeSlots",
   current_setting('max_wal_senders')::int -
     (select count(*) from pg_stat_replication where application_name <> '${name}') as "freeSenders",
-  current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int -
-    (select count(*) from pg_stat_activity where datid is not null and application_name <> '${name}') as "freeSessions",
   has_database_privilege(current_database(), 'create') as "mayCreate",
   (select to_json(d) from pg_database d where datname = current_database()) as database`;
+
+/** The follower ends the sessions that have its own name, since they may be those of a predecessor. */
+const connectionsOf = (connection: string, name: string): Connections =>
+  new Connections({ source: { connection, name: `${name}_command` } });
+
+/** It asks with an ordinary connection: the services refuse one for physical replication before any password. */
+export function wantsPassword(connection: string): Promise<boolean> {
+  return connectionsOf(connection, `${FOLLOWER_SLOT_PREFIX}check`)
+    .during((connections) => connections.source())
+    .then(
+      () => false,
+      (err: unknown) => errorMessage(err).includes('no password supplied'), // the check reports any other error
+    );
+}
 
 /** Leaves the source as it was. Throws FOLLOW_OBSTACLE, FOLLOW_NO_SOURCE. */
 export function checkSource(options: CheckOptions): Promise<Checked> {
   const { connection, name, exclusions, areExclusionsGiven, install } = options;
-  return new Connections({ source: { connection, name } }).during(async (connections) => {
+  return connectionsOf(connection, name).during(async (connections) => {
     const source = await connections.source();
     const found = (await source.objects<Facts>(facts(name)))[0]!;
     const newest = Number.parseInt(install.version, 10);
@@ -86,9 +104,11 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
     const scope = await scopeOf(source, name, exclusions);
     const relations = await readRelations(source, scope);
     const obstacles = settingObstacles(found, scope);
+    const allowance = await readAllowance(source, scope);
+    const shortage = shortageOf(allowance);
+    if (shortage !== null) assertNoObstacles([...obstacles, shortage]);
     const systemId = await connections
-      .source(true)
-      .then((sender) => sender.value('IDENTIFY_SYSTEM'))
+      .during(async (inner) => (await inner.source(true)).value('IDENTIFY_SYSTEM'))
       .catch((err: unknown) => {
         if (!isFrom('the source', err)) throw err;
         obstacles.push(
@@ -97,20 +117,48 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
         return null;
       });
     const host = await checkHost(source, { ...options, scope, relations, found });
-    obstacles.push(...(await readingObstacles(source, relations, scope)), ...host.obstacles);
+    obstacles.push(...readingObstacles(relations, scope), ...host.obstacles);
+    if ((await stateOfLargeObjects(source)) === 'unreadable') obstacles.push(UNREADABLE_OBJECTS.reason);
     const needless = await unmatched(source, exclusions);
     assertNoObstacles([...obstacles, ...(areExclusionsGiven ? needless : [])]);
+    const unread = await trySchema(connections, source, scope, install);
     const risks = [
       (await createGuard(source, name, 'rollback')) ? GUARD_LIMIT : UNGUARDED,
       ...(areExclusionsGiven ? [] : needless),
-      found.freeSessions < 2 * SESSIONS &&
-        `copies take up to ${SESSIONS} of the ${found.freeSessions} connections that the source has free, which its applications may need`,
+      unread,
+      scope.service.risk,
+      allowance.free < 2 * CONNECTIONS_MAX &&
+        `copies take ${CONNECTIONS_MIN} or more of the ${allowance.free} connections that are free, which the source's applications may need: ${allowance.advice}`,
       found.walLimit === '-1' &&
         `while this cluster is stopped or behind, the slot keeps WAL without a limit, and can fill the source's disk: ${scope.service.changeSetting('max_slot_wal_keep_size')}`,
     ].flatMap((risk) => (risk ? `warning: ${risk}` : []));
     const notice = [...risks, ...host.notice, ...(await describe(source, scope, relations))];
     return { systemId: systemId!, database: found.database['datname']!, initdbArgs: host.initdbArgs, notice };
   });
+}
+
+/** Runs pg_dump as the follower will. Returns a warning if the source was too busy for that. Throws FOLLOW_OBSTACLE. */
+async function trySchema(
+  all: Connections,
+  source: Session,
+  scope: Scope,
+  { bindir }: PgInstall,
+): Promise<string | null> {
+  try {
+    await all.during(async (connections) => {
+      const reader = await connections.source();
+      const name = await reader.value('begin isolation level repeatable read; select pg_export_snapshot()');
+      const snapshot = { name: name!, timeMs: Date.now(), reader };
+      await readSchema(connections, snapshot, source, { scope, bindir, settings: {}, known: null });
+    });
+    return null;
+  } catch (err) {
+    if (!isDbError(err, 'SQL_FAILED')) throw err;
+    const failure = `the schema could not be read from ${err.message}`;
+    if (err.details?.['isLasting'] === true)
+      assertNoObstacles([err.hint ? `${failure}. ${err.hint}` : failure]);
+    return failure;
+  }
 }
 
 function settingObstacles(found: Facts, { service, role }: Scope): string[] {
@@ -218,11 +266,17 @@ async function describe(source: Session, scope: Scope, relations: readonly Relat
     ),
     ...line(
       `warning: ${refreshed}, because only a member of their owners can publish them`,
-      tables(({ canStream, isOwned, isPublished }) => canStream && !isOwned && !isPublished),
+      tables(({ canStream, mayPublish, isPublished }) => canStream && !mayPublish && !isPublished),
     ),
     ...line(
       `note: these roles of ${service.name} are left out, and what they own goes to ${identifier(role)}`,
-      await named('pg_roles', 'rolname', service.roles),
+      (await named('pg_roles', 'rolname', service.roles)).filter(
+        (name) => name !== role && !scope.groups.includes(name),
+      ),
+    ),
+    ...line(
+      `note: these roles of ${service.name} are copied for the rights of their members, and cannot log in`,
+      scope.groups,
     ),
     ...line(
       `note: these extensions of ${service.name} are left out`,

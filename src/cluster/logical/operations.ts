@@ -1,4 +1,5 @@
 /** Verifies, stops and promotes a cluster that follows a database by logical replication. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { FollowStatus } from '../../compute/control/status.js';
 import { Connections } from '../../compute/logical/connections.js';
 import type { LogicalPromotion } from '../../compute/logical/follower.js';
@@ -24,10 +25,13 @@ import { awaitConsistent } from './start.js';
 export type { Verified };
 
 const RETRY_MS = 250;
+const WAITING_MS = 3000;
 /** An order waits this long for a follower that neither streams nor copies. */
 const CONNECTING_MS = 60_000;
 /** The daemon's answer may take this much longer than its work. */
 const ANSWER_MS = 30_000;
+/** A comparison reads all rows, so like a copy it does not count towards a promotion's timeout. */
+const COMPARISON_MS = 7 * 86_400_000;
 
 /** Throws VOLUME_NOT_FOLLOWING, CLUSTER_*. */
 export function logicalStatus(root: string, timeoutMs: number): Promise<FollowStatus> {
@@ -37,28 +41,46 @@ export function logicalStatus(root: string, timeoutMs: number): Promise<FollowSt
   });
 }
 
+export interface Waiting {
+  readonly timeoutMs: number;
+  /** Is told what the command is waiting for. */
+  readonly warn: (line: string) => void;
+}
+
 /** Gives an order that needs the source, again if following is interrupted meanwhile. */
-function order<T>(root: string, path: string, timeoutMs: number): Promise<T> {
+function order<T>(root: string, name: string, { timeoutMs, warn }: Waiting, workMs = timeoutMs): Promise<T> {
+  const said = new Set<string>();
+  const note = (text: string): void => {
+    if (!said.has(text)) warn(`note: ${text}`);
+    said.add(text);
+  };
   const give = async (): Promise<T> => {
-    await awaitConsistent(root, Math.min(timeoutMs, CONNECTING_MS), () => undefined);
-    return withWriter(root, async (writer) => {
+    await awaitConsistent(root, Math.min(timeoutMs, CONNECTING_MS), (doing) =>
+      note(`main is not consistent yet: ${doing}`),
+    );
+    const answer = withWriter(root, async (writer) => {
       if (!writer) throw new DbError('COMPUTE_NOT_READY', 'no primary is running');
-      return (await writer.order(path, timeoutMs + ANSWER_MS)) as T;
+      return (await writer.order(`/logical/${name}?ms=${timeoutMs}`, workMs + ANSWER_MS)) as T;
     });
+    while (!(await Promise.race([answer, sleep(WAITING_MS, null, { ref: false })]))) {
+      const blocker = await withWriter(root, (writer) => writer?.status?.follow?.logical?.waitingFor);
+      if (blocker) note(`waiting for the transaction of ${blocker}`);
+    }
+    return answer;
   };
   return retrying(give, (err) => isDbError(err, 'COMPUTE_NOT_READY'), timeoutMs, RETRY_MS);
 }
 
 /** Throws FOLLOW_*, COMPUTE_BUSY, CLUSTER_*. */
-export const verifyLogical = (root: string, timeoutMs: number): Promise<Verified> =>
-  order(root, '/logical/verify', timeoutMs);
+export const verifyLogical = (root: string, waiting: Waiting): Promise<Verified> =>
+  order(root, 'verify', waiting);
 
 const NO_PASSWORDS =
   'note: roles have no passwords here. Set them with ALTER ROLE before applications connect';
 
-/** Compares all tables, for which a promotion has no time. Throws FOLLOW_OBSTACLE if any differ. */
-export async function rehearseLogical(root: string, timeoutMs: number): Promise<PromotionCheck> {
-  const verified = await verifyLogical(root, timeoutMs);
+/** Compares all tables, so that the promotion need not. Throws FOLLOW_OBSTACLE if any differ. */
+export async function rehearseLogical(root: string, waiting: Waiting): Promise<PromotionCheck> {
+  const verified = await order<Verified>(root, 'verify', waiting, COMPARISON_MS);
   if (!verified.isEqual)
     throw new DbError('FOLLOW_OBSTACLE', `main differs from the source in ${differing(verified)}`, {
       hint: remedyOf(verified),
@@ -103,28 +125,49 @@ export function stopLogical(root: string, timeoutMs: number): Promise<{ source: 
   });
 }
 
+/** It does not hold the cluster's lock, since it may take hours. Returns lines for the user. */
+async function compareBeforePromotion(root: string, waiting: Waiting): Promise<string[]> {
+  const { follow } = await awaitWriter(root, waiting.timeoutMs, 'the compute is not ready', (status) =>
+    status.state === 'starting' ? null : status,
+  );
+  if (!follow) return [];
+  const count = follow.logical?.unverifiedTables;
+  if (count === undefined)
+    throw new DbError('FOLLOW_INCOMPLETE', 'the compute runs an earlier release, whose copy may lack rows', {
+      reaction: 'usage',
+      hint: 'Run "aurora restart" first.',
+    });
+  if (count > 0)
+    waiting.warn(
+      `note: comparing ${count} tables with the source, for the first time since they were copied`,
+    );
+  return (await order<{ notice: string[] }>(root, 'compare', waiting, COMPARISON_MS)).notice;
+}
+
 /** May be repeated until it has returned. Throws FOLLOW_INCOMPLETE, and as verifyLogical(). */
-export function promoteLogical(root: string, force: boolean, timeoutMs: number): Promise<Promoted> {
+export async function promoteLogical(root: string, force: boolean, waiting: Waiting): Promise<Promoted> {
+  const { timeoutMs } = waiting;
+  const compared = force ? [] : await compareBeforePromotion(root, waiting);
   const layout = clusterLayout(root);
   return whileChanging(layout, async () => {
     const running = (late: string): Promise<{ follow?: FollowStatus }> =>
       awaitWriter(root, timeoutMs, late, (status) =>
         ['running', 'throttled'].includes(status.state) ? status : null,
       );
-    const path = `/logical/promote?ms=${timeoutMs}`;
     let promoted: LogicalPromotion = { lsn: '0/0', notice: [] };
     const { follow } = await running('the compute is not ready');
     if (follow && force)
       promoted = await withWriter(
         root,
-        async (writer) => (await writer!.order(`${path}&force`, timeoutMs)) as LogicalPromotion,
+        async (writer) =>
+          (await writer!.order(`/logical/promote?ms=${timeoutMs}&force`, timeoutMs)) as LogicalPromotion,
       );
-    else if (follow) promoted = await order(root, path, timeoutMs);
+    else if (follow) promoted = await order(root, 'promote', waiting);
     if ((await running('main is not writable yet')).follow)
       throw new DbError('FOLLOW_INCOMPLETE', 'the promotion has not taken place', {
         hint: 'Run the command again.',
       });
-    const notice = [...promoted.notice, NO_PASSWORDS];
+    const notice = [...new Set([...promoted.notice, ...compared]), NO_PASSWORDS];
     const source = await readLogicalSource(layout.follow);
     if (source?.connection)
       await cleanSource(source).catch((err: unknown) =>

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { FollowStatus } from '../../compute/control/status.js';
 import { removalAdvice } from '../../compute/logical/publication.js';
 import { findPostgres, postgresOf } from '../../compute/postgres/install.js';
+import { refuseFor } from '../../compute/postgres/needs.js';
 import { readLogicalSource, writeLogicalSource } from '../../compute/replication/logical-source.js';
 import { sourceName } from '../../compute/replication/source.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
@@ -21,7 +22,7 @@ import { ownSlot, resolveSource, type SourceOptions } from '../follow/source-url
 import { assertPortFree } from '../ports.js';
 import { followsLogically } from '../status/mode.js';
 import { withWriter } from '../status/writer.js';
-import { checkSource, type Checked } from './check.js';
+import { checkSource, wantsPassword, type Checked } from './check.js';
 
 /** Not "postgres": at most services that is an ordinary role, which owns the application's tables. */
 const SUPERUSER = 'aurora_admin';
@@ -69,7 +70,7 @@ export async function examineSource(options: StartOptions): Promise<Examined> {
     throw new DbError('USAGE_ARGUMENTS', 'an exclusion needs a name, such as "audit" or "public.log_*"');
   const areExclusionsGiven = Boolean(excludedSchemas ?? excludedTables);
   const exclusions = before && !areExclusionsGiven ? before.exclusions : given;
-  const connection = await resolveSource(options.url, options);
+  const connection = await resolveSource(options.url, options, wantsPassword);
   progress?.(`checking ${sourceName({ connection })}`);
   const install = await (isNew
     ? findPostgres({ bindir: options.pgBindir, user: options.runAs, progress })
@@ -123,7 +124,12 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
       return manifest.volume;
     });
     const former = await readLogicalSource(layout.follow);
-    if (former?.connection && former.systemId !== systemId)
+    // At the same address, the former source was upgraded or replaced, and the advice would drop the new slot.
+    if (
+      former?.connection &&
+      former.systemId !== systemId &&
+      sourceName({ connection: former.connection }) !== sourceName({ connection })
+    )
       warn?.(`warning: the former source keeps WAL until you run there: ${removalAdvice(former.slot)}`);
     const refreshMs = options.refreshMs ?? former?.refreshMs ?? REFRESH_MS;
     const source = {
@@ -149,7 +155,16 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
     });
   });
   progress('the cluster continues if this command is interrupted');
-  return awaitConsistent(root, timeoutMs, progress);
+  const status = await awaitConsistent(root, timeoutMs, progress);
+  refuseFor(
+    (status.logical!.notFollowed ?? []).flatMap(({ object, reason, kind }) =>
+      kind === 'lasting' ? `${object}: ${reason}` : [],
+    ),
+    'FOLLOW_OBSTACLE',
+    'cannot follow all of the source',
+    'The rest is followed. Remove the cause, or run the command again with --exclude-table.',
+  );
+  return status;
 }
 
 /** The time of a copy does not count. Throws the reason why main cannot follow, VOLUME_NOT_FOLLOWING, CLUSTER_*. */

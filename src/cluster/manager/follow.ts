@@ -80,9 +80,9 @@ export class Follow {
 
   /** Compares main with the database that it follows by logical replication. Throws FOLLOW_*, VOLUME_NOT_FOLLOWING. */
   async verify(options: OperationOptions = {}): Promise<Verified> {
-    const { root, timeoutMs } = await this.begin(options);
+    const { root, timeoutMs, warn } = await this.begin(options);
     const logical = await logicalOperations(root);
-    if (logical) return logical.verifyLogical(root, timeoutMs);
+    if (logical) return logical.verifyLogical(root, { timeoutMs, warn });
     throw new DbError('VOLUME_NOT_FOLLOWING', 'main does not follow a database by logical replication', {
       reaction: 'usage',
     });
@@ -106,20 +106,20 @@ export class Follow {
 
   /** Checks, while the source still runs, that main would work after a promotion. Throws FOLLOW_OBSTACLE if not. */
   async checkPromotion(options: OperationOptions = {}): Promise<PromotionCheck> {
-    const { root, timeoutMs } = await this.begin(options);
+    const { root, timeoutMs, warn } = await this.begin(options);
     const logical = await logicalOperations(root);
-    if (logical) return logical.rehearseLogical(root, timeoutMs);
+    if (logical) return logical.rehearseLogical(root, { timeoutMs, warn });
     return (await import('../follow/mode-change.js')).rehearsePromotion(root, timeoutMs);
   }
 
   /** Makes main writable. Throws FOLLOW_INCOMPLETE if that could lose transactions, and as checkPromotion(). */
   async promote(options: FollowPromoteOptions = {}): Promise<Promoted> {
-    const { root, timeoutMs } = await this.begin(options);
+    const { root, timeoutMs, warn } = await this.begin(options);
     const { force = false, createsSlot = false } = options;
     if (createsSlot || options.after !== undefined)
       await assertPhysical(root, '--after or --create-slot', 'Leave that option out.');
     const logical = await logicalOperations(root);
-    if (logical) return logical.promoteLogical(root, force, timeoutMs);
+    if (logical) return logical.promoteLogical(root, force, { timeoutMs, warn });
     const after = options.after === undefined ? null : parseLsn(options.after);
     const { promoteMain } = await import('../follow/mode-change.js');
     return promoteMain({ root, force, after, createsSlot, timeoutMs });

@@ -55,6 +55,10 @@ const GAUGES: Metrics = {
     help: "1 while it receives that server's WAL",
     value: ({ following, logical }) => Number((following ?? logical)?.status.state === 'streaming'),
   },
+  follow_left_out_objects: {
+    help: 'Tables and other objects of the followed database that are not excluded, and cannot be followed at present',
+    value: ({ logical }) => logical?.status.logical?.notFollowed?.length ?? 0,
+  },
   follow_lag_bytes: {
     help: 'WAL that the followed server is known to have, and no write quorum has yet',
     value: ({ following, logical }) => (following?.follower ?? logical)?.status.lagBytes ?? 0,

@@ -64,7 +64,8 @@ export interface Controlled {
   };
   /** The follower of a database, by logical replication. Throws COMPUTE_NOT_READY. Absent from point-in-time computes. */
   logical?(): {
-    verify(): Promise<object>;
+    verify(patienceMs: number): Promise<object>;
+    compareUnverified(patienceMs: number): Promise<object>;
     promote(force: boolean, withinMs: number): Promise<object>;
   };
   /** Absent from point-in-time computes, which never sleep. */
@@ -89,7 +90,7 @@ const CONNECTIONS_MAX = 64;
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /source, /unlogged?limit=&ms=, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /forget?name=, /source/restart, /source/forget,
- * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify, /logical/promote?ms=&force, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
+ * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/compare?ms=, /logical/promote?ms=&force, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
 export class ControlServer {
@@ -256,8 +257,11 @@ export class ControlServer {
       await source[order]();
       return json(200, {});
     }
+    const patienceMs = (): number => Number(new URLSearchParams(query).get('ms') ?? Infinity);
     if (control && route === 'POST /logical/verify' && this.daemon.logical)
-      return json(200, await this.daemon.logical().verify());
+      return json(200, await this.daemon.logical().verify(patienceMs()));
+    if (control && route === 'POST /logical/compare' && this.daemon.logical)
+      return json(200, await this.daemon.logical().compareUnverified(patienceMs()));
     if (control && route === 'POST /logical/promote' && this.daemon.logical) {
       const asked = new URLSearchParams(query);
       return json(200, await this.daemon.logical().promote(asked.has('force'), Number(asked.get('ms'))));

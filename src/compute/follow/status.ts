@@ -1,5 +1,6 @@
 /** What a follower reports about itself. */
 import type { Exclusions } from '../../engine/copies/logical-state.js';
+import type { Trouble } from '../../engine/copies/table-positions.js';
 
 export interface LogicalStatus {
   readonly database: string;
@@ -13,6 +14,12 @@ export interface LogicalStatus {
   readonly refreshedAt: string | null;
   /** What the source has and main lacks, each with the reason. */
   readonly leftOut: readonly string[];
+  /** Those of them that are tried again, and prevent a promotion. Absent from older releases. */
+  readonly notFollowed?: readonly Trouble[];
+  /** The number of tables that a promotion must compare first. Absent from older releases. */
+  readonly unverifiedTables?: number;
+  /** The processes whose transactions the follower is waiting for. Absent from older releases. */
+  readonly waitingFor?: string | null;
 }
 
 export interface FollowStatus {

@@ -1,7 +1,9 @@
 /** The messages of PostgreSQL's protocol on one socket, as bytes. They are read at the pace of their consumer. */
+import { once } from 'node:events';
 import type net from 'node:net';
 import type { DbError } from '../../engine/errors.js';
 import { HEAD_BYTES } from '../../pgwire/frames.js';
+import { backend, FrontendReader } from '../../pgwire/replication.js';
 
 /** The socket is paused while this much is unread. */
 const UNREAD_BYTES_MAX = 256 * 1024;
@@ -103,4 +105,18 @@ export class Channel {
     [this.at, this.chunks, this.queued] = [0, [], 0];
     return true;
   }
+}
+
+/** Answers the startup packet of a client on a private socket, as a server with these parameters. */
+export async function acceptClient(
+  socket: net.Socket,
+  parameters: Readonly<Record<string, string>>,
+  lost: (why: string) => DbError,
+): Promise<Channel> {
+  socket.on('error', () => socket.destroy());
+  const reader = new FrontendReader();
+  while (reader.startup() === null) reader.push(((await once(socket, 'data')) as [Buffer])[0]);
+  const channel = new Channel(socket, lost);
+  channel.post(backend.welcome(parameters));
+  return channel;
 }

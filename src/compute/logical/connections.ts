@@ -9,10 +9,20 @@ import {
   SUPERUSER_SESSION_SETTINGS,
 } from '../postgres/session-settings.js';
 import { literal, Session, type Side } from './session.js';
+import { COMPUTING_SETTINGS } from './settings.js';
 
 /** The application_name of the sessions with main. */
 export const MAIN_SESSIONS = 'aurora follow';
 const CONNECT_MS = 10_000;
+/** At most so many tables are copied, compared or indexed at once. */
+export const LANES = 4;
+/**
+ * A pooler lends one session to many clients, so our settings would reach the application. It cannot give that session
+ * the options of our startup packet: it refuses or drops them, or repeats them with SET.
+ */
+const STARTUP_OPTION = '-c lock_timeout=3001';
+const IS_OWN_SESSION =
+  "select source = 'client' and setting = '3001' from pg_catalog.pg_settings where name = 'lock_timeout'";
 
 /** Values must have the same text on both sides. With row_security off, a query fails if a policy would hide rows. */
 const COMMON = [
@@ -36,6 +46,12 @@ export const AT_MAIN = [
   'maintenance_work_mem=256MB',
 ];
 
+const isComputing = (setting: string): boolean => COMPUTING_SETTINGS.includes(setting.split('=')[0]!);
+/** Sessions with main get these settings from the source (settings.ts). This gives a transaction the common ones. */
+export const WITH_COMMON_TEXT = AT_MAIN.filter(isComputing)
+  .map((setting) => `set local ${setting.replace('=', " = '")}';`)
+  .join('');
+
 export interface Servers {
   /** `name` is the application_name of its sessions. */
   readonly source?: { readonly connection: string; readonly name: string };
@@ -51,7 +67,11 @@ export class Connections {
   private readonly members = new Set<{ close(): void }>();
   private readonly ended = new AbortController();
 
-  constructor(readonly servers: Servers) {}
+  constructor(
+    readonly servers: Servers,
+    /** So many tables of the source may be read at once. */
+    readonly lanes = LANES,
+  ) {}
 
   get signal(): AbortSignal {
     return this.ended.signal;
@@ -65,6 +85,7 @@ export class Connections {
       connectionTimeoutMillis: CONNECT_MS,
       ...target.extra,
       application_name: name,
+      options: STARTUP_OPTION,
       keepAlive: true,
       keepAliveInitialDelayMillis: CONNECT_MS,
       ...(replicates && { replication: 'database' }),
@@ -72,14 +93,10 @@ export class Connections {
     const session = await this.open({ ...target, extra, wish: 'primary' }, 'the source').catch(
       (cause: unknown) => {
         if (!(cause instanceof DbError) || cause.code !== 'PSQL_CONNECT') throw cause;
-        throw new DbError('FOLLOW_NO_SOURCE', cause.message.split('\n')[0]!, {
-          reaction: 'retry',
-          cause,
-          hint: 'Check the URL and the password. It must lead to the primary, and not through a pooler.',
-          details: { side: 'the source' },
-        });
+        throw /unsupported.*(startup|options)/i.test(cause.message) ? throughPooler() : notReached(cause);
       },
     );
+    if ((await session.value(IS_OWN_SESSION)) !== 't') throw throughPooler();
     // Older versions lack some of the settings.
     const wanted = new Map(AT_SOURCE.map((text) => text.replaceAll('\\', '').split('=') as [string, string]));
     const values = [...wanted].map(([setting, value]) => `(${literal(setting)}, ${literal(value)})`);
@@ -91,13 +108,16 @@ export class Connections {
   /** Throws PSQL_CONNECT. */
   main(): Promise<Session> {
     const { socketDir: host, port, superuser: user, database } = this.servers.main!;
-    const options = { applicationName: MAIN_SESSIONS, sessionOptions: sessionOptions(AT_MAIN) };
+    const options = {
+      applicationName: MAIN_SESSIONS,
+      sessionOptions: sessionOptions(AT_MAIN.filter((setting) => !isComputing(setting))),
+    };
     return this.open({ ...resolveConnection({ host, port, user, ...options }, {}, null), database }, 'main');
   }
 
   /** Runs `work` with connections of its own, which end with it, or with these. */
-  async during<T>(work: (inner: Connections) => Promise<T>): Promise<T> {
-    const inner = this.keep(new Connections(this.servers));
+  async during<T>(work: (inner: Connections) => Promise<T>, lanes = this.lanes): Promise<T> {
+    const inner = this.keep(new Connections(this.servers, lanes));
     try {
       return await work(inner);
     } catch (err) {
@@ -108,12 +128,12 @@ export class Connections {
     }
   }
 
-  /** Runs a statement again and again. If it fails, all these connections are closed for that reason. */
-  repeat(session: Session, everyMs: number, statement: string, onRow: (value: string) => void): void {
+  /** Runs `work` again and again. If it fails, all these connections are closed for that reason. */
+  repeat(everyMs: number, work: () => Promise<void>): void {
     const run = async (): Promise<void> => {
       for (;;) {
         await this.pause(everyMs);
-        for (const [value] of await session.query(statement)) onRow(value!);
+        await work();
       }
     };
     run().catch((err: unknown) => this.close(err));
@@ -150,15 +170,35 @@ export class Connections {
   }
 }
 
-/** So many tables are copied, compared or indexed at once. */
-const LANES = 4;
+function throughPooler(): DbError {
+  return new DbError('FOLLOW_NO_SOURCE', 'the URL leads to a connection pooler, whose sessions are shared', {
+    hint: 'Give the address of the server itself: at Neon without "-pooler", at Supabase the direct connection, at Azure port 5432.',
+    details: { side: 'the source', isLasting: true },
+  });
+}
+
+function notReached(cause: DbError): DbError {
+  const mayNeedIpv6 = /\.supabase\.co\b.*(unreachable|not known|No route)/.test(cause.message);
+  return new DbError('FOLLOW_NO_SOURCE', cause.message.split('\n')[0]!, {
+    reaction: 'retry',
+    cause,
+    hint: mayNeedIpv6
+      ? "Supabase's direct connection needs IPv6 on this host, or the project's IPv4 add-on."
+      : 'Check the URL and the password. It must lead to the primary, and not through a pooler.',
+    details: { side: 'the source' },
+  });
+}
 
 /** Works through `items` in several lanes. `lane` is called once for each, and returns its way to do one item. */
-export async function inLanes<T>(items: readonly T[], lane: () => (item: T) => Promise<void>): Promise<void> {
+export async function inLanes<T>(
+  items: readonly T[],
+  lanes: number,
+  lane: () => (item: T) => Promise<void>,
+): Promise<void> {
   const queue = items.values();
   const run = async (): Promise<void> => {
     const work = lane();
     for (const item of queue) await work(item);
   };
-  await Promise.all(Array.from({ length: Math.min(LANES, items.length) }, run));
+  await Promise.all(Array.from({ length: Math.min(lanes, items.length) }, run));
 }

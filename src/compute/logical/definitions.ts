@@ -5,6 +5,7 @@ import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import type { Entry } from './archive.js';
 import type { Scope } from './catalog.js';
 import { matches } from './services.js';
+import { STORAGE_SETTINGS } from './storage-settings.js';
 
 const { escapeIdentifier: identifier } = pg;
 
@@ -20,8 +21,9 @@ export function keyOf({ kind, schema, name, owner, drop }: Entry): string {
 export const labelOf = ({ kind, schema, name }: Entry): string =>
   `${kind.toLowerCase()} ${schema && `${schema}.`}${name.replace(/^USER MAPPING /, '')}`;
 
-/** Comments and privileges. They can be set again at any time, and no object is dropped for their sake. */
-export const isProperty = ({ kind }: Entry): boolean => ['ACL', 'DEFAULT ACL', 'COMMENT'].includes(kind);
+/** Comments, privileges and storage settings. They can be set again at any time, and no object is dropped for their sake. */
+export const isProperty = ({ kind }: Entry): boolean =>
+  ['ACL', 'DEFAULT ACL', 'COMMENT', STORAGE_SETTINGS].includes(kind);
 
 const ROLE = '("(?:[^"]|"")+"|[^\\s"]+)';
 const PRIVILEGE = new RegExp(
@@ -38,9 +40,13 @@ export interface Adapted {
 }
 
 /** Turns the source's dump into what main is to have. */
-export function adapt(dumped: readonly Entry[], { service, role }: Pick<Scope, 'service' | 'role'>): Adapted {
-  const isTheirs = (name = ''): boolean =>
-    name !== role && matches(service.roles, name.replace(/^"|"$/g, ''));
+export function adapt(
+  dumped: readonly Entry[],
+  { service, role, groups }: Pick<Scope, 'service' | 'role' | 'groups'>,
+): Adapted {
+  const isOfService = (name: string): boolean => name !== role && matches(service.roles, name);
+  const isTheirs = (name: string): boolean => isOfService(name) && !groups.includes(name);
+  const partitions = partitionsOf(dumped);
   const adapted: Adapted = { entries: [], leftOut: [], atRelease: [] };
   const omitted = new Set<number>();
   for (const entry of dumped) {
@@ -48,14 +54,25 @@ export function adapt(dumped: readonly Entry[], { service, role }: Pick<Scope, '
     let { create } = entry;
     if (kind === 'USER MAPPING') adapted.leftOut.push(`${labelOf(entry)}: it may hold a password`);
     if (kind === 'ACL' || kind === 'DEFAULT ACL') {
+      // A service may let its roles call functions such as pg_read_file(), which it restricts by other means.
+      const isLeftOut = entry.schema === 'pg_catalog' ? isOfService : isTheirs;
       const isKept = (line: string): boolean =>
-        !isTheirs(PRIVILEGE.exec(line)?.[4] ?? GRANTOR.exec(line)?.[1]);
+        !isLeftOut((PRIVILEGE.exec(line)?.[4] ?? GRANTOR.exec(line)?.[1] ?? '').replace(/^"|"$/g, ''));
       create = create.split('\n').filter(isKept).join('\n');
     }
+    const isOwnIdentity =
+      kind === 'SEQUENCE' &&
+      create.startsWith('ALTER TABLE ') &&
+      entry.needs.some((id) => partitions.has(id));
+    if (isOwnIdentity)
+      adapted.leftOut.push(
+        `${labelOf(entry)}: since PostgreSQL 17, a partition has no identity but that of its parent`,
+      );
     if (
       kind === 'USER MAPPING' ||
+      isOwnIdentity ||
       (kind === 'EXTENSION' && matches(service.extensions, name)) ||
-      (kind === 'EVENT TRIGGER' && (name.startsWith(FOLLOWER_SLOT_PREFIX) || isTheirs(owner))) ||
+      (kind === 'EVENT TRIGGER' && (name.startsWith(FOLLOWER_SLOT_PREFIX) || isOfService(owner))) ||
       (kind === 'DEFAULT ACL' && isTheirs(owner)) ||
       (isProperty(entry) && (create.trim() === '' || entry.needs.some((id) => omitted.has(id))))
     ) {
@@ -75,6 +92,14 @@ export function adapt(dumped: readonly Entry[], { service, role }: Pick<Scope, '
     adapted.entries.push({ ...entry, create, owner: isTheirs(owner) ? role : owner });
   }
   return adapted;
+}
+
+/** The ids of the tables that are attached to another. */
+function partitionsOf(entries: readonly Entry[]): Set<number> {
+  const keys = new Set(
+    entries.flatMap((one) => (one.kind === 'TABLE ATTACH' ? keyOf({ ...one, kind: 'TABLE' }) : [])),
+  );
+  return new Set(entries.flatMap((one) => (one.kind === 'TABLE' && keys.has(keyOf(one)) ? one.id : [])));
 }
 
 /** The kinds that have an owner of their own. Event triggers and foreign-data wrappers need a superuser, and keep ours. */

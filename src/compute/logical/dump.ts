@@ -5,12 +5,14 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
-import { connectionString, parseConnectionString } from '../../pgwire/client/connection-string.js';
+import { connectionString } from '../../pgwire/client/connection-string.js';
 import { sessionOptions } from '../postgres/session-settings.js';
 import { readArchive, type Entry } from './archive.js';
 import type { Scope } from './catalog.js';
 import { AT_MAIN, MAIN_SESSIONS, type Connections } from './connections.js';
+import { lendToDump } from './dump-session.js';
 import { identifier, type Side } from './session.js';
+import { splitStorageSettings } from './storage-settings.js';
 
 const OPTIONS = [
   ...['--schema-only', '--format=custom', '--encoding=UTF8', '--no-password'],
@@ -26,25 +28,26 @@ const patternOf = (text: string): string =>
     .map((part) => part && identifier(part))
     .join('*');
 
-/** As of an exported snapshot. Throws SQL_FAILED. */
+/** As of an exported snapshot, without the relations that have the quoted names in `skipped`. Throws SQL_FAILED. */
 export function dumpSource(
   bindir: string,
   connections: Connections,
   scope: Scope,
   snapshot: string,
+  skipped: readonly string[],
 ): Promise<Entry[]> {
-  const { connection, name } = connections.servers.source!;
-  const { password, ...parameters } = parseConnectionString(connection);
-  const target = connectionString({ ...parameters, application_name: name, target_session_attrs: 'primary' });
   const args = [
-    `--dbname=${target}`,
+    '--dbname=host=/proc/self/cwd port=1 user=aurora dbname=source',
     `--snapshot=${snapshot}`,
-    '--lock-wait-timeout=3s',
+    ...skipped.map((name) => `--exclude-table=${name}`),
     ...scope.schemas.map((pattern) => `--exclude-schema=${patternOf(pattern)}`),
     ...scope.tables.map((parts) => `--exclude-table-and-children=${parts.map(patternOf).join('.')}`),
   ];
-  const env = { PGPASSWORD: password, PGOPTIONS: '-c standard_conforming_strings=on' };
-  return dump('the source', bindir, args, env, connections.signal);
+  return connections.during(async (inner) =>
+    lendToDump(await inner.source(), (cwd) =>
+      dump('the source', bindir, args, { cwd, signal: inner.signal }),
+    ),
+  );
 }
 
 /** Throws SQL_FAILED. */
@@ -57,24 +60,20 @@ export function dumpMain(bindir: string, connections: Connections): Promise<Entr
     dbname,
     application_name: MAIN_SESSIONS,
   });
-  return dump(
-    'main',
-    bindir,
-    [`--dbname=${target}`],
-    { PGOPTIONS: sessionOptions(AT_MAIN) },
-    connections.signal,
-  );
+  return dump('main', bindir, [`--dbname=${target}`], {
+    variables: { PGOPTIONS: sessionOptions(AT_MAIN) },
+    signal: connections.signal,
+  });
 }
 
 async function dump(
   side: Side,
   bindir: string,
   args: readonly string[],
-  variables: NodeJS.ProcessEnv,
-  signal: AbortSignal,
+  { variables, cwd, signal }: { variables?: NodeJS.ProcessEnv; cwd?: string; signal: AbortSignal },
 ): Promise<Entry[]> {
   const env = { ...serverEnvironment(), ...variables };
-  const options = { env, signal, encoding: 'buffer', maxBuffer: constants.MAX_LENGTH } as const;
+  const options = { env, cwd, signal, encoding: 'buffer', maxBuffer: constants.MAX_LENGTH } as const;
   const { stdout } = await promisify(execFile)(
     path.join(bindir, 'pg_dump'),
     [...OPTIONS, ...args],
@@ -82,9 +81,10 @@ async function dump(
   ).catch((cause: unknown) => {
     const firstLine = (cause as { stderr?: Buffer }).stderr?.toString().trim().split('\n')[0];
     const isLasting = /invalid byte sequence|has no equivalent in encoding/.test(firstLine ?? '');
+    const isInterrupted = /connection|lock timeout|snapshot|deadlock/.test(firstLine ?? '');
     throw new DbError('SQL_FAILED', `${side}: ${firstLine || errorMessage(cause)}`, {
       cause,
-      details: { side, isLasting },
+      details: { side, isLasting, isInterrupted },
       ...(isLasting && {
         hint: 'A name, default or comment there is not valid UTF-8. Change it, or exclude its table.',
       }),
@@ -92,5 +92,5 @@ async function dump(
   });
   const isOfDatabase = ({ kind, name }: Entry): boolean =>
     NO_OBJECTS.includes(kind) || (['ACL', 'COMMENT'].includes(kind) && name.startsWith('DATABASE '));
-  return (await readArchive(stdout)).filter((entry) => !isOfDatabase(entry));
+  return (await readArchive(stdout)).filter((entry) => !isOfDatabase(entry)).flatMap(splitStorageSettings);
 }

@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LogicalState } from '../../engine/copies/logical-state.js';
+import { leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { within } from '../../net/time/waiting.js';
@@ -15,12 +15,15 @@ import { sourceName } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { Connections } from './connections.js';
 import { Link } from './link.js';
+import type { SlotHistory } from './parts.js';
+import { compareUnverified, forcedNotice, prepareToPromote } from './promotion.js';
 import { UNGUARDED } from './publication.js';
 import { release } from './release.js';
+import { Retries } from './retries.js';
 import { isFrom } from './session.js';
 import { StateKeeper } from './state-keeper.js';
 import { isWorkerLost, WorkerSocket } from './subscription.js';
-import { prepareToPromote, verify, type Verified } from './verify.js';
+import { verify, type Verified } from './verify.js';
 
 const POLL_MS = 500;
 /** Looks at the catalogs, and copies that fail, take at most one part in so many of the source's time. */
@@ -39,6 +42,7 @@ export interface LogicalPromotion {
 
 /** An order that needs the link to itself. */
 interface Job {
+  readonly patienceMs: number;
   run(link: Link): Promise<void>;
   fail(err: unknown): void;
 }
@@ -54,6 +58,7 @@ export class LogicalFollower {
   private position: Lsn;
   /** The transaction at which the last worker has failed, if it was the first that it got. */
   private failedAt: Lsn | null = null;
+  private readonly history: SlotHistory = { position: null, lastCommit: null };
   private job: Job | null = null;
   private nudge = new AbortController();
   private running = { stop: new AbortController(), ended: Promise.resolve() };
@@ -93,8 +98,8 @@ export class LogicalFollower {
 
   get status(): FollowStatus {
     const { from, link, keeper } = this;
-    const { database, exclusions, changing, refreshed, refreshedAtMs, leftOut } = keeper.state;
-    const position = link?.relay?.position ?? this.position;
+    const { database, exclusions, refreshed, refreshedAtMs } = keeper.state;
+    const position = link?.stream.relay?.position ?? this.position;
     const iso = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
     const { state, problem } = this.condition();
     return {
@@ -113,11 +118,14 @@ export class LogicalFollower {
       logical: {
         database,
         exclusions,
-        isConsistent: changing === null,
+        isConsistent: this.isConsistent,
         consistentAt: iso(keeper.consistentAtMs),
         refreshed,
         refreshedAt: iso(refreshedAtMs),
-        leftOut,
+        leftOut: leftOutOf(keeper.state),
+        notFollowed: keeper.troubles,
+        waitingFor: link?.locks.waitingFor ?? null,
+        unverifiedTables: keeper.tables.filter(({ rows }) => rows !== 'verified').length,
       },
     };
   }
@@ -135,9 +143,16 @@ export class LogicalFollower {
     await begun;
   }
 
-  /** Throws COMPUTE_NOT_READY, COMPUTE_BUSY, and whatever interrupts following meanwhile. */
-  verify(): Promise<Verified> {
-    return this.order(async (link) => (await verify(link, this.keeper)).verified);
+  /** `patienceMs`: see Link. Throws FOLLOW_INCOMPLETE, COMPUTE_NOT_READY, COMPUTE_BUSY, and whatever interrupts following meanwhile. */
+  verify(patienceMs: number): Promise<Verified> {
+    return this.order(patienceMs, (link) => verify(link));
+  }
+
+  /** The part of a promotion during which applications may still write. Throws FOLLOW_INCOMPLETE, and as verify(). */
+  async compareUnverified(patienceMs: number): Promise<{ notice: string[] }> {
+    return {
+      notice: this.keeper.state.volumeId === null ? [] : await this.order(patienceMs, compareUnverified),
+    };
   }
 
   /** It does not take place later than `withinMs` from now. Throws FOLLOW_INCOMPLETE, and as verify(). */
@@ -158,8 +173,8 @@ export class LogicalFollower {
     };
     let notice: string[] = [];
     if (keeper.state.volumeId !== null && !force)
-      notice = await this.order(async (link) => {
-        const lines = await prepareToPromote(link, keeper);
+      notice = await this.order(withinMs, async (link) => {
+        const lines = await prepareToPromote(link);
         await commit();
         return lines;
       });
@@ -169,6 +184,7 @@ export class LogicalFollower {
         await this.restart();
         throw err;
       });
+    if (force) notice = forcedNotice(keeper.state);
     await release(this.context, this.dirs, keeper);
     this.isOver = true;
     await this.close();
@@ -179,6 +195,11 @@ export class LogicalFollower {
   async close(): Promise<void> {
     this.isClosed = true;
     await Promise.all([this.halt(), this.keeper.close(), this.workers.close()]);
+  }
+
+  private get isConsistent(): boolean {
+    const { changing, tables } = this.keeper.state;
+    return changing === null && tables !== undefined;
   }
 
   private halt(): Promise<void> {
@@ -196,14 +217,19 @@ export class LogicalFollower {
       };
     }
     if (failure) return { state: stateAfter(failure), problem: failure };
-    const doing = (): DbError => new DbError('FOLLOW_STALLED', activity.text || 'connecting');
-    if (this.keeper.state.changing) return { state: 'copying', problem: doing() };
+    const blocker = this.link?.locks.waitingFor;
+    const doing = (): DbError =>
+      new DbError(
+        'FOLLOW_STALLED',
+        `${activity.text || 'connecting'}${blocker ? `, and waiting for the transaction of ${blocker}` : ''}`,
+      );
+    if (!this.isConsistent) return { state: 'copying', problem: doing() };
     if (!this.isStreaming) return { state: 'connecting', problem: doing() };
     const isStalled = activity.isWaiting && Date.now() - activity.sinceMs > STALLED_MS;
     return isStalled ? { state: 'stalled', problem: doing() } : { state: 'streaming', problem: null };
   }
 
-  private order<T>(work: (link: Link) => Promise<T>): Promise<T> {
+  private order<T>(patienceMs: number, work: (link: Link) => Promise<T>): Promise<T> {
     if (this.job) throw new DbError('COMPUTE_BUSY', 'another command is comparing main with the source');
     if (!this.isStreaming) throw new DbError('COMPUTE_NOT_READY', 'main is not following at this moment');
     return new Promise((resolve, fail) => {
@@ -212,7 +238,7 @@ export class LogicalFollower {
           if (!isDbError(err, 'FOLLOW_INCOMPLETE')) throw err;
           fail(err);
         });
-      this.job = { run, fail };
+      this.job = { patienceMs, run, fail };
       this.nudge.abort();
     });
   }
@@ -224,20 +250,21 @@ export class LogicalFollower {
       source: { connection: from.connection, name: from.slot },
       main: { ...context.config, database: keeper.state.database },
     };
+    const retries = new Retries();
     for (let pauseMs = RETRY_MS_MIN; !stop.aborted && !this.isClosed;) {
       const connections = new Connections(servers);
       const end = (): void => {
-        this.position = this.link?.relay?.position ?? this.position;
+        this.position = this.link?.stream.relay?.position ?? this.position;
         connections.close();
-        this.link?.close();
+        this.link?.stream.close();
       };
       const begun = performance.now();
       stop.addEventListener('abort', end);
-      const err = await this.follow(from, connections).catch((caught: unknown) =>
+      const err = await this.follow(from, connections, retries).catch((caught: unknown) =>
         connections.signal.aborted ? (connections.signal.reason as unknown) : caught,
       );
       stop.removeEventListener('abort', end);
-      const first = this.link?.relay?.first ?? null;
+      const first = this.link?.stream.relay?.first ?? null;
       const hasStreamed = this.isStreaming;
       end();
       [this.link, this.isStreaming] = [null, false];
@@ -263,8 +290,8 @@ export class LogicalFollower {
   }
 
   /** Ends only with an error, or with a promotion. */
-  private async follow(from: LogicalSource, connections: Connections): Promise<void> {
-    const { context, keeper, workers } = this;
+  private async follow(from: LogicalSource, connections: Connections, retries: Retries): Promise<void> {
+    const { context, keeper, workers, history } = this;
     const onActivity = (text: string, isWaiting = false): void => {
       // Waits count as one until something arrives.
       const goesOn = isWaiting && this.activity.isWaiting;
@@ -272,7 +299,17 @@ export class LogicalFollower {
       if (!isWaiting) this.failure = null;
     };
     const onProgress = (): void => onActivity(this.activity.text);
-    const link = await Link.open({ context, from, connections, keeper, workers, onActivity, onProgress });
+    const link = await Link.open({
+      context,
+      from,
+      connections,
+      keeper,
+      workers,
+      history,
+      retries,
+      onActivity,
+      onProgress,
+    });
     this.link = link;
     await link.synchronize();
     this.isStreaming = true;
@@ -282,7 +319,9 @@ export class LogicalFollower {
       if (!this.job) await within(pauseMs, [connections.signal, this.nudge.signal], untilAborted);
       connections.signal.throwIfAborted();
       if (this.job) {
+        link.patienceMs = this.job.patienceMs;
         await this.job.run(link);
+        link.patienceMs = Infinity;
         this.job = null;
       } else await link.step();
       if (keeper.state.changing) await link.synchronize();
@@ -294,7 +333,12 @@ export class LogicalFollower {
     const { keeper, context } = this;
     if (failure.details?.['needsNewCopy'] === true && keeper.state.objects.length > 0) {
       context.log.warn('the schema cannot be changed piece by piece, so all tables are copied again');
-      await keeper.beginChange({ objects: [] });
+      await keeper.beginChange({ objects: [], tables: [] });
+      return true;
+    }
+    const table = failure.details?.['table'];
+    if (typeof table === 'number') {
+      await keeper.forget([table]);
       return true;
     }
     if (!isWorkerLost(failure) || first === null) return false;
@@ -306,7 +350,7 @@ export class LogicalFollower {
       { lsn: formatLsn(first.lsn) },
       'a transaction cannot be applied, so its tables are copied again',
     );
-    await keeper.beginChange({ suspects: [...keeper.state.suspects, ...first.tables] });
+    await keeper.forget(first.tables);
     return true;
   }
 }

@@ -1,4 +1,5 @@
 /** Copies the large objects that differ. Only a superuser may read pg_largeobject, so they are read with lo_get(). */
+import type { Trouble } from '../../engine/copies/table-positions.js';
 import { isServiceRole, type Scope } from './catalog.js';
 import type { Connections } from './connections.js';
 import { literal, type Session } from './session.js';
@@ -10,6 +11,22 @@ const PER_TRANSACTION = 200;
 
 export const hasLargeObjects = async (session: Session): Promise<boolean> =>
   (await session.value('select exists (select from pg_largeobject_metadata)')) === 't';
+
+export type LargeObjects = 'none' | 'readable' | 'unreadable';
+
+export const UNREADABLE_OBJECTS: Trouble = {
+  object: 'large objects',
+  kind: 'lasting',
+  reason: 'the role cannot read all large objects: grant it the roles that own them',
+};
+
+export async function stateOfLargeObjects(source: Session): Promise<LargeObjects> {
+  const areReadable = await source.value(`select bool_and(pg_has_role(lomowner, 'usage')
+      or current_setting('lo_compat_privileges')::bool or exists (
+        select from aclexplode(lomacl) where privilege_type = 'SELECT' and (grantee = 0 or pg_has_role(grantee, 'usage'))))
+    from pg_largeobject_metadata`);
+  return areReadable === null ? 'none' : areReadable === 't' ? 'readable' : 'unreadable';
+}
 
 /** A query for the oid, size and digest of each, and the statements that set its owner and privileges. */
 function listing(scope: Scope): string {

@@ -1,112 +1,103 @@
 /**
- * Follows the source for as long as nothing fails. step() passes on the transactions that precede any change of the
+ * Follows the source for as long as no connection fails. step() passes on the transactions that precede any change of the
  * schema, and synchronize() brings main to one moment of the source, whatever has changed.
  */
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
-import type { LogicalSource } from '../replication/logical-source.js';
+import { isDeepStrictEqual } from 'node:util';
+import { continuing, mayCopyAt, type Trouble } from '../../engine/copies/table-positions.js';
+import { DbError } from '../../engine/errors.js';
+import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { mayWaitForFollower } from '../replication/source.js';
-import type { RunContext } from '../run/context.js';
-import { readFingerprint, scopeOf, type Relation, type Scope } from './catalog.js';
-import { MAIN_SESSIONS, type Connections } from './connections.js';
-import { dumpMain } from './dump.js';
-import { readSchema, takeMoment, type Moment, type Schema, type Snapshot } from './moment.js';
+import { Attempt } from './attempt.js';
+import { existing, readRelations, scopeOf, type Scope } from './catalog.js';
+import { RESUME_CHECKS, suspendChecks } from './checks.js';
+import { readAllowance, shortageOf } from './connection-limits.js';
+import { LANES, MAIN_SESSIONS, type Connections } from './connections.js';
+import { readFingerprint } from './fingerprint.js';
+import { stateOfLargeObjects } from './large-objects.js';
+import { LockWatch } from './lock-watch.js';
+import { readSchema, takeMoment, type Moment, type Schema } from './moment.js';
+import type { LinkParts } from './parts.js';
 import * as publication from './publication.js';
-import { computeViews, copyRows, existing, VIEW_FAILURE, type Copied } from './refresh.js';
-import { Relay, visibleIn, type Limit } from './relay.js';
-import { applyRoles, dropRoles } from './roles.js';
-import { SchemaChange } from './schema.js';
-import { Sequences } from './sequences.js';
-import { isFrom, isRefusal, type Session } from './session.js';
-import type { StateKeeper } from './state-keeper.js';
-import * as subscription from './subscription.js';
+import { Refresher } from './refresh.js';
+import { visibleIn, type Limit } from './relay.js';
+import { isOfUnreadSequence, Sequences } from './sequences.js';
+import { isFrom, type Session } from './session.js';
+import { readSettings } from './settings.js';
+import { Stream } from './stream.js';
 
-const GIVE_WAY_MS = 100;
-const ALIVE_MS = 1000;
-const BLOCKERS_MS = 5000;
 const RETRY_MS_MIN = 200;
-const RETRY_MS_MAX = 10_000;
+const RETRY_MS_MAX = 3000;
 /** A table that could not be published is tried again after this time. */
 const POSTPONED_MS = 60_000;
-/** Refreshing takes at most one part in so many of the time. */
-const REFRESH_SHARE = 10;
-
-/** Ends the sessions on main whose locks have kept ours waiting for 30 s, as a standby does with queries. */
-const END_BLOCKERS = `with ours as (select pid from pg_stat_activity
-      where application_name = '${MAIN_SESSIONS}' or backend_type = 'logical replication apply worker'),
-    blocking as materialized (select unnest(pg_blocking_pids(pid)) as pid from pg_locks
-      where pid in (table ours) and waitstart < now() - interval '30 s' except table ours)
-  select pid from blocking where pg_terminate_backend(pid)`;
-
-export interface LinkParts {
-  readonly context: RunContext;
-  readonly from: LogicalSource;
-  readonly connections: Connections;
-  readonly keeper: StateKeeper;
-  readonly workers: subscription.WorkerSocket;
-  /** Says what it is doing. `isWaiting`: that should take only a moment. */
-  readonly onActivity: (text: string, isWaiting?: boolean) => void;
-  /** The stream has advanced, or has nothing to bring. */
-  readonly onProgress: () => void;
-}
+/** New files of tables are recorded at most this often. */
+const FILES_MS = 60_000;
+/** The stream waits this long for a sequence that is locked. */
+const SEQUENCES_MS = 5000;
 
 /** Runs while main equals the source at this moment. */
 export type Inspection<T> = (connections: Connections, moment: Moment, schema: Schema) => Promise<T>;
+type Outcome = 'reached' | 'changed' | 'locked';
 
 export class Link {
-  relay: Relay | null = null;
+  readonly stream: Stream;
+  readonly refresher: Refresher;
   sourceLsn: Lsn | null = null;
   isGuarded = true;
   /** How long the last look at the catalogs took. */
   pollMs = 0;
+  /** While a command is waiting: how long the source's transactions may hold up a snapshot. */
+  patienceMs = Infinity;
+  /** The source's, as last read. Main has it while `isSynchronized`. */
   private schema: Schema | null = null;
+  private isSynchronized = false;
   private sequences = new Sequences([]);
+  private sequencesLockedMs: number | null = null;
   private copies = 0;
-  /** The value of `changes` when the materialized views were computed. */
-  private computedAt = -1;
   /** The source's snapshot at the last look at its catalogs. */
   private seen = '';
-  private refreshDueMs = 0;
-  private synchronizeDueMs = Infinity;
+  private files = { fingerprint: '', dueMs: 0 };
+  private publishDueMs = Infinity;
 
   private constructor(
-    private readonly parts: LinkParts,
+    readonly parts: LinkParts,
     readonly source: Session,
     readonly main: Session,
-    private readonly scope: Scope,
-  ) {}
+    readonly locks: LockWatch,
+    private scope: Scope,
+  ) {
+    this.stream = new Stream(parts, source, main);
+    this.refresher = new Refresher(parts, main, () => this.changes);
+  }
 
   static async open(parts: LinkParts): Promise<Link> {
-    const { connections, from, context } = parts;
+    const { connections, from, context, keeper } = parts;
     const source = await connections.source();
     await publication.endSessions(source, from.slot);
     const main = await connections.main();
     await publication.endSessions(main, MAIN_SESSIONS);
-    connections.repeat(await connections.main(), BLOCKERS_MS, END_BLOCKERS, (pid) =>
-      context.log.warn({ pid }, 'a session on main was ended, because its locks held up following'),
-    );
-    // The source's shutdown waits for its WAL senders, and ends other sessions first. So it need not wait for main.
-    connections.repeat(await connections.source(), ALIVE_MS, 'select where false', () => undefined);
-    return new Link(parts, source, main, await scopeOf(source, from.slot, from.exclusions));
+    const locks = await LockWatch.start(connections, context.log);
+    if (keeper.state.atRelease.includes(RESUME_CHECKS)) await suspendChecks(main);
+    return new Link(parts, source, main, locks, await scopeOf(source, from.slot, from.exclusions));
   }
 
   /** Grows with everything that the source is found to have written. */
   get changes(): number {
-    return this.copies + (this.relay?.transactions ?? 0);
+    return this.copies + this.refresher.changes + (this.stream.relay?.transactions ?? 0);
   }
 
   /** Looks at the source once, and catches up with what it has seen. */
   async step(): Promise<void> {
-    const now = performance.now();
-    const done = now >= this.refreshDueMs ? await this.refresh() : await this.catchUp(this.source);
-    if (done === 'changed' || now >= this.synchronizeDueMs) await this.synchronize();
+    const done = this.refresher.isDue ? await this.refresh() : await this.catchUp(this.source);
+    const isRetryDue = performance.now() >= Math.min(this.publishDueMs, this.parts.retries.dueMs);
+    if (done === 'changed' || isRetryDue) await this.synchronize();
   }
 
-  /** Tries until the source's schema has held still for long enough. `inspect` returns null to be called again. */
+  /** Tries until main is consistent. With `inspect`, everything is refreshed first; it returns null to be called again. */
   async synchronize<T = true>(inspect?: Inspection<T | null>): Promise<T> {
     for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
-      const result = await this.givingWay(async (connections) => {
-        const reached = await this.reachMoment(connections);
+      if (inspect) this.refresher.hurry();
+      const result = await this.givingWay(async (connections, shortage) => {
+        const reached = await this.reachMoment(connections, shortage);
         return reached && (inspect ? inspect(connections, reached, this.schema!) : (true as T));
       });
       if (result !== null) return result;
@@ -119,293 +110,245 @@ export class Link {
     return (await this.catchUp(this.source)) === 'reached';
   }
 
-  /** For a promotion: sequences that the source has set back go back here too. */
-  async setSequences(): Promise<void> {
+  /** For a promotion: sequences that the source has set back go back here too. False if one could not be read. */
+  async setSequences(): Promise<boolean> {
     await this.sequences.advance(this.source, this.main, true);
+    return this.sequences.troubles.length === 0;
   }
 
-  say(activity: string): void {
-    this.parts.onActivity(activity);
-  }
-
-  schemaChange(connections: Connections, { wanted }: Schema): SchemaChange {
-    const { install, log } = this.parts.context;
-    return new SchemaChange(wanted, this.main, () => dumpMain(install.bindir, connections), log);
+  /**
+   * Main stays consistent apart from what it names as older, so any snapshot will do, and none must be waited for. With
+   * `locksTables`, a statement that writes one of the tables meanwhile makes it give way, and the outcome is "locked".
+   */
+  refresh({ locksTables = false } = {}): Promise<Outcome> {
+    const { refresher } = this;
+    return this.givingWay(async (connections, shortage) => {
+      if (shortage !== null) return locksTables ? 'locked' : this.catchUp(this.source);
+      const [reader, timeMs] = [await connections.source(), Date.now()];
+      const locked = locksTables
+        ? refresher.tablesOf(this.schema!).filter(({ isLockable }) => isLockable)
+        : [];
+      const locks = locked.map(({ name }) => `lock table only ${name} in share mode;`).join('');
+      const name = await unlessEnded(
+        reader.value(`begin isolation level repeatable read; ${locks} select pg_export_snapshot()`),
+      );
+      if (name === null) return 'locked';
+      const largeObjects = await stateOfLargeObjects(reader);
+      if ((largeObjects === 'unreadable') !== (this.schema!.largeObjects === 'unreadable')) return 'changed';
+      const done = await this.catchUp(reader);
+      if (done !== 'reached') return done;
+      if (connections.lanes < LANES) this.stream.relay!.pause();
+      refresher.hurry();
+      const schema = { ...this.schema!, largeObjects };
+      await this.parts.keeper.store(await refresher.run(connections, { name, timeMs, reader }, schema));
+      const waiters = `select count(*) from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid))`;
+      return locksTables && (await unlessEnded(reader.value(waiters))) !== '0' ? 'locked' : done;
+    });
   }
 
   /**
    * A transaction passes only if a snapshot saw it before the catalogs were found unchanged. So none reaches main that
    * follows a change of the schema, or has taken a value that main's sequences lack.
    */
-  private async catchUp(reader: Session): Promise<'reached' | 'changed' | 'locked'> {
+  private async catchUp(reader: Session, most?: Lsn): Promise<Outcome> {
     const { keeper, onActivity } = this.parts;
     onActivity("reading the source's catalogs", true);
     const [timeMs, begun] = [Date.now(), performance.now()];
-    const { snapshot, lsn } = await this.look(reader);
-    if (snapshot !== this.seen && (await readFingerprint(reader, this.scope)) !== this.schema!.fingerprint)
-      return 'changed';
+    const { snapshot, limit } = await this.look(reader, most);
+    if (snapshot !== this.seen) {
+      const { definitions, files } = await readFingerprint(reader, this.scope);
+      if (definitions !== this.schema!.fingerprint) return 'changed';
+      this.pollMs = performance.now() - begun;
+      await this.recordFiles(files);
+    } else this.pollMs = performance.now() - begun;
     this.seen = snapshot;
-    this.pollMs = performance.now() - begun;
-    if (!(await this.advanceSequences())) return 'locked';
-    await this.pass(this.schema!.streamed, { lsn, admits: visibleIn(snapshot) }, timeMs);
+    if (!(await this.followSequences())) return 'locked';
+    await this.stream.pass(this.schema!.tables, limit, timeMs);
     keeper.consistentAtMs = timeMs;
     return 'reached';
   }
 
+  /** While main cannot get the source's schema, the tables whose rows that leaves as they are need not wait. */
+  private async streamMeanwhile(most?: Lsn): Promise<void> {
+    const { keeper } = this.parts;
+    const { source } = this;
+    // During the first copy the tables have no keys yet.
+    if (!keeper.state.tables || keeper.state.changing?.lsn === null) return;
+    if (this.isSynchronized && !keeper.state.changing && (await this.catchUp(source, most)) !== 'changed')
+      return;
+    const { limit } = await this.look(source, most);
+    const relations = await readRelations(source, this.scope);
+    const tables = continuing(keeper.tables, relations);
+    if (!keeper.state.changing || tables.length < keeper.tables.length) await keeper.beginChange({ tables });
+    await this.stream.pass(relations, limit, Date.now());
+  }
+
   /** Throws FOLLOW_OBSTACLE. */
-  private async look(reader: Session): Promise<{ snapshot: string; lsn: Lsn }> {
+  private async look(reader: Session, most = Infinity): Promise<{ snapshot: string; limit: Limit }> {
     const [row] = await reader.query(
       "select pg_current_snapshot(), pg_current_wal_lsn(), current_setting('synchronous_standby_names')",
     );
-    if (mayWaitForFollower(row![2]!))
+    const [snapshot, end, standbys] = row as [string, string, string];
+    if (mayWaitForFollower(standbys))
       throw new DbError('FOLLOW_OBSTACLE', "the source's commits could wait for this cluster", {
         hint: 'Name its standbys in synchronous_standby_names, instead of "*".',
       });
-    this.sourceLsn = parseLsn(row![1]!);
-    return { snapshot: row![0]!, lsn: this.sourceLsn };
+    this.sourceLsn = parseLsn(end);
+    return { snapshot, limit: { lsn: lsn(Math.min(this.sourceLsn, most)), admits: visibleIn(snapshot) } };
   }
 
-  /** False if a migration has locked or dropped one. */
-  private async advanceSequences(): Promise<boolean> {
-    try {
-      this.copies += await this.sequences.advance(this.source, this.main);
-      return true;
-    } catch (err) {
-      if (!isFrom('the source', err) || !(publication.isLockTimeout(err) || isRefusal(err))) throw err;
-      this.parts.onActivity(`waiting to read the sequences of ${errorMessage(err)}`, true);
+  /** Otherwise a TRUNCATE and a column's GRANT, however far apart, would together look like a rewrite of the table. */
+  private async recordFiles(fingerprint: string): Promise<void> {
+    const { keeper } = this.parts;
+    if (fingerprint === this.files.fingerprint || performance.now() < this.files.dueMs) return;
+    const tables = continuing(keeper.tables, await readRelations(this.source, this.scope));
+    const isNew = tables.length === keeper.tables.length && !isDeepStrictEqual(tables, keeper.tables);
+    if (isNew) await keeper.store({ tables });
+    this.files = { fingerprint, dueMs: isNew ? performance.now() + FILES_MS : 0 };
+  }
+
+  /** False if the stream is to wait for one that is locked. After a while that one is named instead. */
+  private async followSequences(): Promise<boolean> {
+    const { keeper, onActivity } = this.parts;
+    this.copies += await this.sequences.advance(this.source, this.main);
+    const unread = this.sequences.troubles;
+    const fresh = unread.find(({ object }) => !keeper.troubles.some((one) => one.object === object));
+    this.sequencesLockedMs = fresh ? (this.sequencesLockedMs ?? performance.now()) : null;
+    if (fresh && performance.now() < this.sequencesLockedMs! + SEQUENCES_MS) {
+      onActivity(`waiting to read ${fresh.object}`, true);
       return false;
     }
+    const troubles = [...keeper.troubles.filter((one) => !isOfUnreadSequence(one)), ...unread];
+    if (fresh || troubles.length !== keeper.troubles.length) await keeper.store({ troubles });
+    return true;
   }
 
-  private async pass(tables: ReadonlyMap<number, Relation>, limit: Limit, timeMs: number): Promise<void> {
-    const { keeper, onActivity } = this.parts;
-    const relay = this.relay!;
-    for (let isReached = false; !isReached;) {
-      onActivity("applying the source's changes", true);
-      isReached = await relay.pass(tables, limit);
-      this.parts.onProgress();
-      if (!keeper.state.changing)
-        keeper.consistentAtMs = Math.max(keeper.consistentAtMs ?? 0, Math.min(relay.committedAtMs, timeMs));
-    }
+  private async findSequences(): Promise<void> {
+    const wanted = this.schema!.relations.filter(({ kind }) => kind === 'S');
+    this.sequences = new Sequences(await existing(this.main, wanted));
   }
 
-  /** Main stays consistent apart from what it names as older, so any snapshot will do, and none must be waited for. */
-  private refresh(): Promise<'reached' | 'changed' | 'locked'> {
-    return this.givingWay(async (connections) => {
-      const [reader, timeMs] = [await connections.source(), Date.now()];
-      const name = await reader.value('begin isolation level repeatable read; select pg_export_snapshot()');
-      const done = await this.catchUp(reader);
-      if (done !== 'reached') return done;
-      const snapshot = { name: name!, timeMs, reader };
-      await this.finish(snapshot, await this.copy(connections, snapshot, () => false));
-      return done;
-    });
-  }
-
-  /** Runs work that locks tables of the source. A session of ours is ended as soon as another waits for it. */
-  private givingWay<T>(work: (connections: Connections) => Promise<T>): Promise<T> {
-    const { connections: all, context, from } = this.parts;
-    return all.during(async (connections) => {
-      connections.repeat(await connections.source(), GIVE_WAY_MS, publication.givingWay(from.slot), (pid) =>
-        context.log.info(
-          { pid },
-          'a session of ours at the source was ended, because another waited for its lock',
-        ),
-      );
-      return work(connections);
-    });
+  /**
+   * Runs work that locks tables of the source. A session of ours is ended as soon as another waits for it. `shortage` says
+   * why the work must not open connections.
+   */
+  private async givingWay<T>(
+    work: (connections: Connections, shortage: string | null) => Promise<T>,
+  ): Promise<T> {
+    const allowance = await readAllowance(this.source, this.scope);
+    this.locks.givesWay = true;
+    return this.parts.connections
+      .during((connections) => work(connections, shortageOf(allowance)), allowance.lanes)
+      .finally(() => (this.locks.givesWay = false));
   }
 
   /** Null: it must be tried again. */
-  private async reachMoment(connections: Connections): Promise<Moment | null> {
-    const { context, keeper, onActivity } = this.parts;
-    const { source, scope } = this;
-    this.relay?.pause();
+  private async reachMoment(connections: Connections, shortage: string | null): Promise<Moment | null> {
+    const { context, from, onActivity } = this.parts;
+    const { source, stream } = this;
+    stream.relay?.pause();
     await this.look(source);
-    await this.ensureStream(connections);
+    const scope = (this.scope = await scopeOf(source, from.slot, from.exclusions));
+    const settings = await readSettings(source);
+    await stream.ensure(settings);
+    if (shortage !== null) {
+      await this.streamMeanwhile();
+      onActivity(`waiting for the source: ${shortage}`, true);
+      return null;
+    }
     onActivity('publishing tables', true);
     const postponed = await publication.updatePublication(source, scope);
     this.isGuarded = await publication.isGuarded(source, scope.name);
-    onActivity('waiting for transactions that are running at the source', true);
-    const moment = await takeMoment(connections);
-    if (moment.lsn < this.relay!.position) {
-      context.log.warn('the source has gone back to an earlier state');
-      await keeper.beginChange({ origin: null });
-      return null;
-    }
+    const moment = await this.awaitMoment(connections);
+    if (!mayCopyAt(stream.relay!.position, moment.lsn)) return null;
     onActivity("reading the source's schema", true);
-    const schema = await readSchema(connections, moment, {
-      scope,
-      bindir: context.install.bindir,
-      known: this.schema,
+    const options = { scope, settings, bindir: context.install.bindir, known: this.schema };
+    const schema = await readSchema(connections, moment, source, options).catch(async (err: unknown) => {
+      if (connections.signal.aborted || !isFrom('the source', err)) throw err;
+      connections.end(moment.reader);
+      await this.streamMeanwhile();
+      if ((err as DbError).details!['isLasting'] === true) throw err;
+      onActivity(`trying again to read the schema of ${(err as DbError).message}`, true);
+      return null;
     });
-    const waiting = schema?.relations.filter(publication.isMisplaced) ?? [];
-    if (schema === null || waiting.some(({ oid }) => !postponed.has(oid))) return null;
-    this.synchronizeDueMs = waiting.length > 0 ? performance.now() + POSTPONED_MS : Infinity;
-    this.schema = schema;
-    this.seen = '';
-    const isChanged = keeper.state.changing !== null || keeper.state.schema !== schema.digest;
-    const isReached = await (isChanged
-      ? this.change(connections, moment, schema)
-      : this.continueTo(connections, moment, schema));
-    this.relay!.pause();
-    return isReached ? moment : null;
+    if (schema === null) return null;
+    // Until it is published, such a table is treated as one without a key.
+    const pauses = schema.tables
+      .filter(publication.isMisplaced)
+      .map(({ oid }) => (postponed.has(oid) ? POSTPONED_MS : 0));
+    this.publishDueMs = performance.now() + Math.min(...new Set(pauses));
+    [this.schema, this.seen, this.isSynchronized] = [schema, '', false];
+    this.isSynchronized = await (this.hasSchema(schema)
+      ? this.continueTo(connections, moment, schema)
+      : this.change(connections, moment, schema));
+    stream.relay!.pause();
+    return this.isSynchronized ? moment : null;
   }
 
-  /** Creates the slot and the subscription, unless they continue main's tables. Then all tables will be copied. */
-  private async ensureStream(connections: Connections): Promise<void> {
-    const { context, from, keeper, workers, onActivity } = this.parts;
-    const { source, main } = this;
-    const [systemId, timeline] = await connections.during(async (inner) => {
-      return (await (await inner.source(true)).query('IDENTIFY_SYSTEM'))[0]!;
-    });
-    if (systemId !== from.systemId)
-      throw new DbError('FOLLOW_DIVERGED', 'another database system answers at the address of the source', {
-        hint: 'If it has replaced the source, have it copied: aurora follow start --logical URL',
-      });
-    if (this.relay === null) await publication.createGuard(source, from.slot, 'commit');
-    const origin = async (): Promise<string> =>
-      [systemId, timeline, from.slot, await publication.readPublication(source, from.slot)].join(' ');
-    if (keeper.state.origin !== (await origin()) || !(await subscription.hasSubscription(main))) {
-      if (keeper.state.origin !== null)
-        context.log.warn('the stream cannot be continued, so all tables are copied again');
-      await keeper.beginChange({ origin: null, since: INVALID_LSN, objects: [] });
-      this.close();
-      await subscription.dropSubscription(main);
-      workers.dismiss();
-      onActivity('creating the slot, which waits for transactions that are running at the source', true);
-      await publication.createPublication(source, from.slot);
-      await subscription.createSubscription(main);
-      await keeper.store({ origin: await origin() });
-    }
-    await subscription.enableSubscription(main);
-    const flush = (): Promise<unknown> =>
-      main.query(
-        "set local synchronous_commit = on; select pg_logical_emit_message(true, 'aurora_follower', '')",
-      );
-    this.relay ??= new Relay(
-      this.parts.connections,
-      await workers.worker(connections.signal),
-      keeper.state.since,
-      flush,
+  /** Throws FOLLOW_INCOMPLETE. */
+  private awaitMoment(connections: Connections): Promise<Moment> {
+    const say = (): void => this.parts.onActivity('taking a snapshot of the source', true);
+    const begun = performance.now();
+    const run = async (most: Lsn): Promise<void> => {
+      const { waitingFor } = this.locks;
+      if (waitingFor !== null && performance.now() - begun > this.patienceMs)
+        throw new DbError(
+          'FOLLOW_INCOMPLETE',
+          `the comparison is waiting for the transaction of ${waitingFor}`,
+          {
+            hint: 'Repeat the command when that has ended, or with a longer --timeout.',
+          },
+        );
+      await this.streamMeanwhile(most);
+      say();
+    };
+    say();
+    return takeMoment(connections, this.source, { run, end: () => this.stream.relay!.pause() });
+  }
+
+  private hasSchema({ digest, tables, troubles }: Schema): boolean {
+    const { keeper } = this.parts;
+    const { changing, schema } = keeper.state;
+    if (changing !== null || schema !== digest || troubles.length + keeper.troubles.length > 0) return false;
+    return (
+      keeper.tables.length === tables.length && continuing(keeper.tables, tables).length === tables.length
     );
   }
 
   /** The schema is as main has it, so main is consistent throughout. */
   private async continueTo(connections: Connections, moment: Moment, schema: Schema): Promise<boolean> {
-    await this.findSequences(schema);
-    if (!(await this.advanceSequences())) return false;
-    await this.pass(schema.streamed, moment, moment.timeMs);
-    this.parts.keeper.consistentAtMs = moment.timeMs;
-    return this.finish(moment, await this.copy(connections, moment, () => false));
+    const { keeper, retries } = this.parts;
+    await this.findSequences();
+    if (!(await this.followSequences())) return false;
+    await this.stream.pass(schema.tables, moment, moment.timeMs);
+    this.stream.relay!.pause();
+    keeper.consistentAtMs = moment.timeMs;
+    const refreshed = await this.refresher.run(connections, moment, schema);
+    await keeper.store({ ...refreshed, tables: continuing(keeper.tables, schema.tables) });
+    return retries.accepts([], []) && !keeper.state.changing;
   }
 
-  /** Constraints that have changed are dropped before the stream continues, and created after it has reached the moment. */
-  private async change(connections: Connections, moment: Moment, schema: Schema): Promise<boolean> {
-    const { context, from, keeper, onActivity } = this.parts;
-    const { main } = this;
-    const { roles, streamed, atRelease } = schema;
-    onActivity('changing the schema');
-    const former = keeper.state.roles;
-    await keeper.beginChange({
-      exclusions: from.exclusions,
-      roles: [...new Set([...former, ...roles.names])],
-    });
+  private change(connections: Connections, moment: Moment, schema: Schema): Promise<boolean> {
+    const { parts, source, main, stream, refresher } = this;
+    const advanceSequences = async (): Promise<Trouble[]> => {
+      await this.findSequences();
+      await this.sequences.advance(source, main);
+      return this.sequences.troubles;
+    };
     this.copies++;
-    await applyRoles(main, roles, former);
-    const change = this.schemaChange(connections, schema);
-    await change.dropStale(keeper.state.objects, keeper.state.suspects);
-    const kept = change.keptTables;
-    await change.createTables();
-    const isNew = ({ kind, oid }: Relation): boolean => kind === 'r' && !kept.has(oid);
-    context.log.info(
-      { tables: schema.relations.filter(isNew).length },
-      'the schema has changed; copying tables',
-    );
-    const copied = await this.copy(connections, moment, isNew);
-    const continued = new Map([...streamed].filter(([oid]) => kept.has(oid)));
-    if (continued.size > 0) await this.pass(continued, moment, moment.timeMs);
-    this.relay!.pause(moment.lsn);
-    onActivity('creating indexes and constraints');
-    await change.createIndexes(connections);
-    const isComplete = copied.failures.size === 0;
-    if (isComplete) await change.createRest();
-    await subscription.subscribeTo(
-      main,
-      [...streamed.values()].map(({ name }) => name),
-    );
-    const objects = await change.records(new Set(copied.failures.keys()));
-    await keeper.store({ objects, suspects: [], since: moment.lsn, atRelease });
-    await this.findSequences(schema);
-    if (!isComplete) onActivity(`trying again: ${[...copied.failures.values()][0]}`);
-    if (!isComplete || !(await this.advanceSequences())) return false;
-    const staying = await dropRoles(
-      main,
-      former.filter((name) => !roles.names.includes(name)),
-    );
-    return this.finish(moment, copied, {
-      changing: null,
-      consistentAtMs: moment.timeMs,
-      schema: schema.digest,
-      roles: [...roles.names, ...staying],
-      leftOut: [...schema.leftOut, ...change.leftOut],
-    });
+    return new Attempt(
+      { ...parts, source, main, stream, refresher, advanceSequences },
+      connections,
+      moment,
+      schema,
+    ).run();
   }
+}
 
-  private async findSequences({ relations }: Schema): Promise<void> {
-    this.sequences = new Sequences(
-      await existing(
-        this.main,
-        relations.filter(({ kind }) => kind === 'S'),
-      ),
-    );
-  }
-
-  private async copy(
-    connections: Connections,
-    snapshot: Snapshot,
-    isNew: (table: Relation) => boolean,
-  ): Promise<Copied> {
-    const { scope, main } = this;
-    const onProgress = this.parts.onActivity;
-    const copied = await copyRows(connections, snapshot, {
-      scope,
-      main,
-      schema: this.schema!,
-      isNew,
-      onProgress,
-    });
-    this.copies += copied.changes;
-    return copied;
-  }
-
-  /** Computes the materialized views, and records the age of what was refreshed. False if not all of it could be. */
-  private async finish(
-    { timeMs }: Snapshot,
-    { failures, refreshed }: Copied,
-    changes: Partial<StateKeeper['state']> = {},
-  ): Promise<boolean> {
-    const { context, from, keeper, onActivity } = this.parts;
-    let { leftOut } = { ...keeper.state, ...changes };
-    if (this.computedAt !== this.changes) {
-      onActivity('computing materialized views');
-      const others = leftOut.filter((line) => !line.startsWith(VIEW_FAILURE));
-      leftOut = [...others, ...(await computeViews(this.main, this.schema!))];
-      this.computedAt = this.changes;
-    }
-    for (const why of failures.values()) context.log.warn({ why }, 'a table keeps its older rows for now');
-    const isComplete = failures.size === 0;
-    await keeper.store({ ...changes, leftOut, ...(isComplete && { refreshed, refreshedAtMs: timeMs }) });
-    // A change of the schema says nothing about the cost of a refresh.
-    const tookMs = changes.schema === undefined ? Date.now() - timeMs : 0;
-    this.refreshDueMs = performance.now() + Math.max(from.refreshMs, (REFRESH_SHARE - 1) * tookMs);
-    return isComplete;
-  }
-
-  /** Ends the stream. A worker that has got any of it is replaced, so that the next link learns how far it has come. */
-  close(): void {
-    this.relay?.pause();
-    if (this.relay?.first) this.parts.workers.dismiss();
-    this.relay = null;
-  }
+/** Null if the session has given way, or the source's locks or tables have changed. */
+function unlessEnded<T>(answer: Promise<T>): Promise<T | null> {
+  return answer.catch((err: unknown) => {
+    if (!isFrom('the source', err)) throw err;
+    return null;
+  });
 }

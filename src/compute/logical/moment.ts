@@ -1,22 +1,23 @@
 /** A moment of the source: a snapshot, the position of the stream that matches it exactly, and the schema that it shows. */
 import { randomBytes } from 'node:crypto';
+import type { Trouble } from '../../engine/copies/table-positions.js';
+import { DbError, reworded } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
-import { refuseFor } from '../postgres/needs.js';
-import {
-  isStreamed,
-  readFingerprint,
-  readingObstacles,
-  readRelations,
-  type Relation,
-  type Scope,
-} from './catalog.js';
+import type { Entry } from './archive.js';
+import { isStreamed, readingObstacles, readRelations, type Relation, type Scope } from './catalog.js';
 import type { Connections } from './connections.js';
 import { adapt, digestOf, type Adapted } from './definitions.js';
 import { dumpSource } from './dump.js';
+import { alteredSince, readFingerprint, type Altered } from './fingerprint.js';
+import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
 import { readRoles, type Roles } from './roles.js';
 import { wantedOf, type Wanted } from './schema.js';
 import type { Session } from './session.js';
-import { inSnapshot } from './tables.js';
+import type { Settings } from './settings.js';
+import { inSnapshot, troubleWith } from './tables.js';
+
+/** After a wait of this length for a snapshot, and then at this interval, the stream continues. */
+const MEANWHILE_MS = 1500;
 
 export interface Snapshot {
   /** For SET TRANSACTION SNAPSHOT. */
@@ -31,73 +32,179 @@ export interface Moment extends Snapshot {
   readonly lsn: Lsn;
 }
 
-/** It waits for the transactions that are running at the source, and lasts until `connections` is closed. */
-export async function takeMoment(connections: Connections): Promise<Moment> {
+/**
+ * It waits for the transactions that are running at the source, and lasts until `connections` is closed. During a long
+ * wait, `meanwhile.run` is called with positions that precede the moment.
+ */
+export async function takeMoment(
+  connections: Connections,
+  source: Session,
+  meanwhile: { run(before: Lsn): Promise<void>; end(): void },
+): Promise<Moment> {
   const sender = await connections.source(true);
   const slot = `${connections.servers.source!.name}_${randomBytes(4).toString('hex')}`;
-  await sender.query('set lock_timeout = 0');
-  const [created] = await sender.query(
-    `CREATE_REPLICATION_SLOT ${slot} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT`,
-  );
-  const timeMs = Date.now();
+  const pid = await sender.value('set lock_timeout = 0; select pg_backend_pid()');
+  const creating = sender
+    .query(`CREATE_REPLICATION_SLOT ${slot} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT`)
+    .then(([row]) => ({ lsn: parseLsn(row![1]!), snapshot: row![2]!, timeMs: Date.now() }));
+  while (!(await Promise.race([creating, connections.pause(MEANWHILE_MS)]))) {
+    const [end, blockers] = (
+      await source.query(`select pg_current_wal_lsn(); select pg_blocking_pids(${pid})`)
+    ).flat();
+    if (blockers !== '{}') await meanwhile.run(parseLsn(end!));
+  }
+  meanwhile.end();
+  const { lsn, snapshot, timeMs } = await creating;
   const reader = await connections.source();
   // With a snapshot that the reader exports, the slot is no longer needed.
-  const name = await reader.value(`${inSnapshot(created![2]!)}; select pg_export_snapshot()`);
+  const name = await reader.value(`${inSnapshot(snapshot)}; select pg_export_snapshot()`);
   await sender.query(`DROP_REPLICATION_SLOT ${slot}`);
   connections.end(sender);
-  return { name: name!, timeMs, reader, lsn: parseLsn(created![1]!) };
+  return { name: name!, timeMs, reader, lsn };
 }
 
-export interface Schema extends Omit<Adapted, 'entries'> {
+/** What stays the same for as long as the fingerprint does. */
+interface Definitions extends Omit<Adapted, 'entries'> {
+  /** Empty if something was altered while it was read. */
   readonly fingerprint: string;
+  readonly wanted: ReadonlyMap<string, Wanted>;
+  readonly roles: Roles;
+  /** The objects that were altered meanwhile, and of those the relations that are not in `wanted`, by their oids. */
+  readonly altered: readonly Trouble[];
+  readonly undumped: ReadonlyMap<number, Trouble>;
+}
+
+export interface Schema extends Definitions {
+  readonly scope: Scope;
+  readonly settings: Settings;
   /** Unlike the fingerprint, it changes only with what main has a copy of. */
   readonly digest: string;
   readonly relations: readonly Relation[];
-  readonly streamed: ReadonlyMap<number, Relation>;
-  readonly wanted: ReadonlyMap<string, Wanted>;
-  readonly roles: Roles;
+  /** Those that have rows of their own. */
+  readonly tables: readonly Relation[];
+  readonly unreadable: ReadonlyMap<number, Trouble>;
+  readonly largeObjects: LargeObjects;
+  /** What main cannot have as of this moment, apart from tables that cannot be copied. */
+  readonly troubles: readonly Trouble[];
 }
 
-/**
- * Null if it has changed since the moment: pg_dump prints parts of it as they are now. `known` is returned if it is still
- * right. Throws FOLLOW_OBSTACLE.
- */
+interface SchemaOptions {
+  readonly scope: Scope;
+  readonly settings: Settings;
+  readonly bindir: string;
+  /** Its definitions are used if they are still right. */
+  readonly known: Schema | null;
+}
+
+/** `now`: a session outside the snapshot. Throws SQL_FAILED, with `isLasting` if no change at the source explains it. */
 export async function readSchema(
   connections: Connections,
-  { name, reader }: Moment,
-  { scope, bindir, known }: { scope: Scope; bindir: string; known: Schema | null },
-): Promise<Schema | null> {
-  const fingerprint = await readFingerprint(reader, scope);
+  snapshot: Snapshot,
+  now: Session,
+  options: SchemaOptions,
+): Promise<Schema> {
+  const { reader } = snapshot;
+  const { scope, settings, known } = options;
+  const fingerprint = (await readFingerprint(reader, scope)).definitions;
   const relations = await readRelations(reader, scope);
-  const obstacles = await readingObstacles(reader, relations, scope);
-  const isKnown = fingerprint === known?.fingerprint;
-  const dumping = isKnown || obstacles.length > 0 ? null : dumpSource(bindir, connections, scope, name);
-  await Promise.allSettled([dumping]);
-  if (fingerprint !== (await connections.during(async (now) => readFingerprint(await now.source(), scope))))
-    return null;
-  refuseFor(
-    obstacles,
-    'FOLLOW_OBSTACLE',
-    'cannot follow the source',
-    'Following continues when that is done.',
+  const largeObjects = await stateOfLargeObjects(reader);
+  const definitions =
+    fingerprint === known?.fingerprint
+      ? known
+      : await readDefinitions(connections, snapshot, now, { ...options, fingerprint, relations });
+  const tables = relations.filter(({ kind }) => kind === 'r');
+  const unreadable = new Map<number, Trouble>();
+  for (const table of tables) {
+    const obstacle = readingObstacles([table], scope)[0];
+    if (obstacle) unreadable.set(table.oid, troubleWith(table, 'lasting', obstacle));
+  }
+  const { wanted, roles, atRelease, leftOut, altered } = definitions;
+  const digests = [...wanted.values()].map((one) => one.digest);
+  const streamed = tables.flatMap((table) => (isStreamed(table) ? table.oid : []));
+  const digest = digestOf(
+    digests,
+    roles,
+    atRelease,
+    leftOut,
+    settings,
+    streamed.sort(),
+    [...unreadable.keys()].sort(),
   );
-  if (dumping === null) return { ...known!, relations };
-  const { entries, leftOut, atRelease } = adapt(await dumping, scope);
+  const troubles = [...altered, ...(largeObjects === 'unreadable' ? [UNREADABLE_OBJECTS] : [])];
+  return { ...definitions, scope, settings, digest, relations, tables, unreadable, largeObjects, troubles };
+}
+
+type DumpOptions = SchemaOptions & { fingerprint: string; relations: readonly Relation[] };
+
+async function readDefinitions(
+  connections: Connections,
+  snapshot: Snapshot,
+  now: Session,
+  options: DumpOptions,
+): Promise<Definitions> {
+  const { scope, fingerprint } = options;
+  const roles = await readRoles(snapshot.reader, scope, connections.servers.main?.superuser ?? '');
+  const configured = await snapshot.reader.query(
+    'select unnest(extconfig)::regclass, extname from pg_extension order by 1',
+  );
+  const { dumped, altered, skipped } = await dumpAround(connections, snapshot, now, options);
+  const { entries, leftOut, atRelease } = adapt(dumped, scope);
   const { schemas, tables } = scope.exclusions;
   leftOut.unshift(
     ...schemas.map((pattern) => `schema ${pattern}: it is excluded`),
     ...tables.map((pattern) => `table ${pattern}: it is excluded`),
   );
-  const wanted = await wantedOf(entries, new Map(relations.map(({ oid, stamp }) => [oid, stamp])));
-  const roles = await readRoles(reader, scope, connections.servers.main!.superuser);
-  const configured = await reader.query(
-    'select unnest(extconfig)::regclass, extname from pg_extension order by 1',
-  );
   for (const [table, extension] of configured)
-    if (entries.some(({ kind, name: one }) => kind === 'EXTENSION' && one === extension))
+    if (entries.some(({ kind, name }) => kind === 'EXTENSION' && name === extension))
       leftOut.push(`rows that were added to ${table}: it belongs to extension ${extension}`);
-  const streamed = new Map(relations.filter(isStreamed).map((table) => [table.oid, table]));
-  const digests = [...wanted.values()].map((one) => one.digest);
-  const digest = digestOf(digests, roles, atRelease, leftOut, [...streamed.keys()].sort());
-  return { fingerprint, digest, relations, streamed, wanted, roles, leftOut, atRelease };
+  const troubleOf = ({ object, isDropped }: Altered): Trouble =>
+    isDropped
+      ? { object, kind: 'dropped', reason: 'the source has dropped it since' }
+      : { object, kind: 'busy', reason: 'the source keeps changing its definition' };
+  return {
+    fingerprint: altered.length + skipped.length > 0 ? '' : fingerprint,
+    wanted: await wantedOf(entries),
+    roles,
+    leftOut,
+    atRelease,
+    altered: [...skipped, ...altered].map(troubleOf),
+    undumped: new Map(skipped.map((one) => [one.relation!.oid, troubleOf(one)])),
+  };
+}
+
+/**
+ * The server prints definitions by its present catalogs, so pg_dump can be wrong about what has been altered since the
+ * snapshot, or fail at it. It is then run again without the relations whose rows main could not keep anyway. That ends,
+ * because each run skips more of them.
+ */
+async function dumpAround(
+  connections: Connections,
+  { name, reader }: Snapshot,
+  now: Session,
+  { scope, bindir, fingerprint, relations }: DumpOptions,
+): Promise<{ dumped: Entry[]; altered: Altered[]; skipped: Altered[] }> {
+  const shapesOf = (all: readonly Relation[]): Map<number, string> =>
+    new Map(all.map(({ oid, shape }) => [oid, shape]));
+  for (let skipped: Altered[] = []; ;) {
+    const names = skipped.map(({ relation }) => relation!.name);
+    const [dump] = await Promise.allSettled([dumpSource(bindir, connections, scope, name, names)]);
+    const isSame = fingerprint === (await readFingerprint(now, scope)).definitions;
+    const altered = isSame ? [] : await alteredSince(reader, now, scope);
+    if (dump.status === 'fulfilled') return { dumped: dump.value, altered, skipped };
+    const [before, after] = [shapesOf(relations), shapesOf(await readRelations(now, scope))];
+    const lost = altered.filter(
+      ({ relation: one }) => one && (!'rp'.includes(one.kind) || before.get(one.oid) !== after.get(one.oid)),
+    );
+    if (lost.length > skipped.length) {
+      skipped = lost;
+      continue;
+    }
+    const err: unknown = dump.reason;
+    if (!(err instanceof DbError) || altered.length > 0 || err.details?.['isInterrupted'] !== false)
+      throw err;
+    throw reworded(err, err.message, {
+      ...(err.hint && { hint: err.hint }),
+      details: { ...err.details, isLasting: true },
+    });
+  }
 }

@@ -135,7 +135,7 @@ export async function updatePublication(source: Session, scope: Scope): Promise<
 
 /** Whether it must be published, or no longer be. */
 export const isMisplaced = (table: Relation): boolean =>
-  table.isPublished ? !table.canStream : table.canStream && table.isOwned;
+  table.isPublished ? !table.canStream : table.canStream && table.mayPublish;
 
 /** Ends the other sessions with this application_name. Those of a follower that was killed may hold its slot. */
 export async function endSessions(session: Session, name: string): Promise<void> {
@@ -164,14 +164,3 @@ export function removalAdvice(name: string): string {
   const publications = `DO $$ DECLARE p name; BEGIN ${each} LOOP EXECUTE format('DROP PUBLICATION %I', p); END LOOP; END $$`;
   return `SELECT pg_drop_replication_slot('${name}'); ${publications}; DROP SCHEMA IF EXISTS ${name} CASCADE;`;
 }
-
-/** A statement that ends those of our sessions for which another waits: for a lock, or as CREATE INDEX CONCURRENTLY does for a snapshot. */
-export function givingWay(name: string): string {
-  return `with ours as (select pid from pg_stat_activity where application_name = '${name}' and usename = session_user),
-      waiting as materialized (
-        select pid from pg_locks where not granted and pid not in (table ours)),
-      blocking as materialized (select pid from ours where pid in (select unnest(pg_blocking_pids(pid)) from waiting))
-    select pid from blocking where pg_terminate_backend(pid)`;
-}
-
-export const isLockTimeout = (err: unknown): boolean => sqlstate(err) === LOCK_NOT_AVAILABLE;

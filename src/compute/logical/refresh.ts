@@ -1,56 +1,156 @@
-/** Copies what the stream does not carry: new tables, tables that are not published, large objects and materialized views. */
-import type { Relation, Scope } from './catalog.js';
+/** Refreshes what the stream does not carry: tables that are not published, large objects and materialized views. */
+import type { LogicalState } from '../../engine/copies/logical-state.js';
+import { errorMessage } from '../../engine/errors.js';
+import { existing, isStreamed, type Relation } from './catalog.js';
 import type { Connections } from './connections.js';
 import { copyLargeObjects, hasLargeObjects } from './large-objects.js';
 import type { Schema, Snapshot } from './moment.js';
-import { reasonOf } from './schema.js';
-import { isRefusal, textArray, type Session } from './session.js';
-import { compareTable, copyTable, forEachTable, needsCopy } from './tables.js';
+import type { LinkParts } from './parts.js';
+import { isFrom, isRefusal, reasonOf, type Session } from './session.js';
+import { settingsOfView } from './settings.js';
+import { forEachTable, repairTable } from './tables.js';
 
-export interface Copied {
-  /** The number of tables and large objects that were written. */
-  readonly changes: number;
-  /** See forEachTable(). */
-  readonly failures: ReadonlyMap<number, string>;
-  /** The names of what is not streamed, unless there are failures. */
-  readonly refreshed: string[];
-}
+/** Refreshing takes at most one part in so many of the time. */
+const SHARE = 10;
+const LARGE_OBJECTS = 'large objects';
+export const VIEW_FAILURE = 'rows of materialized view ';
 
-export interface CopyOptions {
-  readonly scope: Scope;
-  readonly schema: Schema;
-  readonly main: Session;
-  /** Whether main's table is empty. Others are copied only if they are not streamed, and differ. */
-  readonly isNew: (table: Relation) => boolean;
-  readonly onProgress: (text: string) => void;
-}
+export type Refreshed = Pick<LogicalState, 'refreshed' | 'refreshedAtMs' | 'leftOut'>;
 
-export async function copyRows(
-  connections: Connections,
-  snapshot: Snapshot,
-  options: CopyOptions,
-): Promise<Copied> {
-  const { scope, schema, main, isNew, onProgress } = options;
-  const tables = schema.relations.filter(({ kind }) => kind === 'r');
-  const unstreamed = tables.filter(({ oid }) => !schema.streamed.has(oid));
-  const due = tables.filter((table) => isNew(table) || !schema.streamed.has(table.oid));
-  let [begun, changes] = [0, 0];
-  const failures = await forEachTable(connections, snapshot.name, due, async (table, source, receiver) => {
-    onProgress(`copying ${table.name}, table ${++begun} of ${due.length}`);
-    if (!isNew(table) && !needsCopy(await compareTable(table, source, receiver))) return;
-    await copyTable(table, source, receiver, { encoding: scope.encoding, isNew: isNew(table) });
-    if (isNew(table)) await receiver.query(`analyze ${table.name}`);
-    changes++;
-  });
-  // The snapshot may be gone, and the tables that have been copied are to be kept.
-  if (failures.size > 0) return { changes, failures, refreshed: [] };
-  const hasObjects = await hasLargeObjects(snapshot.reader);
-  if (hasObjects || (await hasLargeObjects(main))) {
-    onProgress('copying large objects');
-    changes += await copyLargeObjects(connections, snapshot.name, scope);
+export class Refresher {
+  /** The number of tables and large objects that it has written. */
+  changes = 0;
+  /** Why the last refresh has left something as it was; null if it has not. */
+  failure: string | null = null;
+  private dueMs = 0;
+  /** The value of `sourceChanges` when the materialized views were computed. */
+  private computedAt = -1;
+
+  constructor(
+    private readonly parts: LinkParts,
+    private readonly main: Session,
+    /** Grows with everything that the source is found to have written. */
+    private readonly sourceChanges: () => number,
+  ) {}
+
+  get isDue(): boolean {
+    return performance.now() >= this.dueMs;
   }
-  const names = [...unstreamed, ...viewsOf(schema)].map(({ name }) => name).sort();
-  return { changes, failures, refreshed: [...(hasObjects ? ['large objects'] : []), ...names] };
+
+  hurry(): void {
+    this.dueMs = 0;
+  }
+
+  /** Those that main has. */
+  tablesOf({ tables }: Schema): Relation[] {
+    const present = new Set(this.parts.keeper.tables.map(({ oid }) => oid));
+    return tables.filter((table) => !isStreamed(table) && present.has(table.oid));
+  }
+
+  /**
+   * Refreshes everything if that is due, and otherwise computes only the views that have no rows. `current`: tables that
+   * have the snapshot's rows already. Returns the changes of the state, given its other lines about what is left out.
+   */
+  async run(
+    connections: Connections,
+    snapshot: Snapshot,
+    schema: Schema,
+    { current = new Set(), leftOut }: { current?: ReadonlySet<number>; leftOut?: readonly string[] } = {},
+  ): Promise<Refreshed> {
+    const { context, from, keeper } = this.parts;
+    const { state } = keeper;
+    const isDue =
+      this.isDue || (schema.largeObjects === 'readable' && !state.refreshed.includes(LARGE_OBJECTS));
+    const begun = performance.now();
+    if (isDue) {
+      const due = this.tablesOf(schema).filter(({ oid }) => !current.has(oid));
+      const ofTables = await this.copyTables(connections, snapshot, schema, due);
+      this.failure = (await this.copyObjects(connections, snapshot, schema)) ?? ofTables;
+      if (this.failure) context.log.warn({ why: this.failure }, 'a refresh has left something as it was');
+    }
+    const ofViews = await this.computeViews(
+      connections,
+      schema,
+      isDue && this.computedAt !== this.sourceChanges(),
+    );
+    const now = performance.now();
+    if (isDue) this.dueMs = now + Math.max(from.refreshMs, (SHARE - 1) * (now - begun));
+    const names = [...this.tablesOf(schema), ...viewsOf(schema)].map(({ name }) => name).sort();
+    const isCurrent = isDue ? this.failure === null : state.refreshed.length === 0;
+    return {
+      refreshed: [...(schema.largeObjects === 'readable' ? [LARGE_OBJECTS] : []), ...names],
+      refreshedAtMs: isCurrent ? snapshot.timeMs : state.refreshedAtMs,
+      leftOut: [...(leftOut ?? state.leftOut).filter((line) => !line.startsWith(VIEW_FAILURE)), ...ofViews],
+    };
+  }
+
+  /** A table whose rows main refuses loses its position, and is then copied before it gets its constraints. */
+  private async copyTables(
+    connections: Connections,
+    snapshot: Snapshot,
+    { scope }: Schema,
+    tables: readonly Relation[],
+  ): Promise<string | null> {
+    const { keeper, onActivity } = this.parts;
+    const failures = await forEachTable(connections, snapshot.name, tables, async (table, source, main) => {
+      onActivity(`refreshing ${table.name}`);
+      if (await repairTable(table, source, main, scope.encoding)) this.changes++;
+    });
+    const refused = [...failures].flatMap(([oid, { kind }]) => (kind === 'lasting' ? oid : []));
+    if (refused.length > 0) await keeper.forget(refused);
+    const [first] = failures.values();
+    return first ? `${first.object}: ${first.reason}` : null;
+  }
+
+  private async copyObjects(
+    connections: Connections,
+    snapshot: Snapshot,
+    schema: Schema,
+  ): Promise<string | null> {
+    const { largeObjects, scope } = schema;
+    if (largeObjects === 'unreadable' || (largeObjects === 'none' && !(await hasLargeObjects(this.main))))
+      return null;
+    this.parts.onActivity('copying large objects');
+    try {
+      this.changes += await copyLargeObjects(connections, snapshot.name, scope);
+      return null;
+    } catch (err) {
+      if (connections.signal.aborted || !isFrom('the source', err)) throw err;
+      return `${LARGE_OBJECTS}: ${errorMessage(err)}`;
+    }
+  }
+
+  /** Computes them from main's rows: all, or those that have none or have failed. Returns lines for `leftOut`. */
+  private async computeViews(
+    connections: Connections,
+    schema: Schema,
+    areAllDue: boolean,
+  ): Promise<string[]> {
+    const { keeper, onActivity } = this.parts;
+    const views = await existing(this.main, viewsOf(schema));
+    const empty = await this.main.query('select oid::regclass from pg_class where not relispopulated');
+    const isDue = ({ name }: Relation): boolean =>
+      areAllDue ||
+      empty.some(([one]) => one === name) ||
+      keeper.state.leftOut.some((line) => line.startsWith(`${VIEW_FAILURE}${name}: `));
+    const failures: string[] = [];
+    for (const { name } of views.filter(isDue)) {
+      onActivity(`computing materialized view ${name}`);
+      // Only a new session has the database's present settings.
+      await connections
+        .during(async (inner) =>
+          (await inner.main()).query(
+            `${settingsOfView(name, schema.settings)}; refresh materialized view ${name}`,
+          ),
+        )
+        .catch((err: unknown) => {
+          if (!isRefusal(err)) throw err;
+          failures.push(`${VIEW_FAILURE}${name}: ${reasonOf(err)}`);
+        });
+    }
+    if (areAllDue) this.computedAt = this.sourceChanges();
+    return failures;
+  }
 }
 
 /** The materialized views that can be read at the source, each after those that it reads. */
@@ -61,27 +161,4 @@ function viewsOf({ relations, wanted }: Schema): Relation[] {
   return [...wanted.values()].flatMap(
     ({ kind, oid }) => (kind === 'MATERIALIZED VIEW' && views.get(oid)) || [],
   );
-}
-
-export const VIEW_FAILURE = 'rows of materialized view ';
-
-/** Computes them from main's rows. Returns lines for LogicalState.leftOut. */
-export async function computeViews(main: Session, schema: Schema): Promise<string[]> {
-  const failures: string[] = [];
-  for (const { name } of await existing(main, viewsOf(schema)))
-    await main.query(`refresh materialized view ${name}`).catch((err: unknown) => {
-      if (!isRefusal(err)) throw err;
-      failures.push(`${VIEW_FAILURE}${name}: ${reasonOf(err)}`);
-    });
-  return failures;
-}
-
-/** Those that were not left out. */
-export async function existing(main: Session, relations: readonly Relation[]): Promise<Relation[]> {
-  const names = textArray(relations.map(({ name }) => name));
-  const found = await main.query(
-    `select name from unnest(${names}) name where to_regclass(name) is not null`,
-  );
-  const present = new Set(found.flat());
-  return relations.filter(({ name }) => present.has(name));
 }

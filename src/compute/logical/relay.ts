@@ -2,6 +2,7 @@
  * Passes the source's stream of pgoutput messages on to main's apply worker. A subscription alone could neither stop at a
  * given transaction, nor skip the changes of a table that it no longer has.
  */
+import { advanced } from '../../engine/copies/table-positions.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
 import { retrying } from '../../net/time/waiting.js';
@@ -11,7 +12,7 @@ import type { Relation } from './catalog.js';
 import { COPY_DATA } from './channel.js';
 import type { Connections } from './connections.js';
 import { publicationOf } from './publication.js';
-import { sqlstate, typeOf, type Session } from './session.js';
+import { isUndefined, sqlstate, typeOf, type Session } from './session.js';
 import type { Worker } from './subscription.js';
 
 /** The longest that pass() goes on beginning further transactions. */
@@ -32,6 +33,13 @@ export interface Limit {
   readonly admits?: (xid: number) => boolean;
 }
 
+/** A transaction that the worker has got: its end, its Commit message, and one of its tables. */
+export interface Commit {
+  readonly end: Lsn;
+  readonly message: Buffer;
+  readonly table: number;
+}
+
 /** Returns whether a transaction is visible in a snapshot, which has the text form of pg_current_snapshot(). */
 export function visibleIn(snapshot: string): (xid: number) => boolean {
   const short = (text: string): number => Number(BigInt(text) & 0xffff_ffffn);
@@ -48,8 +56,11 @@ export class Relay {
   committedAtMs = 0;
   /** The first transaction that this worker has got, with the tables that it changes. */
   first: { readonly lsn: Lsn; readonly tables: Set<number> } | null = null;
+  lastCommit: Commit | null = null;
   private confirmed = INVALID_LSN;
   private source: Session | null = null;
+  /** The tables that it streams. */
+  private oids = '';
   /** The Begin message of a transaction that was beyond the limit. */
   private held: Buffer | null = null;
   private isPassing = false;
@@ -68,10 +79,13 @@ export class Relay {
 
   /**
    * Passes on the changes of `tables`, and returns when they are durable. False: the limit is not reached yet. After an
-   * error, the worker may be within a transaction, and must be dismissed. Other tables need a pause() first, and must
-   * have been published before `position`: up to PostgreSQL 17 the stream fails at a change that precedes a publication.
+   * error, the worker may be within a transaction, and must be dismissed. The tables must have been published before
+   * `position`: up to PostgreSQL 17 the stream fails at a change that precedes a publication.
    */
   async pass(tables: ReadonlyMap<number, Relation>, limit: Limit): Promise<boolean> {
+    const oids = [...tables.keys()].join();
+    if (oids !== this.oids) this.pause();
+    this.oids = oids;
     const source = (this.source ??= await this.connect([...tables.keys()]));
     this.isPassing = true;
     this.report(true);
@@ -140,9 +154,11 @@ export class Relay {
     let end: Lsn | null = null;
     /** The transaction's Begin message is sent only with its first change. */
     let open: { readonly begin: Buffer; readonly lsn: Lsn; isSent: boolean } | null = null;
+    let lastTable = 0;
     const change = (frame: Buffer, oids: readonly number[]): void => {
       if (!open!.isSent) out.push(open!.begin);
       open!.isSent = true;
+      lastTable = oids[0]!;
       out.push(frame);
       this.first ??= { lsn: open!.lsn, tables: new Set() };
       if (this.first.lsn === open!.lsn) for (const oid of oids) this.first.tables.add(oid);
@@ -151,15 +167,15 @@ export class Relay {
       const frame: Buffer | null = this.held ?? source.channel.take();
       this.held = null;
       if (frame === null) await (out.length > 0 ? send() : source.channel.more());
-      else if (typeOf(frame) === 'E') throw source.failure(frame);
+      else if (typeOf(frame) === 'E') throw streamFailure(source.failure(frame));
       else if (frame[0] !== COPY_DATA) continue;
       else if (frame[HEAD_BYTES] === KEEPALIVE) {
-        if (!open) this.advance(lsn(Math.min(readLsnBE(frame, HEAD_BYTES + 1), limit.lsn)));
+        if (!open) this.position = advanced(this.position, readLsnBE(frame, HEAD_BYTES + 1), limit.lsn);
       } else
         switch (String.fromCharCode(frame[PAYLOAD]!)) {
           case 'B': {
             const commit = readLsnBE(frame, PAYLOAD + 1);
-            this.advance(lsn(Math.min(commit, limit.lsn)));
+            this.position = advanced(this.position, commit, limit.lsn);
             if (commit >= limit.lsn || limit.admits?.(frame.readUInt32BE(PAYLOAD + 17)) === false) {
               this.held = frame;
               await send();
@@ -175,6 +191,7 @@ export class Relay {
               out.push(frame);
               end = readLsnBE(frame, PAYLOAD + 10);
               this.transactions++;
+              this.lastCommit = { end, message: frame.subarray(PAYLOAD), table: lastTable };
             }
             open = null;
             break;
@@ -207,13 +224,30 @@ export class Relay {
   }
 }
 
+/** The follower answers it by copying the table again. */
+function ofTable(oid: number, why: string): DbError {
+  return new DbError('FOLLOW_STALLED', `the stream does not continue a table: ${why}`, {
+    details: { table: oid },
+  });
+}
+
+function streamFailure(err: DbError): DbError {
+  const oid = isUndefined(err) ? /\b\w+_[0-9a-f]{12}_(\d+)\b/.exec(err.message)?.[1] : undefined;
+  return oid === undefined ? err : ofTable(Number(oid), err.message);
+}
+
 /**
- * A Relation message with the table's present name. The worker goes by names, and the schema may have had another one for
- * a moment.
+ * A Relation message with the table's present name. The worker goes by names, and the table may have had another one for
+ * a moment. Throws FOLLOW_STALLED if its columns were different for a moment.
  */
-function asNamed(frame: Buffer, { sentName }: Relation): Buffer {
+function asNamed(frame: Buffer, { oid, name, sentName, sentColumns }: Relation): Buffer {
   const names = PAYLOAD + 5;
   const rest = frame.indexOf(0, frame.indexOf(0, names) + 1) + 1;
+  let columns = '';
+  // After the replica identity and the count, each has a byte of flags, its name, and two numbers.
+  for (let at = rest + 3; at < frame.length;)
+    columns += frame.toString('hex', at + 1, (at = frame.indexOf(0, at + 1) + 9));
+  if (columns !== sentColumns) throw ofTable(oid, `the columns of ${name} were changed, and changed back`);
   return message('d', frame.subarray(HEAD_BYTES, names), Buffer.from(sentName, 'hex'), frame.subarray(rest));
 }
 

@@ -3,6 +3,7 @@ import { promises as fs } from 'node:fs';
 import { firstLogicalState } from '../../engine/copies/logical-state.js';
 import { readOnlyMarker, type RunDirs } from '../dirs.js';
 import type { RunContext } from '../run/context.js';
+import { RESUME_CHECKS } from './checks.js';
 import { Connections } from './connections.js';
 import { isRefusal } from './session.js';
 import type { StateKeeper } from './state-keeper.js';
@@ -20,11 +21,11 @@ export async function release(
     await dropSubscription(main);
     for (const statement of atRelease)
       await main.query(statement).catch((err: unknown) => {
-        if (!isRefusal(err)) throw err;
+        if (!isRefusal(err) || statement === RESUME_CHECKS) throw err;
         log.warn({ statement, err: err.message }, 'a trigger or rule that was left out cannot be enabled');
       });
   });
   const blank = firstLogicalState({ volumeId: null, database, exclusions });
-  await keeper.store({ ...blank, changing: null, isReleased: true });
+  await keeper.store({ ...blank, troubles: [], hasSuspendedChecks: false, changing: null, isReleased: true });
   await fs.rm(readOnlyMarker(dirs), { force: true });
 }

@@ -12,6 +12,9 @@ const ATTRIBUTES = {
   rolreplication: 'replication',
   rolbypassrls: 'bypassrls',
 };
+/** A service's role is copied only for its members' rights in the database. It gives no way into this host. */
+const NOT_OF_GROUPS = ['rolsuper', 'rolcanlogin', 'rolreplication'];
+const OF_HOST = ['pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'];
 /** They name files of the source's host. */
 const NOT_COPIED = '^(.*_preload_libraries|default_tablespace|temp_tablespaces|dynamic_library_path)=';
 
@@ -31,8 +34,10 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
           db as (select * from pg_database where datname = current_database())
         ${select} order by 1`)
     ).map(([text]) => text!);
+  const isGroup = (name: string): string => `${name} = any (${textArray(scope.groups)})`;
   const attributes = Object.entries(ATTRIBUTES).map(
-    ([has, word]) => `case when ${has} then '' else 'no' end || '${word}'`,
+    ([has, word]) =>
+      `case when ${has} and not ${NOT_OF_GROUPS.includes(has) && isGroup('rolname')} then '' else 'no' end || '${word}'`,
   );
   const alterations =
     await column(`select format('alter role %I %s connection limit %s valid until %L', rolname,
@@ -42,7 +47,8 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
     await column(`select format('grant %I to %I with admin %s, inherit %s, set %s', r.rolname, m.rolname,
       bool_or(admin_option)::text, bool_or(coalesce((to_jsonb(a) ->> 'inherit_option')::bool, m.rolinherit))::text,
       bool_or(coalesce((to_jsonb(a) ->> 'set_option')::bool, true))::text)
-    from pg_auth_members a join known r on r.oid = roleid join copied m on m.oid = member group by r.rolname, m.rolname`);
+    from pg_auth_members a join known r on r.oid = roleid join copied m on m.oid = member
+    where not (${isGroup('m.rolname')} and r.rolname = any (${textArray(OF_HOST)})) group by r.rolname, m.rolname`);
   const owner =
     await column(`select format('alter database %I owner to %I', datname, coalesce(rolname, session_user))
     from db left join known r on r.oid = datdba`);

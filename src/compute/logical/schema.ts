@@ -6,13 +6,11 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError } from '../../engine/errors.js';
 import type { Entry } from './archive.js';
-import { inLanes, type Connections } from './connections.js';
+import { inLanes, LANES, type Connections } from './connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';
-import { isRefusal, sqlstate, type Session } from './session.js';
+import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './session.js';
 
 const FOREIGN_KEY_VIOLATION = '23503';
-/** Something that the statement names does not exist here. */
-const UNDEFINED = /^(?:42P01|42883|42704|42703|3F000|0A000|58P01)$/;
 /** Main has objects or rows that it should not have. */
 const CONTRADICTION = /^(?:23...|42710|42P0[67]|42723|42P16)$/;
 const ENTRIES_PER_TURN = 500;
@@ -23,15 +21,12 @@ export interface Wanted extends Entry {
   readonly digest: string;
 }
 
-/** `stamps`: by the oids of tables. */
-export async function wantedOf(
-  entries: readonly Entry[],
-  stamps: ReadonlyMap<number, string>,
-): Promise<Map<string, Wanted>> {
+export async function wantedOf(entries: readonly Entry[]): Promise<Map<string, Wanted>> {
   const wanted = new Map<string, Wanted>();
   for (const entry of entries) {
-    const { kind, oid, create, owner } = entry;
-    const digest = digestOf(keyOf(entry), oid, create, owner, kind === 'TABLE' && stamps.get(oid));
+    const { oid, create, owner } = entry;
+    // The last part keeps the records of earlier releases valid, except those of tables.
+    const digest = digestOf(keyOf(entry), oid, create, owner, false);
     if (wanted.set(keyOf(entry), { ...entry, digest }).size % ENTRIES_PER_TURN === 0) await turn();
   }
   return wanted;
@@ -41,9 +36,22 @@ export async function wantedOf(
 const recordOf = (wanted: Wanted, { oid, create, owner }: Entry): string =>
   digestOf(wanted.digest, oid, create, owner);
 
+/** A table's text is part of it, since a DROP ... CASCADE can take a column or a default along. */
+const acceptance = (entry: Entry): string =>
+  digestOf(keyOf(entry), entry.kind !== 'FUNCTION' && entry.create);
+
 export class SchemaChange {
   /** See LogicalState. */
   readonly leftOut: string[] = [];
+  /** Why tables cannot be created or attached, by the source's oids. */
+  readonly refusedTables = new Map<number, string>();
+  /** The tables whose rows or objects contradict a new object, with its label. */
+  readonly contradicted = new Map<number, string>();
+  /** Objects have been dropped, so those that replace them have other oids. */
+  hasDropped = false;
+  /** What has been found up to date, or replaced in place, although it has no record. */
+  private readonly accepted = new Set<string>();
+  private readonly byId: ReadonlyMap<number, Wanted>;
   /** The keys of the objects that main has, and that are up to date. */
   private kept = new Set<string>();
   private readonly unfinished = new Set<Wanted>();
@@ -53,11 +61,36 @@ export class SchemaChange {
     private readonly main: Session,
     private readonly dump: () => Promise<Entry[]>,
     private readonly log: Logger,
-  ) {}
+  ) {
+    this.byId = new Map([...wanted.values()].map((entry) => [entry.id, entry]));
+  }
 
   /** The source's oids of the tables whose rows stay. */
   get keptTables(): Set<number> {
     return new Set([...this.kept].map((key) => this.wanted.get(key)!).flatMap(tableOid));
+  }
+
+  /** The source's oids of the relations whose rows must meet a constraint or an index that is yet to be created. */
+  get constrained(): Set<number> {
+    const judges = ({ kind, create }: Entry): boolean =>
+      kind.endsWith('CONSTRAINT') ||
+      kind === 'TABLE ATTACH' ||
+      (kind === 'INDEX' && /^CREATE UNIQUE|\(.*\(/.test(create));
+    const ids = new Set(this.missing.filter(judges).flatMap(({ needs }) => needs));
+    const keyed = new Set(this.missing.flatMap(({ kind, needs }) => (kind === 'FK CONSTRAINT' ? needs : [])));
+    // A foreign key of a partitioned table judges the rows of its partitions.
+    for (const { kind, needs } of this.wanted.values())
+      if (kind === 'TABLE ATTACH' && needs.some((id) => keyed.has(id))) for (const id of needs) ids.add(id);
+    return new Set([...ids].flatMap((id) => this.byId.get(id)?.oid ?? []));
+  }
+
+  /** Keeps the objects that have the same text in both dumps, although they have no record. */
+  async keepIdentical(): Promise<void> {
+    for (const entry of await this.dump()) {
+      const wanted = this.wanted.get(keyOf(entry));
+      if (wanted?.create === entry.create && wanted.owner === entry.owner)
+        this.accepted.add(acceptance(entry));
+    }
   }
 
   /** Names the objects that main lacks, has in another form, or should not have. Changes nothing. */
@@ -69,7 +102,7 @@ export class SchemaChange {
     return [...new Set([...stale, ...this.missing].filter(isObject).map(labelOf))];
   }
 
-  /** `records` are those of an earlier records(). Throws FOLLOW_COPY_FAILED. */
+  /** `records` are those of an earlier records(). The tables in `suspects` are dropped in any case. Throws FOLLOW_COPY_FAILED. */
   async dropStale(records: readonly string[], suspects: readonly number[]): Promise<void> {
     const tried = new Set<string>();
     for (;;) {
@@ -78,6 +111,8 @@ export class SchemaChange {
       const staysAnyway = (entry: Entry): boolean =>
         entry.kind === 'SCHEMA' && (this.wanted.has(keyOf(entry)) || entry.name === 'public');
       const stale = present.filter((entry) => !this.kept.has(keyOf(entry)) && !staysAnyway(entry)).reverse();
+      if (await this.replaceFunctions(stale, tried)) continue;
+      this.hasDropped ||= stale.some((entry) => !isProperty(entry));
       const statements = waysToDrop(stale, present)
         .map((way) => new Set(way.flatMap(removal).filter((statement) => !tried.has(statement))))
         .find(({ size }) => size > 0);
@@ -96,7 +131,29 @@ export class SchemaChange {
     }
   }
 
-  /** Creates what must exist before the rows are copied. Throws FOLLOW_OBSTACLE, FOLLOW_COPY_FAILED. */
+  /** These tables are not created. */
+  omit(tables: Iterable<number>): void {
+    const oids = new Set(tables);
+    for (const entry of this.missing)
+      if (tableOid(entry).some((oid) => oids.has(oid))) this.unfinished.add(entry);
+  }
+
+  /** Drops these tables. Tables that go with them stay away too, since they would be empty. */
+  async leaveOut(tables: readonly number[]): Promise<void> {
+    const { keptTables } = this;
+    if (!tables.some((oid) => keptTables.has(oid))) return;
+    await this.dropStale(await this.records(), tables);
+    this.omit(keptTables);
+  }
+
+  /** Creates the constraints with these oids, which the apply worker needs to find rows. */
+  async createKeys(keys: readonly number[]): Promise<void> {
+    const oids = new Set(keys);
+    for (const entry of this.missing)
+      if (entry.kind === 'CONSTRAINT' && oids.has(entry.oid)) await this.create(this.main, entry);
+  }
+
+  /** Creates what must exist before the rows are copied. */
   async createTables(): Promise<void> {
     for (const entry of this.missing)
       if (!entry.isPostData && entry.kind !== 'TABLE ATTACH') await this.create(this.main, entry);
@@ -105,15 +162,17 @@ export class SchemaChange {
   /** Partitions are attached only now. Otherwise they would get their parent's indexes, under other names. */
   async createIndexes(connections: Connections): Promise<void> {
     const { missing } = this;
-    const tables = new Set([...this.wanted.values()].flatMap(({ kind, id }) => (kind === 'TABLE' ? id : [])));
+
     const byTable = new Map<number, Wanted[]>();
     for (const entry of missing) {
-      const table = entry.needs.find((id) => tables.has(id));
+      const table = entry.needs.find((id) =>
+        ['TABLE', 'MATERIALIZED VIEW'].includes(this.byId.get(id)?.kind ?? ''),
+      );
       if (table === undefined || !entry.isPostData || !['INDEX', 'CONSTRAINT'].includes(entry.kind)) continue;
       byTable.set(table, [...(byTable.get(table) ?? []), entry]);
     }
     await connections.during((inner) =>
-      inLanes([...byTable.values()], () => {
+      inLanes([...byTable.values()], LANES, () => {
         let session: Session | undefined;
         return async (entries) => {
           for (const entry of entries) await this.create((session ??= await inner.main()), entry);
@@ -130,13 +189,12 @@ export class SchemaChange {
     for (const entry of this.missing) await this.create(this.main, entry);
   }
 
-  /** Describes the objects that are now up to date, except the tables with these oids. */
-  async records(without: ReadonlySet<number>): Promise<string[]> {
+  /** Describes the objects that are now up to date. */
+  async records(): Promise<string[]> {
     const records: string[] = [];
     for (const entry of await this.dump()) {
       const wanted = this.wanted.get(keyOf(entry));
       if (!wanted || !this.kept.has(keyOf(entry)) || this.unfinished.has(wanted)) continue;
-      if (tableOid(wanted).some((oid) => without.has(oid))) continue;
       if (records.push(recordOf(wanted, entry)) % ENTRIES_PER_TURN === 0) await turn();
     }
     return records;
@@ -153,48 +211,81 @@ export class SchemaChange {
     records: readonly string[],
     suspects: readonly number[],
   ): Promise<void> {
-    const known = new Set(records);
+    const [known, doomed] = [new Set(records), new Set(suspects)];
     this.kept = new Set();
     for (const [i, entry] of present.entries()) {
       const wanted = this.wanted.get(keyOf(entry));
-      const isSuspect = wanted && tableOid(wanted).some((oid) => suspects.includes(oid));
-      if (wanted && !isSuspect && known.has(recordOf(wanted, entry))) this.kept.add(keyOf(entry));
+      const isSuspect = wanted && tableOid(wanted).some((oid) => doomed.has(oid));
+      if (
+        wanted &&
+        !isSuspect &&
+        (known.has(recordOf(wanted, entry)) || this.accepted.has(acceptance(entry)))
+      )
+        this.kept.add(keyOf(entry));
       if (i % ENTRIES_PER_TURN === 0) await turn();
     }
   }
 
-  /** Only a table is indispensable. Anything else may need what was excluded, or an extension that this host lacks. */
+  /** DROP FUNCTION would take the defaults, checks and columns along that call it. Returns whether any was replaced. */
+  private async replaceFunctions(stale: readonly Entry[], tried: Set<string>): Promise<boolean> {
+    const { size } = this.accepted;
+    for (const entry of stale) {
+      const wanted = this.wanted.get(keyOf(entry));
+      if (wanted?.kind !== 'FUNCTION' || tried.has(wanted.create)) continue;
+      tried.add(wanted.create);
+      const reindex = await this.main
+        .query(`select distinct 'reindex index ' || objid::regclass from pg_depend
+        join pg_class c on classid = c.tableoid and objid = c.oid and relkind = 'i'
+        where refclassid = 'pg_proc'::regclass and refobjid = ${entry.oid}`);
+      try {
+        await this.main.query(
+          [creation(wanted).replace(/^CREATE /, 'CREATE OR REPLACE '), ...reindex.flat()].join(';'),
+        );
+        this.accepted.add(acceptance(entry));
+      } catch (err) {
+        if (!isRefusal(err)) throw err;
+        this.log.debug({ err: err.message }, 'a function cannot be replaced, so it is dropped');
+      }
+    }
+    return this.accepted.size > size;
+  }
+
+  /** Anything may need what was excluded or left out, or an extension that this host lacks. */
   private async create(session: Session, entry: Wanted): Promise<void> {
+    const tables = entry.needs
+      .flatMap((id) => this.byId.get(id) ?? [])
+      .filter(({ kind }) => kind === 'TABLE');
+    // The parts of a table that is left out need no mention of their own.
+    if (entry.isPostData && tables.length > 0 && tables.every((table) => this.unfinished.has(table)))
+      return void this.unfinished.add(entry);
     try {
-      await session.query(creation(entry));
+      await session.query(entry.kind === 'CHECK CONSTRAINT' ? withoutValidation(entry) : creation(entry));
       this.kept.add(keyOf(entry));
     } catch (err) {
       if (!isRefusal(err)) throw err;
       const state = sqlstate(err)!;
-      const failure = `${labelOf(entry)} cannot be created on ${err.message}`;
+      const table = entry.kind.startsWith('TABLE') && this.wanted.get(keyOf({ ...entry, kind: 'TABLE' }));
       this.unfinished.add(entry);
-      if (state === FOREIGN_KEY_VIOLATION) {
+      if (table) this.refusedTables.set(table.oid, `it cannot be created here: ${reasonOf(err)}`);
+      else if (state === FOREIGN_KEY_VIOLATION) {
         await session.query(entry.create.replace(/;\s*$/, ' NOT VALID'));
         this.leftOut.push(`${labelOf(entry)}: rows of the source violate it, so it is NOT VALID`);
-      } else if (CONTRADICTION.test(state) || entry.kind === 'TABLE ATTACH') throw contradiction(failure);
-      else if (entry.kind === 'TABLE')
-        throw new DbError('FOLLOW_OBSTACLE', failure, {
-          hint: 'Install what it needs on this host, or run "aurora follow start --logical URL" with --exclude-table.',
-        });
-      else if (!isProperty(entry) || !UNDEFINED.test(state))
+      } else if (!isProperty(entry) || !isUndefined(err)) {
         this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}`);
+        if (CONTRADICTION.test(state))
+          for (const { oid } of tables) this.contradicted.set(oid, labelOf(entry));
+      }
     }
   }
 }
 
 const tableOid = ({ kind, oid }: Entry): number[] => (kind === 'TABLE' ? [oid] : []);
 
-/** The users of masked branches see it, so it must not quote a row. */
-export function reasonOf(err: DbError): string {
-  const state = sqlstate(err)!;
-  return UNDEFINED.test(state) || state.startsWith('42')
-    ? String(err.details!['message'])
-    : `error ${state}, whose text is in "aurora logs postgresql"`;
+/** The rows have passed the check at the source, when it may have meant something else. */
+function withoutValidation({ create }: Entry): string {
+  if (/ NOT (?:VALID|ENFORCED);\s*$/.test(create)) return create;
+  return `${create.replace(/;\s*$/, ' NOT VALID')};
+    update pg_constraint set convalidated = true where contype = 'c' and xmin = pg_current_xact_id()::xid`;
 }
 
 /**

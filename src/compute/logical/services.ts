@@ -7,6 +7,10 @@ export interface Service {
   readonly roles: readonly string[];
   readonly extensions: readonly string[];
   readonly schemas: readonly string[];
+  /** A role that may publish tables which it does not own. */
+  readonly publisher?: string;
+  /** What its users must know before they follow it. */
+  readonly risk?: string;
   /** Each completes a sentence after a colon. */
   readonly enableLogical: string;
   allowReplication(role: string): string;
@@ -30,8 +34,10 @@ const SERVICES: Readonly<Record<string, Service>> = {
     roles: ['rds_*', 'rdsadmin', 'rdsrepladmin', 'rdstopmgr', 'rdsproxyadmin', 'rdswriteforwarduser'],
     extensions: ['aws_*', 'rds_*', 'apg_plan_mgmt', 'aurora_stat_utils', 'pg_transport', 'log_fdw'],
     schemas: ['aws_commons', 'aws_lambda', 'aws_ml', 'aws_s3', 'apg_plan_mgmt', 'rds_tools'],
-    enableLogical: 'set rds.logical_replication to 1 in the parameter group, and reboot the instance',
-    allowReplication: (role) => `run GRANT rds_replication TO ${identifier(role)}`,
+    enableLogical:
+      'set rds.logical_replication to 1 in the parameter group (with Aurora, that of the cluster), and reboot the instance',
+    allowReplication: (role) =>
+      `run GRANT rds_replication TO ${identifier(role)}, and log in with a password instead of IAM`,
     changeSetting: (setting) => `change ${setting} in the parameter group`,
   },
   cloudsqlsuperuser: {
@@ -46,6 +52,7 @@ const SERVICES: Readonly<Record<string, Service>> = {
   supabase_admin: {
     ...PLAIN,
     name: 'Supabase',
+    publisher: 'postgres',
     roles: ['supabase_*', 'authenticator', 'dashboard_user', 'pgbouncer', 'pgsodium_*'],
     extensions: ['supabase_vault', 'pg_graphql', 'pg_net', 'pgsodium'],
     schemas: [
@@ -55,8 +62,18 @@ const SERVICES: Readonly<Record<string, Service>> = {
     allowReplication: () => 'connect as "postgres", by the direct connection and not the pooler',
     changeSetting: (setting) => `change ${setting} with "supabase postgres-config update"`,
   },
+  azure_pg_admin: {
+    ...PLAIN,
+    name: 'Azure',
+    roles: ['azure_*', 'azuresu', 'replication'],
+    extensions: ['azure', 'azure_*', 'pgaadauth'],
+    schemas: ['azure_ai', 'azure_cognitive', 'azure_ml', 'azure_openai', 'azure_storage'],
+    enableLogical: 'set the server parameter wal_level to logical, and restart the server',
+    changeSetting: (setting) => `change the server parameter ${setting}`,
+  },
   neon_superuser: {
     name: 'Neon',
+    risk: 'Neon drops a slot that has been idle for about 40 hours, so after a longer stop of this cluster all tables are copied again',
     roles: ['neon_*', 'cloud_admin'],
     extensions: ['neon', 'neon_*'],
     schemas: ['neon', 'neon_migration'],

@@ -27,6 +27,23 @@ export function isRefusal(err: unknown): err is DbError {
   return /^(?!08|40|53|55P03|57|58(?!P01)|XX)./.test(sqlstate(err) ?? '');
 }
 
+export const isLockTimeout = (err: unknown): boolean => sqlstate(err) === '55P03';
+
+/** Whether something that the statement names does not exist. */
+export const isUndefined = (err: unknown): boolean =>
+  /^(?:42P01|42883|42704|42703|3F000|0A000|58P01)$/.test(sqlstate(err) ?? '');
+
+/** Why main has refused a statement. The users of masked branches see it, so it must not quote a row. */
+export function reasonOf(err: DbError): string {
+  const state = sqlstate(err)!;
+  if (!isUndefined(err) && !state.startsWith('42'))
+    return `error ${state}, whose text is in "aurora logs postgresql"`;
+  const text = String(err.details!['message']);
+  return isUndefined(err) && err.details!['isInFunction'] === true
+    ? `${text}. Since PostgreSQL 17, such functions run without a search path: at the source, run ALTER FUNCTION ... SET search_path`
+    : text;
+}
+
 export class Session {
   private isBusy = false;
 
@@ -90,7 +107,12 @@ export class Session {
   /** The error in an ErrorResponse. */
   failure(response: Buffer): DbError {
     const fields = errorFields(response.subarray(HEAD_BYTES));
-    const details = { side: this.side, sqlstate: fields.get('C'), message: fields.get('M') };
+    const details = {
+      side: this.side,
+      sqlstate: fields.get('C'),
+      message: fields.get('M'),
+      isInFunction: fields.has('q'),
+    };
     return new DbError('SQL_FAILED', `${this.side}: ${fields.get('M')}`, { details });
   }
 

@@ -1,5 +1,6 @@
 /** Writes the state of logical following into the volume, and keeps the history of the last moment at which it was consistent. */
 import { LOGICAL_STATE_FILE, type LogicalState } from '../../engine/copies/logical-state.js';
+import type { TablePosition, Trouble } from '../../engine/copies/table-positions.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
@@ -13,6 +14,7 @@ export class StateKeeper {
   private readonly sessions: VolumeSessions;
   private lease: LeaseKeeper | null = null;
   private isClosed = false;
+  private writing: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly context: RunContext,
@@ -22,8 +24,29 @@ export class StateKeeper {
     this.consistentAtMs = state.consistentAtMs;
   }
 
+  get tables(): readonly TablePosition[] {
+    return this.state.tables ?? [];
+  }
+
+  get troubles(): readonly Trouble[] {
+    return this.state.troubles ?? [];
+  }
+
+  /** These tables lose their positions, and are copied again. */
+  async forget(oids: Iterable<number>): Promise<void> {
+    const lost = new Set(oids);
+    await this.beginChange({ tables: this.tables.filter(({ oid }) => !lost.has(oid)) });
+  }
+
   /** Returns the end of its record. That is durable then, and so is all that main has committed before. */
-  async store(changes: Partial<LogicalState>): Promise<Lsn> {
+  store(changes: Partial<LogicalState>): Promise<Lsn> {
+    // A copy that was interrupted may still be storing its table's position.
+    const stored = this.writing.then(() => this.write(changes));
+    this.writing = Promise.allSettled([stored]);
+    return stored;
+  }
+
+  private async write(changes: Partial<LogicalState>): Promise<Lsn> {
     const next = { ...this.state, consistentAtMs: this.consistentAtMs, ...changes };
     const content = encodeFileMessage(
       this.context.secret,

@@ -11,10 +11,11 @@ import { DbError } from '../../engine/errors.js';
 import { INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { within } from '../../net/time/waiting.js';
 import { HEAD_BYTES } from '../../pgwire/frames.js';
-import { backend, FrontendReader, parseStandbyMessage } from '../../pgwire/replication.js';
+import { backend, parseStandbyMessage } from '../../pgwire/replication.js';
 import { giveTo, type PgInstall } from '../postgres/install.js';
-import { Channel, COPY_DATA } from './channel.js';
+import { acceptClient, COPY_DATA, type Channel } from './channel.js';
 import { identifier, textArray, typeOf, type Session } from './session.js';
+import { COMPUTING_SETTINGS } from './settings.js';
 
 const SOCKET = '.s.PGSQL.1';
 const CONNECTION = 'host=/proc/self/cwd/.. port=1 user=aurora dbname=aurora';
@@ -50,7 +51,7 @@ export async function enableSubscription(main: Session): Promise<void> {
 /** Its worker has ended on return. */
 export async function dropSubscription(main: Session): Promise<void> {
   if (!(await hasSubscription(main))) return;
-  const resets = Object.keys(WORKER_SETTINGS).map(
+  const resets = [...Object.keys(WORKER_SETTINGS), ...COMPUTING_SETTINGS].map(
     (name) => `alter role session_user reset ${identifier(name)}`,
   );
   await main.query(`alter subscription ${NAME} disable; alter subscription ${NAME} set (slot_name = none);
@@ -129,7 +130,6 @@ export class WorkerSocket {
   private readonly sockets = new Set<net.Socket>();
   private readonly server = net.createServer((socket) => {
     this.sockets.add(socket.on('close', () => this.sockets.delete(socket)));
-    socket.on('error', () => socket.destroy());
     // PostgreSQL logs why its worker has failed, and starts another.
     this.greet(socket).catch(() => socket.destroy());
   });
@@ -175,10 +175,7 @@ export class WorkerSocket {
   }
 
   private async greet(socket: net.Socket): Promise<void> {
-    const reader = new FrontendReader();
-    while (reader.startup() === null) reader.push(((await once(socket, 'data')) as [Buffer])[0]);
-    const channel = new Channel(socket, lost);
-    channel.post(backend.welcome({ server_version: this.install.version }));
+    const channel = await acceptClient(socket, { server_version: this.install.version }, lost);
     for (;;) {
       const frame = await channel.next();
       if (typeOf(frame) !== 'Q') return channel.close();

@@ -1,17 +1,16 @@
-/** Compares main with the source at one moment, and makes sure before a promotion that the source is no longer written. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { someNames } from '../../engine/copies/logical-state.js';
-import { DbError } from '../../engine/errors.js';
+/** Compares main with the source, and records which tables were found equal. */
+import { leftOutOf, someNames } from '../../engine/copies/logical-state.js';
+import type { Trouble } from '../../engine/copies/table-positions.js';
 import { formatLsn } from '../../engine/lsn.js';
+import type { Relation } from './catalog.js';
+import { withChecks } from './checks.js';
+import { dumpMain } from './dump.js';
 import type { Link } from './link.js';
-import { literal } from './session.js';
-import type { StateKeeper } from './state-keeper.js';
+import { SchemaChange } from './schema.js';
 import { compareTable, forEachTable, needsCopy, type Comparison } from './tables.js';
 
-/** The source must not be written for this long. */
-const QUIET_MS = 1000;
-/** Applications wait during a promotion, so it compares only the smallest tables, up to this size in all. */
-const PROMOTION_BYTES = 128 * 1024 * 1024;
+/** A table that the source keeps locking or changing is tried so often. */
+const ATTEMPTS = 5;
 
 export interface Verified {
   /** The position in the source's WAL at which the two were compared. */
@@ -24,95 +23,94 @@ export interface Verified {
   readonly definitions: readonly string[];
   /** What main is known to lack, each with the reason. */
   readonly leftOut: readonly string[];
+  /** What is not followed or could not be read, each with the reason. Absent from older releases. */
+  readonly notCompared?: readonly string[];
 }
 
 /** Main does not change meanwhile. What differs is copied again afterwards. */
 export async function verify(
   link: Link,
-  keeper: StateKeeper,
-  bytesMax = Infinity,
-): Promise<{ verified: Verified; skipped: string[] }> {
+  choose: (tables: readonly Relation[]) => Promise<readonly Relation[]> | readonly Relation[] = (all) => all,
+): Promise<Verified> {
+  const { context, keeper, retries, onActivity } = link.parts;
+  /** A table that was equal at an earlier attempt is not read again, unless it has been copied since. */
+  const found = new Map<number, Comparison>();
+  let attempts = 0;
+  retries.hurry();
   return link.synchronize(async (connections, moment, schema) => {
-    const { objects, leftOut } = keeper.state;
-    const definitions = (await link.schemaChange(connections, schema).differences(objects)).filter(
-      (label) => !leftOut.some((line) => line.startsWith(`${label}: `)),
-    );
-    const all = definitions.length > 0 ? [] : schema.relations.filter(({ kind }) => kind === 'r');
-    let bytes = 0;
-    const chosen: typeof all = [];
-    const skipped: string[] = [];
-    for (const table of all) {
-      const size = Number(await link.main.value(`select pg_table_size(${literal(table.name)})`));
-      if (bytes + size > bytesMax) skipped.push(table.name);
-      else {
-        chosen.push(table);
-        bytes += size;
-      }
-    }
-    const tables: Comparison[] = [];
-    const suspects: number[] = [];
-    const failures = await forEachTable(connections, moment.name, chosen, async (table, source, main) => {
-      link.say(`comparing ${table.name}`);
-      const comparison = await compareTable(table, source, main);
-      tables.push(comparison);
-      if (needsCopy(comparison)) suspects.push(table.oid);
+    const leftOut = leftOutOf(keeper.state);
+    const dump = (): ReturnType<typeof dumpMain> => dumpMain(context.install.bindir, connections);
+    const change = new SchemaChange(schema.wanted, link.main, dump, context.log);
+    // Around what is not followed, definitions are known to differ.
+    const different =
+      keeper.troubles.length > 0
+        ? []
+        : await withChecks(link.main, () => change.differences(keeper.state.objects));
+    const definitions = different.filter((label) => !leftOut.some((line) => line.startsWith(`${label}: `)));
+    const rows = new Map(keeper.tables.map((table) => [table.oid, table.rows]));
+    for (const oid of found.keys()) if (rows.get(oid) !== 'verified') found.delete(oid);
+    const present = definitions.length > 0 ? [] : schema.tables.filter(({ oid }) => rows.has(oid));
+    const chosen = (await choose(present)).filter(({ oid }) => !found.has(oid));
+    const readable = chosen.filter(({ oid }) => !schema.unreadable.has(oid));
+    const failures = await forEachTable(connections, moment.name, readable, async (table, source, main) => {
+      onActivity(`comparing ${table.name}`);
+      found.set(table.oid, await compareTable(table, source, main));
     });
-    if (failures.size > 0) return null;
-    const isEqual = definitions.length === 0 && tables.every((table) => table.isEqual);
-    if (suspects.length + definitions.length > 0) await keeper.beginChange({ suspects });
-    tables.sort((a, b) => a.table.localeCompare(b.table));
-    const at = new Date(moment.timeMs).toISOString();
-    return { verified: { lsn: formatLsn(moment.lsn), at, isEqual, tables, definitions, leftOut }, skipped };
+    const troubles: Trouble[] = [
+      ...keeper.troubles,
+      ...chosen.flatMap(({ oid }) => schema.unreadable.get(oid) ?? failures.get(oid) ?? []),
+    ];
+    const isRefreshed = link.refresher.failure === null;
+    await keeper.store({
+      tables: keeper.tables.map((table) => {
+        const one = found.get(table.oid);
+        return one ? { ...table, rows: one.isEqual ? 'verified' : 'copied' } : table;
+      }),
+    });
+    if ((!isRefreshed || troubles.some(({ kind }) => kind !== 'lasting')) && ++attempts < ATTEMPTS)
+      return null;
+    const wrong = [...found].flatMap(([oid, one]) => (needsCopy(one) ? oid : []));
+    if (wrong.length + definitions.length > 0) await keeper.forget(wrong);
+    const tables = [...found.values()].sort((a, b) => a.table.localeCompare(b.table));
+    const notCompared = [
+      ...new Set(
+        [
+          ...troubles.map(({ object, reason }) => `${object}: ${reason}`),
+          link.refresher.failure ?? [],
+        ].flat(),
+      ),
+    ];
+    return {
+      lsn: formatLsn(moment.lsn),
+      at: new Date(moment.timeMs).toISOString(),
+      isEqual: definitions.length + notCompared.length === 0 && tables.every((table) => table.isEqual),
+      tables,
+      definitions,
+      leftOut: [
+        ...keeper.state.leftOut,
+        ...tables.flatMap((one) => computedDifferently(one, schema.scope.major)),
+      ],
+      notCompared,
+    };
   });
 }
 
-export function differing({ tables, definitions }: Verified): string {
-  return someNames([...definitions, ...tables.filter(({ isEqual }) => !isEqual).map(({ table }) => table)]);
+function computedDifferently({ table, isComputedDifferently }: Comparison, major: number): string[] {
+  const why = `this PostgreSQL computes other values from the same rows than the source's, which is ${major}; main keeps its own, as a restored dump would`;
+  return isComputedDifferently ? [`generated columns of ${table}: ${why}`] : [];
+}
+
+export function differing({ tables, definitions, notCompared = [] }: Verified): string {
+  const unequal = tables.filter(({ isEqual }) => !isEqual).map(({ table }) => table);
+  return someNames([...definitions, ...unequal, ...notCompared], notCompared.length > 0 ? '; ' : ', ');
 }
 
 /** What to do about the differences. */
-export function remedyOf({ tables }: Verified): string {
+export function remedyOf({ tables, notCompared = [] }: Verified): string {
+  if (notCompared.length > 0)
+    return 'Remove the cause, or exclude the table with "aurora follow start --logical URL --exclude-table". Then repeat the command.';
   const names = tables.filter((table) => table.differsOnlyInGenerated).map(({ table }) => table);
   return names.length === 0
     ? 'What differs is being copied again. Then repeat the command.'
     : `The generated columns of ${someNames(names)} have other values at the source than their expressions give now. UPDATE those rows there, and repeat the command.`;
-}
-
-function refusal(message: string, hint: string): DbError {
-  return new DbError('FOLLOW_INCOMPLETE', message, { reaction: 'usage', hint });
-}
-
-/** Brings main to the source's final state. Returns lines for the user. Throws FOLLOW_INCOMPLETE. */
-export async function prepareToPromote(link: Link, keeper: StateKeeper): Promise<string[]> {
-  const stillWritten = (why: string): DbError =>
-    refusal(`the source is still being written: ${why}`, 'Stop its applications, and run the command again.');
-  const others = `from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()
-    and usesysid is not null and application_name <> current_setting('application_name')`;
-  const assertNoWriter = async (): Promise<void> => {
-    const writer = await link.source.value(`select 'process ' || pid ${others} and backend_xid is not null
-      union all select 'prepared transaction ' || gid from pg_prepared_xacts where database = current_database()`);
-    if (writer !== null) throw stillWritten(`${writer} has changes that are not committed`);
-  };
-  await assertNoWriter();
-  await link.synchronize();
-  const { changes } = link;
-  await sleep(QUIET_MS);
-  const { verified, skipped } = await verify(link, keeper, PROMOTION_BYTES);
-  if (!verified.isEqual)
-    throw refusal(`main differs from the source in ${differing(verified)}`, remedyOf(verified));
-  // In this order, a transaction is either found open, or has committed and arrives.
-  await assertNoWriter();
-  const isCurrent = await link.isCurrent();
-  if (!isCurrent || link.changes !== changes) throw stillWritten('it has changed since the command began');
-  await link.setSequences();
-  const sessions = await link.source.value(`select nullif(count(*), 0) ${others}`);
-  const { tables, leftOut } = verified;
-  return [
-    `note: the schema and ${tables.length} tables were compared with the source, and are equal`,
-    ...(skipped.length > 0 ? [`note: too large to be compared during the pause: ${someNames(skipped)}`] : []),
-    ...(sessions
-      ? [`warning: ${sessions} sessions are still connected to the source; what they write stays there`]
-      : []),
-    ...leftOut.map((line) => `warning: not as at the source: ${line}`),
-  ];
 }

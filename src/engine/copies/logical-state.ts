@@ -5,6 +5,7 @@
 import { lagText } from '../computes/types.js';
 import type { Lsn } from '../lsn.js';
 import type { DataDirFrame } from '../pages/types.js';
+import type { TablePosition, Trouble } from './table-positions.js';
 
 export const LOGICAL_STATE_FILE = 'aurora.logical-state';
 /** The name of main's subscription. */
@@ -37,7 +38,15 @@ export interface LogicalState {
   readonly schema: string | null;
   /** For each object that is up to date, a digest of its definitions at the source and here. */
   readonly objects: readonly string[];
-  /** The source's oids of tables that must be copied again. */
+  /** The tables that have their rows. Absent if a release up to 0.10 has copied them, which could lose rows. */
+  readonly tables?: readonly TablePosition[];
+  /** What is not followed, although it is not excluded. */
+  readonly troubles?: readonly Trouble[];
+  /** When the source's server was started, as of the last check of its history. */
+  readonly sourceStartedAt?: string;
+  /** Some checks accept all rows until `atRelease` has run. */
+  readonly hasSuspendedChecks?: boolean;
+  /** Only releases up to 0.10 use it: the source's oids of tables that must be copied again. */
   readonly suspects: readonly number[];
   /** The roles that were created here. */
   readonly roles: readonly string[];
@@ -46,7 +55,7 @@ export interface LogicalState {
   readonly refreshedAtMs: number | null;
   /** What the source has and this volume lacks, each with the reason. */
   readonly leftOut: readonly string[];
-  /** Statements that give triggers and rules the modes that they have at the source. */
+  /** Statements that give triggers, rules and checks the modes that they have at the source. */
   readonly atRelease: readonly string[];
 }
 
@@ -64,6 +73,7 @@ export function firstLogicalState(
     consistentAtMs: null,
     schema: null,
     objects: [],
+    tables: [],
     suspects: [],
     roles: [],
     refreshed: [],
@@ -85,12 +95,24 @@ export function someNames(names: readonly string[], separator = ', '): string {
   return [...names.slice(0, NAMES_SHOWN), ...more].join(separator);
 }
 
+/** Everything that is not as at the source, each with the reason. */
+export function leftOutOf({ tables, troubles = [], leftOut }: LogicalState): string[] {
+  return [
+    ...(tables
+      ? []
+      : ['any table may lack rows: an earlier release has copied them, and they have not been compared yet']),
+    ...troubles.map(({ object, reason }) => `${object}: ${reason}`),
+    ...leftOut,
+  ];
+}
+
 /** The lines that tell the user of a copy what is older than the rest, and what is missing. */
 export function logicalNotice(state: LogicalState | null, nowMs: number): string[] {
   if (state === null || state.isReleased) return [];
   if (state.changing)
     return ['warning: this is not a consistent copy of the source: tables were being copied at that moment'];
-  const { refreshed, refreshedAtMs, leftOut } = state;
+  const { refreshed, refreshedAtMs } = state;
+  const leftOut = leftOutOf(state);
   const age = lagText(Math.max(0, nowMs - (refreshedAtMs ?? nowMs)));
   return [
     ...(refreshed.length > 0

@@ -1,0 +1,320 @@
+/**
+ * One attempt to bring main to a moment of the source at which its schema differs. Whatever happens to single tables, all
+ * that have a position reach that moment. engine/copies/table-positions.ts has the rule.
+ */
+import {
+  continuing,
+  copiedAt,
+  type TablePosition,
+  type Trouble,
+} from '../../engine/copies/table-positions.js';
+import { existing, isStreamed, type Relation } from './catalog.js';
+import { hasSuspendedChecks, RESUME_CHECKS, withChecks } from './checks.js';
+import type { Connections } from './connections.js';
+import { dumpMain } from './dump.js';
+import { readFingerprint } from './fingerprint.js';
+import type { Moment, Schema } from './moment.js';
+import type { LinkParts } from './parts.js';
+import type { Refresher } from './refresh.js';
+import { applyRoles, dropRoles } from './roles.js';
+import { SchemaChange } from './schema.js';
+import type { Session } from './session.js';
+import type { Stream } from './stream.js';
+import { subscribeTo } from './subscription.js';
+import { copyTable, forEachTable, repairTable, troubleWith, type Failure } from './tables.js';
+
+/** The state has a line for each table, so it is not written after each small one. */
+const SAVE_MS = 2000;
+
+export interface AttemptParts extends LinkParts {
+  readonly source: Session;
+  readonly main: Session;
+  readonly stream: Stream;
+  readonly refresher: Refresher;
+  /** Advances the sequences that main has by then. Returns those that could not be read. */
+  readonly advanceSequences: () => Promise<readonly Trouble[]>;
+}
+
+export class Attempt {
+  private readonly change: SchemaChange;
+  /** All by the source's oids. The positions are ahead of the stored ones only by copies that are complete. */
+  private readonly positions = new Map<number, TablePosition>();
+  private readonly failures = new Map<number, Failure>();
+  /** The tables that have been copied or compared in this snapshot. */
+  private readonly current = new Set<number>();
+
+  constructor(
+    private readonly parts: AttemptParts,
+    private readonly connections: Connections,
+    private readonly moment: Moment,
+    private readonly schema: Schema,
+  ) {
+    const { install, log } = parts.context;
+    this.change = new SchemaChange(
+      schema.wanted,
+      parts.main,
+      () => dumpMain(install.bindir, connections),
+      log,
+    );
+  }
+
+  /**
+   * Constraints that have changed are dropped before the stream continues, and created after it has reached the moment.
+   * Returns whether main is consistent.
+   */
+  async run(): Promise<boolean> {
+    const { keeper, main, stream, onActivity } = this.parts;
+    const { change, moment, schema } = this;
+    const wasChanging = keeper.state.changing !== null;
+    await this.changeTables();
+    // Values of regclass and its like may name objects that do not exist yet, or that now have other oids.
+    await this.copy(
+      this.unfailed.filter(({ oid, namesObjects }) => !this.positions.has(oid) && !namesObjects),
+    );
+    await this.refreshConstrained();
+    await stream.pass(schema.tables, moment, moment.timeMs);
+    stream.relay!.pause();
+    await this.repair(
+      this.unfailed.filter(
+        ({ oid, namesObjects }) => this.positions.get(oid)?.rows === 'doubtful' && !namesObjects,
+      ),
+    );
+    onActivity('creating indexes and constraints');
+    await withChecks(main, () => change.createIndexes(this.connections));
+    this.noteRefusedTables();
+    const mayDangle = wasChanging || change.hasDropped;
+    await this.repair(
+      this.unfailed.filter(
+        ({ oid, namesObjects }) => namesObjects && (mayDangle || !this.positions.has(oid)),
+      ),
+    );
+    return this.finish();
+  }
+
+  private get unfailed(): Relation[] {
+    return this.schema.tables.filter(({ oid }) => !this.failures.has(oid));
+  }
+
+  /** Afterwards each table either has a position, or is empty, or has failed. */
+  private async changeTables(): Promise<void> {
+    const { from, keeper, main, retries, onActivity } = this.parts;
+    const { change, positions, schema } = this;
+    const before = keeper.state;
+    onActivity('changing the schema');
+    // Releases up to 0.10 kept no positions, and could lose rows. Their tables stay if they look right, and are compared.
+    const recorded =
+      before.tables ??
+      schema.tables.map((one): TablePosition => ({
+        ...copiedAt(one, isStreamed(one) ? before.since : null),
+        rows: 'doubtful',
+      }));
+    for (const position of continuing(recorded, schema.tables)) positions.set(position.oid, position);
+    for (const table of schema.tables) {
+      const needsReading =
+        !isStreamed(table) || (positions.get(table.oid)?.rows ?? 'doubtful') === 'doubtful';
+      const trouble =
+        schema.undumped.get(table.oid) ??
+        (needsReading ? (schema.unreadable.get(table.oid) ?? retries.troubleOf(table.oid)) : null);
+      if (trouble) this.fail(table.oid, trouble);
+    }
+    await keeper.beginChange({
+      tables: [...positions.values()],
+      exclusions: from.exclusions,
+      roles: [...new Set([...before.roles, ...schema.roles.names])],
+      atRelease: [...new Set([...before.atRelease, RESUME_CHECKS])],
+    });
+    await applyRoles(main, schema.roles, before.roles);
+    await withChecks(main, async () => {
+      if (!before.tables) await change.keepIdentical();
+      await change.dropStale(before.objects, this.withoutPosition);
+      const { keptTables } = change;
+      for (const oid of positions.keys()) if (!keptTables.has(oid)) positions.delete(oid);
+      await this.save();
+      change.omit(this.failures.keys());
+      await change.createTables();
+      this.noteRefusedTables();
+      const streamed = this.unfailed.filter(isStreamed);
+      await change.createKeys(streamed.flatMap(({ oid, key }) => (positions.has(oid) && key) || []));
+      await subscribeTo(
+        main,
+        streamed.map(({ name }) => name),
+      );
+      // From here on a table that has been copied survives an interruption.
+      if (!before.tables || this.unfailed.length > positions.size)
+        await keeper.store({ objects: await change.records() });
+    });
+  }
+
+  private get withoutPosition(): number[] {
+    return this.schema.tables.flatMap(({ oid }) => (this.positions.has(oid) ? [] : oid));
+  }
+
+  private fail(oid: number, trouble: Trouble): void {
+    this.positions.delete(oid);
+    if (!this.failures.has(oid)) this.failures.set(oid, { ...trouble, tookMs: 0 });
+  }
+
+  private noteRefusedTables(): void {
+    for (const table of this.schema.relations) {
+      const reason = this.change.refusedTables.get(table.oid);
+      if (reason !== undefined) this.fail(table.oid, troubleWith(table, 'lasting', reason));
+    }
+  }
+
+  private async save(): Promise<void> {
+    await this.parts.keeper.store({ tables: [...this.positions.values()] });
+  }
+
+  private async copy(tables: readonly Relation[]): Promise<void> {
+    const { encoding } = this.schema.scope;
+    if (tables.length > 0)
+      this.parts.context.log.info({ tables: tables.length }, 'the schema has changed; copying tables');
+    await this.read('copying', tables, async (table, source, main) => {
+      await copyTable(table, source, main, { encoding, isNew: true });
+    });
+  }
+
+  /** Streamed tables must have reached the moment. */
+  private repair(tables: readonly Relation[]): Promise<void> {
+    return this.read('comparing', tables, async (table, source, main) => {
+      const isDoubtful = this.positions.get(table.oid)?.rows === 'doubtful';
+      if (
+        (await repairTable(table, source, main, this.schema.scope.encoding)) &&
+        isDoubtful &&
+        isStreamed(table)
+      )
+        this.parts.context.log.warn(
+          { table: table.name },
+          'a table differed from the source, and was copied again',
+        );
+    });
+  }
+
+  /** Older rows could violate a new constraint. */
+  private async refreshConstrained(): Promise<void> {
+    const { main } = this.parts;
+    const { constrained } = this.change;
+    const isDue = ({ oid }: Relation): boolean => constrained.has(oid) && !this.current.has(oid);
+    await this.repair(
+      this.unfailed.filter((one) => isDue(one) && !isStreamed(one) && this.positions.has(one.oid)),
+    );
+    for (const { name } of await existing(
+      main,
+      this.schema.relations.filter((one) => one.kind === 'm' && isDue(one)),
+    ))
+      await main.query(`refresh materialized view ${name} with no data`);
+  }
+
+  /** Each table gets the moment as its position once `work` has given it the snapshot's rows. */
+  private async read(
+    activity: string,
+    tables: readonly Relation[],
+    work: (table: Relation, source: Session, main: Session) => Promise<void>,
+  ): Promise<void> {
+    if (tables.length === 0) return;
+    const { connections, moment } = this;
+    let [begun, saveAtMs] = [0, performance.now() + SAVE_MS];
+    const failures = await forEachTable(connections, moment.name, tables, async (table, source, main) => {
+      this.parts.onActivity(`${activity} ${table.name}, table ${++begun} of ${tables.length}`);
+      await work(table, source, main);
+      this.positions.set(table.oid, copiedAt(table, isStreamed(table) ? moment.lsn : null));
+      this.current.add(table.oid);
+      if (performance.now() < saveAtMs) return;
+      saveAtMs = performance.now() + SAVE_MS;
+      await this.save();
+    });
+    for (const [oid, failure] of failures) {
+      this.failures.set(oid, failure);
+      if (failure.kind === 'lasting') this.positions.delete(oid);
+    }
+    await this.save();
+  }
+
+  /** The source prints values such as an enum's by its present catalogs, so main may accept them after the next change. */
+  private async troubles(): Promise<Trouble[]> {
+    const { schema, failures } = this;
+    const hasChanged =
+      failures.size > 0 &&
+      (await readFingerprint(this.parts.source, schema.scope)).definitions !== schema.fingerprint;
+    const ofTables = [...failures].map(([oid, { object, reason, kind }]): Trouble => {
+      const isUncertain = kind === 'lasting' && hasChanged && !schema.unreadable.has(oid);
+      return { object, reason, kind: isUncertain ? 'busy' : kind };
+    });
+    const all = [...schema.troubles, ...(await this.parts.advanceSequences()), ...ofTables];
+    return [...new Map(all.map((one) => [one.object, one])).values()];
+  }
+
+  /** An empty or incomplete table would give wrong answers, so it is dropped. */
+  private async leaveOutFailed(): Promise<void> {
+    const { change, failures } = this;
+    for (const [oid, { tookMs, ...trouble }] of failures) {
+      this.positions.delete(oid);
+      this.parts.retries.postpone(oid, trouble, tookMs);
+    }
+    await this.save();
+    await change.leaveOut([...failures.keys()]);
+    const { keptTables } = change;
+    for (const table of this.unfailed)
+      if (!keptTables.has(table.oid))
+        this.fail(table.oid, troubleWith(table, 'busy', 'it needs a table that is left out'));
+  }
+
+  private async finish(): Promise<boolean> {
+    const { context, keeper, main, refresher, retries, stream, onActivity } = this.parts;
+    const { change, moment, positions, schema } = this;
+    let troubles = await this.troubles();
+    const isAccepted = retries.accepts(troubles, keeper.troubles);
+    const objects = await withChecks(main, async () => {
+      if (isAccepted && this.failures.size > 0) {
+        await this.leaveOutFailed();
+        troubles = await this.troubles();
+      }
+      if (isAccepted) await change.createRest();
+      return change.records();
+    });
+    // If a table that was kept contradicts a new index, a new copy may not. What is known to fail is not tried for ever.
+    const isKnown = (label: string): boolean =>
+      keeper.state.leftOut.some((line) => line.startsWith(`${label}: `));
+    const wrong = [...change.contradicted].filter(
+      ([oid, label]) =>
+        positions.has(oid) && !this.current.has(oid) && schema.troubles.length === 0 && !isKnown(label),
+    );
+    for (const [oid] of wrong) positions.delete(oid);
+    const atRelease = [...schema.atRelease, RESUME_CHECKS];
+    await keeper.store({
+      objects,
+      tables: [...positions.values()],
+      suspects: [],
+      since: moment.lsn,
+      atRelease,
+    });
+    if (!isAccepted) onActivity(`trying again, because of ${troubles[0]!.object}: ${troubles[0]!.reason}`);
+    if (!isAccepted || wrong.length > 0) return false;
+    const staying = await dropRoles(
+      main,
+      keeper.state.roles.filter((name) => !schema.roles.names.includes(name)),
+    );
+    const leftOut = [...schema.leftOut, ...stream.leftOut, ...change.leftOut];
+    const refreshed = await refresher.run(this.connections, moment, schema, {
+      current: this.current,
+      leftOut,
+    });
+    if (keeper.tables.length < positions.size || refreshed.refreshedAtMs === null) {
+      refresher.hurry();
+      return false;
+    }
+    for (const { object, reason } of troubles)
+      if (!keeper.troubles.some((one) => one.object === object))
+        context.log.warn({ object, reason }, 'an object is not followed');
+    await keeper.store({
+      ...refreshed,
+      changing: null,
+      consistentAtMs: moment.timeMs,
+      schema: schema.digest,
+      roles: [...schema.roles.names, ...staying],
+      troubles,
+      hasSuspendedChecks: await hasSuspendedChecks(main),
+    });
+    return true;
+  }
+}

@@ -1,0 +1,122 @@
+/** Makes sure before a promotion that every table has been compared, and that the source is no longer written. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
+import { DbError } from '../../engine/errors.js';
+import type { Relation } from './catalog.js';
+import type { Link } from './link.js';
+import { literal } from './session.js';
+import { differing, remedyOf, verify, type Verified } from './verify.js';
+
+/** The source must not be written for this long. */
+const QUIET_MS = 1000;
+/** A transaction that stays open for this long would hold up the comparison, and the promotion would be refused anyway. */
+const OPEN_MS = 2000;
+/** Applications wait during a promotion, so it compares only the smallest tables a second time, up to this size in all. */
+const SECOND_TIME_BYTES = 128 * 1024 * 1024;
+
+const OTHER_SESSIONS = `from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()
+  and usesysid is not null and application_name <> current_setting('application_name')`;
+
+function refusal(message: string, hint: string): DbError {
+  return new DbError('FOLLOW_INCOMPLETE', message, { reaction: 'usage', hint });
+}
+
+const stillWritten = (why: string): DbError =>
+  refusal(`the source is still being written: ${why}`, 'Stop its applications, and run the command again.');
+
+const warningsOf = (leftOut: readonly string[]): string[] =>
+  leftOut.map((line) => `warning: not as at the source: ${line}`);
+
+function assertEqual(verified: Verified): void {
+  if (!verified.isEqual)
+    throw refusal(`main differs from the source in ${differing(verified)}`, remedyOf(verified));
+}
+
+function unverified({ parts }: Link, tables: readonly Relation[]): Relation[] {
+  const verified = new Set(parts.keeper.tables.flatMap(({ oid, rows }) => (rows === 'verified' ? oid : [])));
+  return tables.filter(({ oid }) => !verified.has(oid));
+}
+
+/**
+ * Compares the tables that have not been compared since their last copy. Applications may be writing. Returns lines for
+ * the user. Throws FOLLOW_INCOMPLETE.
+ */
+export async function compareUnverified(link: Link): Promise<string[]> {
+  const { keeper } = link.parts;
+  if (keeper.troubles.length === 0 && keeper.tables.every(({ rows }) => rows === 'verified')) return [];
+  await assertNoWriter(link, OPEN_MS);
+  const verified = await verify(link, (tables) => unverified(link, tables));
+  assertEqual(verified);
+  return warningsOf(verified.leftOut);
+}
+
+async function dueInPause(link: Link, tables: readonly Relation[]): Promise<Relation[]> {
+  const due = new Set(unverified(link, tables));
+  let bytes = 0;
+  for (const table of tables) {
+    const size = Number(await link.main.value(`select pg_table_size(${literal(table.name)})`));
+    if (bytes + size > SECOND_TIME_BYTES) continue;
+    bytes += size;
+    due.add(table);
+  }
+  return [...due];
+}
+
+/** Those that end within `graceMs` do not count. */
+async function assertNoWriter({ source }: Link, graceMs = 0): Promise<void> {
+  const query = `select backend_xid, 'process ' || pid ${OTHER_SESSIONS} and backend_xid is not null
+    union all select transaction, 'prepared transaction ' || gid from pg_prepared_xacts where database = current_database()`;
+  let writers = await source.query(query);
+  if (writers.length > 0 && graceMs > 0) {
+    const open = new Set(writers.map(([xid]) => xid));
+    await sleep(graceMs);
+    writers = (await source.query(query)).filter(([xid]) => open.has(xid));
+  }
+  if (writers[0]) throw stillWritten(`${writers[0][1]} has changes that are not committed`);
+}
+
+/** Brings main to the source's final state. Returns lines for the user. Throws FOLLOW_INCOMPLETE. */
+export async function prepareToPromote(link: Link): Promise<string[]> {
+  const { source, refresher } = link;
+  const snapshot = (): Promise<string | null> => source.value('select pg_current_snapshot()');
+  await assertNoWriter(link);
+  refresher.hurry();
+  await link.synchronize();
+  const { changes } = link;
+  await sleep(QUIET_MS);
+  const before = await snapshot();
+  const verified = await verify(link, (tables) => dueInPause(link, tables));
+  assertEqual(verified);
+  // In this order, a transaction is either found open, or has committed and is noticed.
+  await assertNoWriter(link);
+  // The stream shows no write to what is refreshed, and may lack an asynchronous commit yet.
+  if (before !== (await snapshot())) {
+    const isQuiet = (await link.refresh({ locksTables: true })) === 'reached' && refresher.failure === null;
+    if (!isQuiet) throw stillWritten('a table that is not streamed has been written or locked');
+    await assertNoWriter(link);
+    await link.synchronize();
+  }
+  const isCurrent = (await link.isCurrent()) && link.changes === changes;
+  if (!isCurrent || !(await link.setSequences()))
+    throw stillWritten('it has changed since the command began');
+  const sessions = await source.value(`select nullif(count(*), 0) ${OTHER_SESSIONS}`);
+  const [all, now] = [link.parts.keeper.tables.length, verified.tables.length];
+  return [
+    `note: the schema and ${all} tables were compared with the source, and are equal`,
+    ...(all > now ? [`note: ${all - now} of them were compared before the pause, and not copied since`] : []),
+    ...(sessions
+      ? [`warning: ${sessions} sessions are still connected to the source; what they write stays there`]
+      : []),
+    ...warningsOf(verified.leftOut),
+  ];
+}
+
+/** What a promotion with --force has skipped. */
+export function forcedNotice(state: LogicalState): string[] {
+  const count = state.tables?.filter(({ rows }) => rows !== 'verified').length ?? 'all';
+  const never = count === 0 ? '' : `, and ${count} tables have not been compared since they were copied`;
+  return [
+    `warning: --force has skipped the comparison with the source${never}`,
+    ...warningsOf(leftOutOf(state)),
+  ];
+}
