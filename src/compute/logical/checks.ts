@@ -9,10 +9,10 @@ import type { Session } from './session.js';
 const CONDITION = "'checked by the source'::text is not null";
 /** No parsed expression has this position in its statement, and PostgreSQL ignores it. */
 const END = ') :location -2}';
-const IS_SUSPENDED = `contype = 'c' and right(conbin, ${END.length}) = '${END}'`;
+const IS_SUSPENDED = `contype = 'c' and right(conbin::text, ${END.length}) = '${END}'`;
 const MAY_DIFFER = `contype = 'c' and oid >= 16384 and not (${IS_SUSPENDED}) and (not convalidated
-  or conbin ~ '[{](SQLVALUEFUNCTION|COERCEVIAIO) ' or exists (
-    select from regexp_matches(conbin, 'funcid ([0-9]+)', 'g') called, pg_proc p
+  or conbin::text ~ '[{](SQLVALUEFUNCTION|COERCEVIAIO) ' or exists (
+    select from regexp_matches(conbin::text, 'funcid ([0-9]+)', 'g') called, pg_proc p
     where p.oid = called[1]::oid and (p.oid >= 16384 or provolatile <> 'i')))`;
 
 /** A table's checks are read again when its row in pg_class changes. */
@@ -20,7 +20,7 @@ function rewrite(where: string, expression: string): string {
   return `do $$ declare beginning text; begin
     if not exists (select from pg_constraint where ${where}) then return; end if;
     create domain pg_temp.suspended as int check (${CONDITION});
-    select '{BOOLEXPR :boolop or :args (' || conbin || e'\\n' into beginning
+    select '{BOOLEXPR :boolop or :args (' || conbin::text || e'\\n' into beginning
       from pg_constraint where contypid = 'pg_temp.suspended'::regtype;
     drop domain pg_temp.suspended;
     create cast (text as pg_node_tree) without function;
@@ -33,9 +33,9 @@ function rewrite(where: string, expression: string): string {
 /** Both may be repeated. */
 export const RESUME_CHECKS = rewrite(
   IS_SUSPENDED,
-  `left(substr(conbin, strpos(conbin, e'\\n') + 1), -${END.length})`,
+  `left(substr(conbin::text, strpos(conbin::text, e'\\n') + 1), -${END.length})`,
 );
-const SUSPEND_CHECKS = rewrite(MAY_DIFFER, `beginning || conbin || '${END}'`);
+const SUSPEND_CHECKS = rewrite(MAY_DIFFER, `beginning || conbin::text || '${END}'`);
 
 export async function suspendChecks(main: Session): Promise<void> {
   await main.query(SUSPEND_CHECKS);
