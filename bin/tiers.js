@@ -31,6 +31,7 @@ const LONG = [
   'e2e/disk-cache', // compute/pagein-cache, e2e/disk-is-a-cache
   'e2e/failover-blackout', // sim/failover, e2e/failover, e2e/faults
   'e2e/follow-checks', // e2e/follow
+  'e2e/follow-logical-update', // e2e/follow-logical-sources, compute/logical-definitions
   'e2e/follow-recipes', // e2e/follow
   'e2e/garbage-collection', // storage/gc
   'e2e/history-from-backups', // commands/point-in-time-backups
@@ -149,6 +150,7 @@ export const LONG_TIER = {
   'rolling-update': { env: { EARLIER: '7648d646' }, program: 'test/hosts/rolling.ts' },
   regions: { program: 'test/hosts/regions.ts' },
   'logical-versions': { program: 'test/logical/versions.ts' },
+  'logical-applications': { program: 'test/logical/applications/run.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
   tools: { program: 'test/gateway/tools.ts' },

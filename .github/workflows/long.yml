@@ -46,7 +46,7 @@ jobs:
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
-      - run: sudo apt-get update && sudo apt-get install -y iproute2 jq pgbouncer openssh-server openssh-client
+      - run: sudo apt-get update && sudo apt-get install -y iproute2 jq python3-django python3-psycopg2 pgbouncer openssh-server openssh-client
       - name: Install the runtimes of the templates
         if: contains(fromJSON('["systemd", "containers", "kubernetes", "alerts"]'), matrix.part)
         run: |

@@ -1,9 +1,11 @@
 /** The parts of logical following that need no server: visibility of transactions, patterns, and the statements for a dump's entries. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import type { Entry } from '../../src/compute/logical/archive.js';
 import { adapt, creation, removal } from '../../src/compute/logical/definitions.js';
 import { visibleIn } from '../../src/compute/logical/relay.js';
 import { matches, type Service } from '../../src/compute/logical/services.js';
+import { LOGICAL_STATE_FILE, logicalNotice, logicalStateOf } from '../../src/engine/copies/logical-state.js';
 
 const BLANK = { id: 1, oid: 0, schema: 'public', name: 't', owner: 'app', isPostData: false, drop: '' };
 const entry = (kind: string, create: string, more: Partial<Entry> = {}): Entry => ({
@@ -34,6 +36,13 @@ describe('logical following', () => {
       false,
     ]);
     assert.deepEqual([99, 100].map(visibleIn('100:100:')), [true, false]);
+  });
+
+  it('warns that a copy which release 0.10.2 has made may lack rows', () => {
+    const content = readFileSync(new URL('../cluster/stored/logical-state-ed8e0d01.json', import.meta.url));
+    const state = logicalStateOf([{ name: LOGICAL_STATE_FILE, content }])!;
+    assert.match(logicalNotice(state, 0).join(), /^warning: .*any table may lack rows/);
+    assert.deepEqual(logicalNotice({ ...state, tables: [] }, 0), []);
   });
 
   it('takes only "*" as special in a pattern', () => {

@@ -2,6 +2,7 @@
 import pg from 'pg';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import type { TestCluster } from '../helpers/cluster.js';
+import type { Address } from './dumps.js';
 
 export type Query = (text: string) => Promise<Record<string, unknown>[]>;
 
@@ -16,7 +17,7 @@ export const queryOf =
 /** Checks a new branch, and deletes it. `said`: the warnings and notes of its creation. */
 export async function inBranch(
   { manager, superuser: user }: TestCluster,
-  check: (query: Query, said: string) => Promise<void>,
+  check: (query: Query, said: string, address: Address) => Promise<void>,
   initSql?: string,
 ): Promise<void> {
   const said: string[] = [];
@@ -27,7 +28,9 @@ export async function inBranch(
   const host = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
   const client = new pg.Client({ host, port, user, database: connection.database });
   await client.connect();
-  await check(queryOf(client), [...said, ...notice].join('\n')).finally(() => client.end());
+  await check(queryOf(client), [...said, ...notice].join('\n'), { host, port, user }).finally(() =>
+    client.end(),
+  );
   await manager.branches.delete('b');
 }
 
@@ -41,7 +44,7 @@ export async function contentsOf(query: Query): Promise<Record<string, string>> 
     select 'relation ' || ${name} as key, concat_ws(' ', relkind, relowner::regrole, relrowsecurity, relreplident,
         pg_get_expr(relpartbound, c.oid), obj_description(c.oid, 'pg_class'), case relkind when 'i' then pg_get_indexdef(c.oid) end,
         array(select grantee::regrole || privilege_type from aclexplode(relacl)
-          where grantee <> relowner and grantee::regrole::text !~ '^rds' order by 1),
+          where grantee <> relowner order by 1),
         array(select concat_ws(' ', attname, format_type(atttypid, atttypmod), attnotnull, attidentity, pg_get_expr(adbin, adrelid))
           from pg_attribute left join pg_attrdef on adrelid = attrelid and adnum = attnum
           where attrelid = c.oid and attnum > 0 and not attisdropped and relkind in ('r', 'p', 'v', 'm') order by attname),

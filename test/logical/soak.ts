@@ -7,13 +7,11 @@
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { between, seeded, type Random } from '../../lab/workloads/random.js';
-import { freePort } from '../../src/cluster/ports.js';
-import { TestCluster } from '../helpers/cluster.js';
 import { contentsOf, inBranch, queryOf, type Query } from './contents.js';
+import { Followed } from './followed.js';
 import { Migrations } from './migrations.js';
-import { DATABASE, env, startManagedSource, type ManagedSource, type ServiceName } from './source.js';
+import { DATABASE, type ServiceName } from './source.js';
 
 // As in users' clusters.
 process.env['AURORA_WARM_START'] = 'on';
@@ -21,9 +19,11 @@ process.env['AURORA_WARM_START'] = 'on';
 const seed = Number(process.env['SEED'] ?? randomInt(2 ** 31));
 const seconds = Number(process.env['SECONDS_EACH'] ?? 120);
 
-/** The clock numbers the commits of the model. Transfers run beside them, in no order, and keep a sum. */
-const SCHEMA = `create table clock (id int primary key default 0, n int); insert into clock values (0, 0);
-  create schema unfollowed_by_model;
+/**
+ * The model's commits write its tables independently: a table that all of them wrote would keep the stream in step, and hide
+ * a gap. In some rounds transfers run beside them, in no order, and keep a sum.
+ */
+const SCHEMA = `create schema unfollowed_by_model;
   create table unfollowed_by_model.account (id int primary key, balance int);
   create table unfollowed_by_model.payment (id bigserial primary key, amount int);
   insert into unfollowed_by_model.account select generate_series(1, 20), 0`;
@@ -36,48 +36,44 @@ class Trial {
   private readonly migrations: Migrations;
 
   constructor(
-    private readonly source: ManagedSource,
-    private readonly cluster: TestCluster,
+    private readonly followed: Followed,
     private readonly random: Random,
   ) {
     this.migrations = new Migrations(random);
   }
 
   async run(): Promise<void> {
-    const { source, cluster } = this;
+    const { source, cluster } = this.followed;
     await source.sql(SCHEMA);
     this.states.push(await contentsOf(source.sql));
-    const options = {
-      env,
-      isLogical: true,
-      refreshMs: 3000,
-      port: await freePort(),
-      storageNodes: 1,
-      computeName: PRIMARY,
-    };
-    const { slot } = await cluster.manager.follow.start(source.url, options);
-    cluster.poll();
+    const { slot } = await this.followed.start({ refreshMs: 3000 });
     await source.allowGuard(slot!);
     for (const deadline = Date.now() + seconds * 1000; Date.now() < deadline;) {
       await this.underLoad(async () => {
         await sleep(between(this.random, 0, 3000));
         await this.checkBranch();
-        if (this.random() < 0.3)
-          assert.ok((await cluster.manager.follow.verify({ timeoutMs: 180_000 })).isEqual);
+        if (this.random() < 0.3) await this.verify();
         else await this.fault(slot!);
+        // The writes continue for as long as tables are copied.
+        await this.followed.caughtUp();
       });
+      await this.checkBranch();
       if (this.random() > 0.25) continue;
       this.count('restarts of the source');
       await source.server.stop(this.random() < 0.5 ? 'fast' : 'immediate');
       await source.server.start();
     }
-    assert.ok((await cluster.manager.follow.verify({ timeoutMs: 180_000 })).isEqual);
     await cluster.manager.follow.promote({ timeoutMs: 180_000 });
-    assert.deepEqual(await contentsOf((text) => cluster.sql(text, DATABASE)), await contentsOf(source.sql));
+    await this.followed.assertEqual('main');
     assert.deepEqual(
       await source.sql('select from pg_replication_slots union all select from pg_publication'),
       [],
     );
+  }
+
+  private async verify(): Promise<void> {
+    const verified = await this.followed.follow.verify({ timeoutMs: 180_000 });
+    assert.ok(verified.isEqual, JSON.stringify(verified));
   }
 
   private count(what: string): void {
@@ -88,7 +84,7 @@ class Trial {
   private async underLoad(work: () => Promise<void>): Promise<void> {
     let isOver = false;
     const repeat = async (step: (query: Query) => Promise<void>): Promise<void> => {
-      const client = await this.source.server.client(DATABASE);
+      const client = await this.followed.source.server.client(DATABASE);
       await client.query('set session authorization replicator');
       while (!isOver) await step(queryOf(client));
       await client.end();
@@ -100,7 +96,7 @@ class Trial {
     // Migrations come in bursts, or main would never be consistent.
     let bursts = between(this.random, 0, 5);
     const commit = async (query: Query): Promise<void> => {
-      await query('begin; update clock set n = n + 1');
+      await query('begin');
       await query(this.migrations.write());
       for (; bursts > 0 && this.random() < 0.15; bursts--) {
         this.count('migrations');
@@ -108,15 +104,14 @@ class Trial {
       }
       this.states.push(await contentsOf(query));
       await query('commit');
-      await sleep(100);
+      await sleep(30);
     };
-    await Promise.all(
-      [repeat(commit), repeat(pay), repeat(pay), work()].map((one) => one.finally(() => (isOver = true))),
-    );
+    const steps = this.random() < 0.3 ? [commit, pay, pay] : [commit];
+    await Promise.all([...steps.map(repeat), work()].map((one) => one.finally(() => (isOver = true))));
   }
 
   private async fault(slot: string): Promise<void> {
-    const { cluster, source } = this;
+    const { cluster, source } = this.followed;
     const choice = this.random();
     if (choice < 0.4) {
       this.count('kills');
@@ -137,10 +132,23 @@ class Trial {
   }
 
   private async checkBranch(): Promise<void> {
-    await inBranch(this.cluster, async (query, said) => {
+    await inBranch(this.followed.cluster, async (query, said) => {
       const found = await contentsOf(query);
-      const n = (await query('select n from clock'))[0]!['n'] as number;
       const older = /does not carry is .* old: (.*)/.exec(said)?.[1]!.split(', ') ?? [];
+      // In a burst of migrations, a table that has been dropped since may be left out. The rows of all others must be right.
+      const isWhole = !/warning: not as at the source: .*the source (has dropped|keeps)/.test(said);
+      const compared = (state: Record<string, string>): string[] =>
+        isWhole
+          ? Object.keys({ ...state, ...found })
+          : Object.keys(found).filter((key) => !key.includes(' '));
+      const distances = this.states.map(
+        (state) => compared(state).filter((key) => state[key] !== found[key] && !older.includes(key)).length,
+      );
+      const n = distances.lastIndexOf(Math.min(...new Set(distances)));
+      if (!isWhole) {
+        assert.equal(distances[n], 0, `the branch differs from each commit: ${said}`);
+        return this.count('branches that name a missing table');
+      }
       const expected = { ...this.states[n] };
       for (const name of older.filter((one) => one in expected)) {
         assert.ok(
@@ -149,7 +157,7 @@ class Trial {
         );
         expected[name] = found[name]!;
       }
-      assert.deepEqual(found, expected, `the branch differs from commit ${n}`);
+      assert.deepEqual(found, expected, `the branch differs from each commit, and least from ${n}`);
       assert.doesNotMatch(said, /warning: not as/);
       assert.deepEqual(await query(BALANCED), [{ so: true }]);
       await query('insert into unfollowed_by_model.payment default values');
@@ -166,20 +174,18 @@ class Trial {
 for (const one of (process.env['SOURCES'] ?? '14:rds,16:cloud-sql,18:supabase').split(',')) {
   const [major, service] = one.split(':') as [string, ServiceName];
   console.log(`SEED=${seed} SOURCES=${one}`);
-  const source = await startManagedSource(service, Number(major));
-  const cluster = await TestCluster.place();
+  const followed = await Followed.prepare(service, Number(major));
   try {
-    const trial = new Trial(source, cluster, seeded(seed, one));
+    const trial = new Trial(followed, seeded(seed, one));
     await trial.run();
     console.log('passed:', JSON.stringify(trial.counts));
     console.log(
-      (await cluster.logs(100_000)).match(/[^"]*(?:all tables|its tables) are copied again/g) ?? [],
+      (await followed.cluster.logs(100_000)).match(/[^"]*(?:all tables|its tables) are copied again/g) ?? [],
     );
   } catch (err) {
-    if (cluster.port) console.log(await cluster.logs(40));
+    await followed.printState();
     throw err;
   } finally {
-    await cluster.destroy();
-    await source.server.destroy();
+    await followed.destroy();
   }
 }

@@ -25,6 +25,11 @@ export const SERVICES = {
     `${USER} in role cloudsqlsuperuser`,
     `create database ${DATABASE} owner cloudsqlsuperuser`,
   ],
+  azure: [
+    'create role azuresu superuser login; create role replication login replication; create role azure_pg_admin in role pg_monitor',
+    `${USER} in role azure_pg_admin`,
+    `create database ${DATABASE} owner azure_pg_admin`,
+  ],
   supabase: [
     'create role supabase_admin superuser; create role anon; create role authenticator in role anon',
     `${USER} bypassrls in role anon, pg_monitor, pg_read_all_data, pg_signal_backend`,

@@ -1,0 +1,91 @@
+/**
+ * A cluster that release 0.10.2 has made follow a database, and that lacks rows, is updated, taken back, and updated again.
+ * That release is built from the clone's history, unless EARLIER_BUILD is a directory with a build of it.
+ */
+import assert from 'node:assert/strict';
+import path from 'node:path';
+import { buildCommit } from '../../lab/benchmarks/builds.js';
+import { freePort } from '../../src/cluster/ports.js';
+import type { FollowStatus } from '../../src/compute/control/status.js';
+import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
+import { eventually } from '../helpers/cluster.js';
+import { DATABASE, env, startManagedSource, type ManagedSource } from '../logical/source.js';
+
+describe('a cluster that release 0.10.2 has made follow a database', function () {
+  this.timeout(900_000);
+  let temporary: Awaited<ReturnType<typeof tempDirectory>>;
+  let source: ManagedSource;
+  let earlier: string;
+
+  const attempt = (program: string, ...args: string[]): ReturnType<typeof aurora> =>
+    aurora(args, {
+      program,
+      env: { ...env, AURORA_HOME: path.join(temporary.dir, 'c'), PGDATABASE: DATABASE },
+    });
+  const run = async (program: string, ...args: string[]): Promise<string> => {
+    const { status, stdout, stderr } = await attempt(program, ...args);
+    assert.equal(status, 0, stderr);
+    return stdout + stderr;
+  };
+  const streaming = (): Promise<unknown> =>
+    eventually('it streams', async () => (await attempt(PROGRAM, 'follow', 'status')).status === 0);
+  const query = (text: string): Promise<string> => run(PROGRAM, 'psql', '-Atc', text);
+  const loseRow = (): Promise<string> =>
+    run(
+      PROGRAM,
+      'psql',
+      '-c',
+      'set session_replication_role = replica',
+      '-c',
+      'delete from orders where id = 2',
+    );
+
+  before(async () => {
+    [temporary, source] = [await tempDirectory(), await startManagedSource('rds')];
+    const build = process.env['EARLIER_BUILD'] ?? buildCommit('ed8e0d01');
+    earlier = path.join(build, 'bin/run.js');
+    await source.sql(
+      'create table orders (id int primary key); insert into orders values (1), (2); create table idle (id int primary key)',
+    );
+    await run(
+      earlier,
+      'follow',
+      'start',
+      '--logical',
+      source.url,
+      '--storage-nodes=1',
+      `--port=${await freePort()}`,
+    );
+  });
+
+  after(async () => {
+    await attempt(PROGRAM, 'stop', '-m', 'immediate');
+    await source?.server.destroy();
+    await temporary?.remove();
+  });
+
+  it('is not consistent until its tables have been compared, and gets the missing rows', async () => {
+    const idle = await query(`select 'idle'::regclass::oid`);
+    await loseRow();
+    assert.match((await attempt(PROGRAM, 'follow', 'promote')).stderr, /runs an earlier release/);
+    await source.server.stop();
+    await run(PROGRAM, 'restart');
+    const status = JSON.parse((await attempt(PROGRAM, 'follow', 'status', '--json')).stdout) as FollowStatus;
+    assert.equal(status.logical!.isConsistent, false);
+    assert.match(await run(PROGRAM, 'branch', 'create', 'b'), /any table may lack rows/);
+    await run(PROGRAM, 'branch', 'delete', 'b');
+    await source.server.start();
+    await streaming();
+    assert.equal(await query(`select count(*), 'idle'::regclass::oid from orders`), `2|${idle}`);
+  });
+
+  it('gets them also after a return to that release', async () => {
+    await run(PROGRAM, 'stop');
+    await run(earlier, 'start');
+    await streaming();
+    await loseRow();
+    await run(PROGRAM, 'restart');
+    await streaming();
+    assert.equal(await query('select count(*) from orders'), '2\n');
+  });
+});
