@@ -114,6 +114,13 @@ groups:
         annotations:
           summary: "No WAL arrives from the server that the cluster follows"
           description: "aurora follow status shows the cause"
+      - alert: AuroraFollowIncomplete
+        expr: aurora_compute_follow_left_out_objects > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A table of the followed database is left out"
+          description: "aurora follow status names it, and the cause"
       - alert: AuroraBackupBehind
         expr: max(aurora_backup_behind_seconds) > 600
         for: 5m

@@ -34,6 +34,7 @@ const IMITATED: readonly (readonly [alert: string, values: Values])[] = [
   ['AuroraSlotHoldsLog', { aurora_compute_slot_held_bytes: 2 ** 30 }],
   ['AuroraSlotLost', { aurora_compute_slot_lost: 1 }],
   ['AuroraReplicaLag', { aurora_compute_replica_lag_seconds: 60 }],
+  ['AuroraFollowIncomplete', { aurora_compute_follow_left_out_objects: 1 }],
   ['AuroraFollowLag', { aurora_compute_follow_lag_seconds: 120 }],
   ['AuroraFollowStopped', { aurora_compute_following: 1, aurora_compute_follow_streaming: 0 }],
   ['AuroraBackupBehind', { aurora_backup_behind_seconds: 900 }],
