@@ -16,7 +16,7 @@ import { Followed } from '../followed.js';
 import { DATABASE } from '../source.js';
 
 const PACKAGES = [
-  ...['pg@8.23.1', 'boss-old@npm:pg-boss@10.0.1', 'boss-new@npm:pg-boss@10.4.2'],
+  ...['pg@8.23.1', 'boss-old@npm:pg-boss@10.0.2', 'boss-new@npm:pg-boss@10.4.2'],
   ...['13.0', '15.1', '16.6'].map((one) => `worker-${one.slice(0, 2)}@npm:graphile-worker@0.${one}`),
 ];
 const here = (name: string): string => path.join(import.meta.dirname, name);
