@@ -49,7 +49,6 @@ export class Inspector {
   private readonly applied: Applied[] = [];
   private failure: { readonly cause: unknown } | null = null;
   private isUp = false;
-  private isRecorded = false;
 
   constructor(
     private readonly context: ServerContext,
@@ -59,7 +58,6 @@ export class Inspector {
   /** Call it when a process of the server has started. */
   started(): void {
     this.isUp = true;
-    this.isRecorded = false;
   }
 
   /** Call it before a process ends. What it finds wrong is thrown by the next `inspect()`. */
@@ -93,10 +91,9 @@ export class Inspector {
   private async ask(): Promise<void> {
     const errors = (await this.questions.policyErrors?.()) ?? [];
     if (errors.length > 0) throw new DbError('LAB_FAILED', errors.join('; '), { reaction: 'usage' });
-    if (this.isRecorded) return;
+    // Each time, since an experiment can also restart a server or change its settings by other means than ours.
     const now = await this.questions.applied();
     if (!this.applied.some((known) => isDeepStrictEqual(known, now))) this.applied.push(now);
-    this.isRecorded = true;
   }
 }
 

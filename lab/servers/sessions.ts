@@ -1,13 +1,14 @@
 /** Sessions with the laboratory's servers, which end with their server or after one statement. */
-import pg from 'pg';
+import type pg from 'pg';
 import type { Reader, Server } from '../../src/experiment/index.js';
 import type { PgbenchTarget } from '../workloads/pgbench.js';
+import { clientOf } from '../workloads/target.js';
 
 export class Sessions {
   private readonly open = new Set<pg.Client>();
 
-  async connect({ host, port, user, password }: PgbenchTarget, database = 'postgres'): Promise<pg.Client> {
-    const client = new pg.Client({ host, port, user, password, database });
+  async connect(target: PgbenchTarget, database = 'postgres'): Promise<pg.Client> {
+    const client = clientOf(target, database);
     client.on('error', () => this.open.delete(client)); // a server that ends takes its sessions along; the next query says so
     client.once('end', () => this.open.delete(client));
     await client.connect();

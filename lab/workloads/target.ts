@@ -4,6 +4,8 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import pg from 'pg';
+import { DbError } from '../../src/engine/errors.js';
+import { serverEnvironment } from '../../src/net/daemon/environment.js';
 import { signalTo } from '../../src/net/daemon/pid-file.js';
 import { orAfter, unlessAborted } from '../../src/net/time/waiting.js';
 
@@ -19,9 +21,26 @@ export const DATABASE = 'postgres';
 /** How long a server may take to answer the end of a session. */
 const GOODBYE_MS = 1000;
 
+/** What is missing would be taken from PGHOST and its like, and a fill drops tables. Throws LAB_WORKLOAD. */
+export function checkTarget(target: Target): void {
+  const { host, port, user } = (target as Partial<Target> | null) ?? {};
+  if (host && port && user) return;
+  throw new DbError('LAB_WORKLOAD', 'the server has no host, port and user', {
+    reaction: 'usage',
+    hint: 'Give it a server of the bench. Is an "await" missing before bench.cluster() or bench.postgres()?',
+  });
+}
+
+/** A client that is not connected yet. With options of its own, it does not take those of PGOPTIONS. */
+export function clientOf(target: Target, database = DATABASE): pg.Client {
+  checkTarget(target);
+  const { host, port, user, password } = target;
+  return new pg.Client({ host, port, user, password, database, options: ' ' });
+}
+
 /** Runs `work` with `count` new sessions, and closes them. `signal` ends it at once, even if `work` never returns. */
 export async function withSessions<T>(
-  { host, port, user, password }: Target,
+  target: Target,
   count: number,
   signal: AbortSignal,
   work: (...sessions: pg.Client[]) => Promise<T>,
@@ -32,7 +51,7 @@ export async function withSessions<T>(
     // One after another, since many connections at once overflow the server's queue.
     while (sessions.length < count) {
       signal.throwIfAborted();
-      const session = new pg.Client({ host, port, user, password, database: DATABASE });
+      const session = clientOf(target);
       session.on('error', () => undefined); // the current or next query fails too, and says so
       sessions.push(session);
       await session.connect();
@@ -63,13 +82,14 @@ export interface ProgramEnd {
 
 /** Returns or throws only when the process has ended. */
 export async function runProgram(
-  { password }: Target,
+  target: Target,
   file: string,
   args: readonly string[],
   { input = '', signal }: ProgramRun,
 ): Promise<ProgramEnd> {
   signal?.throwIfAborted();
-  const env = password === undefined ? process.env : { ...process.env, PGPASSWORD: password };
+  // PGHOSTADDR or PGSERVICE would lead to another server, whatever the arguments say.
+  const env = { ...serverEnvironment(), PGPASSWORD: target.password ?? process.env['PGPASSWORD'] };
   // A process group of its own: `signal` ends it, and not a ^C that the caller does not know of.
   const child = spawn(file, args, { detached: true, env });
   // The whole group, since a script of pgbench's can start programs.

@@ -7,7 +7,7 @@ import { checkedFill, checkedLoad, driverOf, type Load } from './options.js';
 import { functionClients } from './own-function.js';
 import { pgbench, runPgbench } from './pgbench.js';
 import { fillSysbench, runSysbench } from './sysbench.js';
-import type { Target } from './target.js';
+import { checkTarget, type Target } from './target.js';
 import { checkTpcc } from './tpcc/consistency.js';
 import { fillTpcc } from './tpcc/fill.js';
 import { runTpcc } from './tpcc/run.js';
@@ -38,6 +38,7 @@ export async function fillTables(
   { signal }: LoadContext,
 ): Promise<void> {
   const fill = checkedFill(options);
+  checkTarget(server);
   if (fill.workload === 'pgbench') await pgbench(server, ['-i', '-q', '-s', String(fill.scale)], { signal });
   else if (fill.workload === 'sysbench')
     await explained('the fill', signal, fillSysbench(server, fill, signal));
@@ -74,6 +75,7 @@ export async function runLoad(
   { plan, signal }: LoadContext,
 ): Promise<LoadResult> {
   const load = checkedLoad(options, plan);
+  checkTarget(server);
   const running = within((load.seconds + load.graceSeconds) * 1000, [signal], (limit) =>
     start(server, load, limit).catch((err: unknown) => {
       throw limit.aborted ? overdue(load) : err;

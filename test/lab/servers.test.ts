@@ -132,6 +132,23 @@ describe('the servers of an experiment', function () {
     await assert.rejects(bench.inspect(), /compute primary: .*readAhead/);
   });
 
+  it('are the only ones that get a load, and report the settings of each round', async () => {
+    const starting = bench.postgres();
+    for (const workload of ['tpcc', 'pgbench'] as const) {
+      const size = workload === 'tpcc' ? { workload, warehouses: 1 } : { workload, scale: 1 };
+      await assert.rejects(bench.fill(starting as never, size), { code: 'LAB_WORKLOAD', hint: /await/ });
+    }
+    const server = await starting;
+    await bench.inspect();
+    await sql(server, `alter database postgres set work_mem = '9MB'`);
+    await bench.inspect();
+    const { applied } = bench.takeSetups()[0]!;
+    assert.deepEqual(
+      applied!.map(({ postgres }) => postgres['work_mem']),
+      [undefined, '9MB'],
+    );
+  });
+
   it('refuse a setting of a library that PostgreSQL has not loaded', async () => {
     const server = await bench.postgres({ settings: { 'plpgsql.check_asserts': 'off' } });
     await server.restart({ 'auto_explain.log_analyze': 'on' });
