@@ -154,6 +154,11 @@ describe('the programs for remote memory', function () {
     assert.deepEqual(await answer([1]), [1]);
   });
 
+  it("keep the pool's name out of the list of processes", () => {
+    const [pid] = fabricChildren(process.pid, 'serve');
+    assert.ok(!fs.readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(path.join(dir, 'pool')));
+  });
+
   it('give up on a server that hangs, and continue when it does', async () => {
     const [pid] = fabricChildren(process.pid, 'serve');
     const { failures } = counters;

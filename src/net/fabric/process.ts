@@ -14,6 +14,8 @@ const STABLE_MS = 10_000;
 export interface FabricRun {
   readonly program: string;
   readonly args: readonly [mode: 'serve' | 'read', provider: string, ...rest: (string | number)[]];
+  /** For `serve`. */
+  readonly poolFile?: string;
   readonly secret: Buffer;
   readonly signal: AbortSignal;
   /** Gets each line that the program prints, as a word and numbers. */
@@ -21,11 +23,18 @@ export interface FabricRun {
 }
 
 /** Resolves once the signal has ended the program. Throws FABRIC_FAILED if it ends by itself. */
-export async function runFabric({ program, args, secret, signal, onLine }: FabricRun): Promise<void> {
+export async function runFabric({
+  program,
+  args,
+  poolFile,
+  secret,
+  signal,
+  onLine,
+}: FabricRun): Promise<void> {
   if (signal.aborted) return;
   // Libraries of other providers would otherwise handle signals, and write files when they get one.
   const env = { ...process.env, FI_PROVIDER: args[1], IPATH_NO_BACKTRACE: '1', HFI_NO_BACKTRACE: '1' };
-  const child = spawn(program, args.map(String), { env, cwd: '/' });
+  const child = spawn(program, args.map(String), { env: { ...env, POOL_FILE: poolFile }, cwd: '/' });
   const kill = (): void => void child.kill('SIGKILL');
   let said = '';
   const note = (text: string): void => void (said = (said + text).slice(-1000));

@@ -52,7 +52,8 @@ export class FabricServer {
     await assertRoom(file, this.options.reserveBytes ?? 0);
     await runFabric({
       program,
-      args: ['serve', provider, host, port, file],
+      args: ['serve', provider, host, port],
+      poolFile: file,
       secret,
       signal: this.stopping.signal,
       onLine: (word, [bound]) => {

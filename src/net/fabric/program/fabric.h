@@ -2,9 +2,12 @@
  * The fabric program reads a storage node's page pool from another host, by one-sided reads through
  * libfabric. It is a program of its own, so that nothing else depends on that library.
  *
- *   fabric serve PROVIDER HOST PORT FILE                         beside the node (server.c)
+ *   fabric serve PROVIDER HOST PORT                              beside the node (server.c)
  *   fabric read  PROVIDER HOST PORT SOCKET TIMEOUT_MS DELAY_US   beside the compute, one for each node
  * (reader.c)
+ *
+ * The pool's name is a secret, and every account can see a program's arguments. So the server finds it in
+ * the environment variable POOL_FILE.
  *
  * Both read a secret from standard input, print "ready" and a number once they work, and exit when standard
  * input ends. They recover from nothing: after an error they print it and exit, and their daemon starts

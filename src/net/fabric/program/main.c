@@ -20,7 +20,8 @@ static void allow_locked_memory(void)
 
 int main(int argc, char **argv)
 {
-    bool serves = argc == 6 && strcmp(argv[1], "serve") == 0;
+    const char *pool = getenv("POOL_FILE");
+    bool serves = argc == 5 && pool && strcmp(argv[1], "serve") == 0;
     if (!serves && !(argc == 8 && strcmp(argv[1], "read") == 0)) die("this program is run by the daemons");
     struct address address = {argv[2], argv[3], argv[4]};
     uint8_t secret[SECRET_BYTES];
@@ -28,7 +29,7 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stdout, NULL, _IOLBF, 0);
     allow_locked_memory();
-    if (serves) serve(address, secret, argv[5]);
+    if (serves) serve(address, secret, pool);
     else answer_sessions(address, secret, argv[5], (struct timing){atoi(argv[6]), atoi(argv[7])});
     _exit(0);
 }
