@@ -50,6 +50,15 @@ const AS_IT_IS: ReadonlySet<string> = new Set([
   '-c full_page_writes=off',
 ]);
 
+const including = (file: string, line: string, where = 'at the end'): string =>
+  `Put the line ${line} ${where} of the cluster's ${file}. Under "aurora serve", an initialization script finds that in $PGDATA.`;
+const INSTEAD_OF_FIXED: Readonly<Record<string, string>> = {
+  listen_addresses: 'Use --listen instead: aurora start --listen ADDRESS',
+  config_file: including('postgresql.conf', "include '/path/to/file'"),
+  hba_file: including('pg_hba.conf', 'include /path/to/file', 'in place of the rules'),
+  ident_file: including('pg_ident.conf', 'include /path/to/file'),
+};
+
 export interface ServerOptions {
   settings: Record<string, string>;
   /** -p. It is kept apart from the other settings because the manifest stores the compute's port. */
@@ -143,9 +152,7 @@ function set(found: ServerOptions, name: string, value: string): void {
   if (refused) throw refusal('USAGE_BAD_OPTION', refused, value);
   if (FIXED_SETTINGS.has(name))
     throw new DbError('USAGE_BAD_OPTION', `setting "${name}" is fixed by the cluster and cannot be given`, {
-      ...(name === 'listen_addresses' && {
-        hint: 'Use --listen instead: aurora start --listen ADDRESS',
-      }),
+      hint: INSTEAD_OF_FIXED[name] ?? 'Leave it out. docs/SETTINGS.md lists the fixed settings.',
     });
   found.settings[name] = value;
 }
