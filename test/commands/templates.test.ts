@@ -149,6 +149,7 @@ describe('templates', () => {
 
   it('have scripts that the shell can parse', () => {
     for (const script of [
+      'container/client.sh',
       'container/member.sh',
       'container/entrypoint.sh',
       'systemd/watch.sh',

@@ -1,14 +1,17 @@
 /** The first start of `aurora serve` with what users give PostgreSQL's container image: variables, scripts and arguments. */
 import assert from 'node:assert/strict';
 import { execFileSync, type ChildProcess } from 'node:child_process';
-import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { gzipSync } from 'node:zlib';
 import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
+import { packageRoot } from '../../src/engine/package-root.js';
+import { scriptOrder } from '../../src/serve/first-start/script-order.js';
 import { withUtf8 } from '../../src/serve/first-start/encoding.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
+import { testPostgres } from '../helpers/major.js';
 
 const PASSWORD = 'sécret of the first start';
 const STARTED = /^serve \| \S+ started$/m;
@@ -33,6 +36,23 @@ describe("initdb's arguments under aurora serve", () => {
       const args = await withUtf8(given, { PATH: process.env['PATH'], ...env }, (line) => said.push(line));
       assert.deepEqual(args, [...added, ...given]);
       assert.match(said.join(), warning ?? /^$/);
+    });
+});
+
+describe('the order of initialization scripts', () => {
+  // From bash with glibc 2.36: LC_ALL=en_US.UTF-8; echo *
+  const EN_US =
+    '10_a.sql 10.sql 1-a.sql 1_a.sql 1.sql a-b.sh ab.sh Ab.sh B.sh seed_a.sql seed.sql seed_updates.sql'.split(
+      ' ',
+    );
+  for (const [env, expected] of [
+    [{}, EN_US],
+    [{ LANG: 'C.UTF-8' }, EN_US],
+    [{ LANG: 'C', LC_ALL: 'en_US.utf8' }, EN_US],
+    [{ LANG: 'en_US.utf8', LC_COLLATE: 'C' }, EN_US.toSorted()],
+  ] as const)
+    it(`is that of PostgreSQL's image with ${JSON.stringify(env)}`, () => {
+      assert.deepEqual(EN_US.toReversed().sort(scriptOrder(env)), expected);
     });
 });
 
@@ -152,6 +172,23 @@ describe('the first start of aurora serve', function () {
     }
   });
 
+  it('leaves nothing if it is killed during initdb, a shell script or the import', async () => {
+    for (const [script, moment] of [
+      [':', /creating a PostgreSQL/],
+      ['tail -f "$0" >/dev/null & echo waiting; wait', /slow\.sh: waiting/],
+      [':', /importing it/],
+    ] as const) {
+      write({ 'slow.sh': script });
+      const kill = (text: string): unknown => moment.test((output = text)) && child!.kill('SIGKILL');
+      await (ended = aurora(['serve'], { env, started: (one) => (child = one), onOutput: kill }));
+      assert.match(output, moment);
+      await eventually(
+        'all has ended',
+        async () => [...(await processesWith(temp.dir)), ...readdirSync(scratch)].length === 0,
+      );
+    }
+  });
+
   it('runs each kind of script once and in order, in a UTF-8 cluster with the given options', async () => {
     write({
       '1.sql': `\uFEFFcreate table step (n serial, what text);\r\n\\ir included\r\ncreate unlogged table cart as select 1;`,
@@ -160,7 +197,7 @@ describe('the first start of aurora serve', function () {
       '3.sql.gz': gzipSync(utf16(insert('gz'))),
       '4.sql.xz': execFileSync('xz', { input: insert('xz') }),
       '5.sql.zst': execFileSync('zstd', { input: insert('zst') }),
-      'a.sh': `export WORD=exported\r\ndocker_process_sql <<< "${insert('$POSTGRES_USER')}"\r\n`,
+      'A.sh': `export WORD=exported\r\ndocker_process_sql <<< "${insert('$POSTGRES_USER')}"\r\n`,
     });
     const restarting = `#!/bin/sh\r\nset -e\r\necho "lock_timeout = 7s" >> "$PGDATA/postgresql.conf"\r\npg_ctl restart\r\nPGDATABASE=$POSTGRES_DB psql -c "${insert('$WORD $(basename "$0")')}"\r\n`;
     write({ 'B.sh': restarting }, 0o755);
@@ -182,6 +219,78 @@ describe('the first start of aurora serve', function () {
     assert.match(output, /--pg-version is only for a new cluster; this one stays on PostgreSQL 18/);
     assert.match(output, /the cluster exists, so the scripts in .* are not run/);
     assert.deepEqual(await row(state), [...expected, 'replica']);
+  });
+
+  it("gives scripts the directory, variables and shell of PostgreSQL's image", async () => {
+    rmSync(root, { recursive: true, force: true });
+    const select = (value: string): string => `insert into step (what) select ${value};`;
+    const cases: [kind: 'sql' | 'sourced' | 'executable', script: string, expected: string][] = [
+      ['sql', `\\i ${scripts.slice(1)}/more/a.sql`, 'more'],
+      ['sql', select(`to_char('03/04/2026'::date, 'MM-DD')`), '04-03'],
+      ['sql', select(`current_setting('timezone') || current_setting('my.word')`), 'America/Lima!'],
+      ['sql', select(`current_user || ' ' || current_database()`), 'owner a=b'],
+      [
+        'sourced',
+        'note "$PWD $PGUSER $PGDATABASE $PG_MAJOR ${POSTGRES_USER_FILE-no}"',
+        '/ other elsewhere 18 no',
+      ],
+      ['sourced', 'note "$PGPASSWORD"', PASSWORD],
+      [
+        'sourced',
+        'local own=kept; export GONE=1; umask 027; exec 3>&1 4>&1; false | true || note pipefail',
+        'pipefail',
+      ],
+      ['sourced', 'unset GONE; sleep 600 & job=$!; note $own; return; note never', 'kept'],
+      ['sourced', 'kill $job; wait; cat; note alive', 'alive'],
+      ['executable', 'false; export LEAK=1; cd /tmp; note "${own-no} ${GONE-no} $(umask)"', 'no no 0027'],
+      ['sourced', 'note "${LEAK-no} $PWD"; cd "$(dirname "$BASH_SOURCE")"; export PGHOST=/nowhere', 'no /'],
+      ['sql', '\\i more/a.sql', 'more'],
+      ['sourced', 'set -u; docker_process_init_files more/*', 'more,packed'],
+      ['sourced', 'A_FILE=more/word; file_env A; file_env B usual; note "$A $B"', 'secret usual'],
+      ['sourced', 'docker_temp_server_stop; docker_temp_server_start; "${psql[@]}" <more/a.sql', 'more'],
+      ['sourced', 'note leaving; exit 0', 'leaving'],
+      ['sourced', 'note last', 'last'],
+    ];
+    mkdirSync(path.join(scripts, 'more'));
+    write({
+      '00.sql': 'create table step (n serial, what text);',
+      '01.sh': `note() { docker_process_sql -c "${insert('$1')}"; }; export -f note docker_process_sql`,
+      'more/a.sql': insert('more'),
+      'more/b.sql.gz': gzipSync(insert('packed')),
+      'more/word': 'secret\n',
+    });
+    for (const [i, [kind, script]] of cases.entries())
+      write(
+        { [`${10 + i}.${kind === 'sql' ? 'sql' : 'sh'}`]: script },
+        kind === 'executable' ? 0o755 : 0o644,
+      );
+    void serve([], {
+      PGTZ: 'America/Lima',
+      PGDATESTYLE: 'ISO,DMY',
+      PGOPTIONS: '-c my.word=!',
+      PGUSER: 'other',
+      PGDATABASE: 'elsewhere',
+      PGHOST: '/nowhere',
+      PGSERVICE: 'none',
+    });
+    await says(STARTED);
+    assert.deepEqual(await row(`select string_agg(what, ',' order by n) from step`), [
+      cases.map((one) => one[2]).join(),
+    ]);
+    assert.match(output, /warning: it has ended the shell/);
+
+    // The image has these links in front of PostgreSQL's programs.
+    const PATH = [scripts, (await testPostgres()).bindir, process.env['PATH']].join(':');
+    const client = (name: string, input = ''): string => {
+      symlinkSync(path.join(packageRoot(), 'templates/container/client.sh'), path.join(scripts, name));
+      return execFileSync(name, {
+        env: { ...env, PATH, POSTGRES_USER: 'owner', POSTGRES_DB: 'a=b' },
+        input,
+        encoding: 'utf8',
+      });
+    };
+    assert.match(client('pg_isready'), /accepting connections/);
+    assert.match(client('psql', 'select current_user, current_database()'), /owner +\| a=b/);
   });
 
   it('lets clients in without a password if POSTGRES_HOST_AUTH_METHOD says so, and warns', async () => {

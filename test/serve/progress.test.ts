@@ -29,6 +29,15 @@ describe('a directory that was being made', () => {
     assert.deepEqual(left(), ['lost+found', 'serve']);
   });
 
+  it('loses its temporary directory too, if the guard of that was killed with it', () => {
+    put('lost+found/aurora-new-1/pgdata/PG_VERSION');
+    for (const name of ['aurora-new-1', 'aurora-new-1', 'file']) {
+      recordProgress(root, { step: 'building', scratch: path.join(root, 'lost+found', name) });
+      clearUnfinished(root, false);
+      assert.deepEqual(readdirSync(path.join(root, 'lost+found')), ['file']);
+    }
+  });
+
   it('is kept once a daemon has run in it', () => {
     recordProgress(root, { step: 'building' });
     put(...HALF, 'cluster.db', 'log/storage-1.log');

@@ -1,5 +1,5 @@
 /** A plain PostgreSQL on the data directory from initdb, and the programs that work on it before it is imported. */
-import { spawn } from 'node:child_process';
+import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -10,7 +10,6 @@ import { shellWord } from '../../cluster/shell-word.js';
 import { credentials } from '../../compute/postgres/install.js';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, errnoWords, hasErrno } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/daemon/environment.js';
 import { orAfter } from '../../net/time/waiting.js';
 import type { Say } from '../output.js';
 
@@ -23,9 +22,15 @@ const OUTPUT_MS = 1000;
 /** Ends the server and removes its files if the standard input closes without a line, as it does however we die. */
 const GUARD = 'read -r _ || { "$1" stop -D "$2" -m immediate; rm -rf "$3"; }';
 
+/** These would lead a script to another server, whatever PGHOST says. */
+const ELSEWHERE = { PGHOSTADDR: undefined, PGSERVICE: undefined };
+
 export interface Run {
   readonly env?: NodeJS.ProcessEnv;
-  readonly input?: AsyncIterable<Buffer | string> | undefined;
+  readonly cwd?: string;
+  /** The number of pipes after the standard three. */
+  readonly morePipes?: number;
+  readonly input?: AsyncIterable<Buffer | string> | [] | undefined;
   /** Under root: run it as PostgreSQL's account. */
   readonly isAsServer?: boolean;
   /** Receives the lines of its output. */
@@ -34,14 +39,16 @@ export interface Run {
 }
 
 export class ScratchServer {
-  /** It leads PostgreSQL's programs to this server. */
+  /** The variables that lead PostgreSQL's programs to this server. */
+  readonly address: NodeJS.ProcessEnv;
+  /** Those, and all others of this process. */
   readonly env: NodeJS.ProcessEnv;
 
   constructor(readonly directory: NewDataDirectory) {
     const { install, pgdata, scratch, superuser } = directory;
     const PATH = [install.bindir, process.env['PATH']].filter(Boolean).join(path.delimiter);
-    const server = { PGDATA: pgdata, PGHOST: scratch, PGPORT: PORT, PGUSER: superuser };
-    this.env = { ...serverEnvironment(), ...server, PATH, HOME: scratch };
+    this.address = { ...ELSEWHERE, PGHOST: scratch, PGPORT: PORT };
+    this.env = { PGUSER: superuser, ...process.env, ...this.address, PGDATA: pgdata, PATH, HOME: scratch };
   }
 
   /**
@@ -84,40 +91,56 @@ export class ScratchServer {
 
   /** Returns why the program has failed; null if it has not. What it leaves running is ended. Throws the reason of `stop`. */
   async run(program: string, args: readonly string[], options: Run): Promise<string | null> {
-    const { env = this.env, input = [], isAsServer, say, stop } = options;
-    const { install, scratch } = this.directory;
+    return this.start(program, args, options).ended;
+  }
+
+  /** As run(), for a caller that talks to the program. */
+  start(
+    program: string,
+    args: readonly string[],
+    options: Run,
+  ): { child: ChildProcessWithoutNullStreams; ended: Promise<string | null> } {
+    const { env = this.env, cwd = '/', morePipes = 0, isAsServer, stop } = options;
     stop?.throwIfAborted();
     const child = spawn(program, args, {
-      ...(isAsServer && credentials(install)),
-      cwd: scratch,
-      env,
+      ...(isAsServer && credentials(this.directory.install)),
+      cwd,
+      env: { ...env, PWD: cwd },
+      stdio: Array<'pipe'>(3 + morePipes).fill('pipe'),
       detached: true,
     });
-    const last: string[] = [];
-    for (const stream of [child.stdout, child.stderr])
-      createInterface({ input: stream }).on('line', (line) => {
-        say?.(line);
-        if (stream === child.stderr && last.push(line) > LAST_LINES) last.shift();
-      });
-    const closed = new Promise((resolve) => child.once('close', resolve));
-    const end = (): void => endGroup(child.pid);
-    stop?.addEventListener('abort', end);
-    // A program may end without reading all of its input. Its status then tells whether that was a failure.
-    const fed = pipeline(input, child.stdin).then(
-      () => null,
-      (err: unknown) => (hasErrno(err, 'EPIPE', 'ERR_STREAM_PREMATURE_CLOSE') ? null : errnoWords(err)),
-    );
-    const failure = await once(child, 'exit').then(
-      ([status, signal]) =>
-        status === 0 ? null : signal ? `it ended with ${signal}` : `exit status ${status}`,
-      (err: unknown) => `could not run ${program}: ${errnoWords(err)}`,
-    );
-    stop?.removeEventListener('abort', end);
-    end();
-    await orAfter(closed, OUTPUT_MS, null);
-    stop?.throwIfAborted();
-    return (await fed) ?? (failure && [failure, ...last].join('\n'));
+    return { child, ended: outcomeOf(child, options) };
   }
+}
+
+async function outcomeOf(
+  child: ChildProcessWithoutNullStreams,
+  { input = [], say, stop }: Run,
+): Promise<string | null> {
+  const last: string[] = [];
+  for (const stream of [child.stdout, child.stderr])
+    createInterface({ input: stream }).on('line', (line) => {
+      say?.(line);
+      if (stream === child.stderr && last.push(line) > LAST_LINES) last.shift();
+    });
+  const closed = new Promise((resolve) => child.once('close', resolve));
+  const end = (): void => endGroup(child.pid);
+  stop?.addEventListener('abort', end);
+  // A program may end without reading all of its input. Its status then tells whether that was a failure.
+  const fed = pipeline(input, child.stdin).then(
+    () => null,
+    (err: unknown) => (hasErrno(err, 'EPIPE', 'ERR_STREAM_PREMATURE_CLOSE') ? null : errnoWords(err)),
+  );
+  const failure = await once(child, 'exit').then(
+    ([status, signal]) =>
+      status === 0 ? null : signal ? `it ended with ${signal}` : `exit status ${status}`,
+    (err: unknown) => `could not run ${child.spawnfile}: ${errnoWords(err)}`,
+  );
+  stop?.removeEventListener('abort', end);
+  end();
+  await orAfter(closed, OUTPUT_MS, null);
+  stop?.throwIfAborted();
+  return (await fed) ?? (failure && [failure, ...last].join('\n'));
 }
 
 function endGroup(pid: number | undefined): void {

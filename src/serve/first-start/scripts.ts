@@ -9,20 +9,22 @@ import path from 'node:path';
 import type { NewDataDirectory } from '../../cluster/create/create.js';
 import { shellWord } from '../../cluster/shell-word.js';
 import { giveTo } from '../../compute/postgres/install.js';
-import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, errnoWords } from '../../engine/errors.js';
 import { asUtf8, ENCODING_BYTES, wideEncodingOf } from '../../engine/user-file.js';
 import type { Say } from '../output.js';
 import type { CreationSettings } from '../settings.js';
 import { ScratchServer, type Run } from './scratch-server.js';
+import { byBytes, scriptOrder } from './script-order.js';
+import { PSQL_OPTIONS, ScriptShell } from './script-shell.js';
 
 const SCRIPT = /\.(sh|sql|sql\.(gz|xz|zst))$/;
 const DECOMPRESSORS: Readonly<Record<string, string>> = { '.gz': 'gzip', '.xz': 'xz', '.zst': 'zstd' };
-const PSQL_OPTIONS = ['-v', 'ON_ERROR_STOP=1', '--no-password', '--no-psqlrc'];
-const EXECUTABLE = 0o111;
-/** Sources the script $1, and keeps its variables in the file $2. Scripts for PostgreSQL's image may call that function. */
-const SOURCING = `docker_process_sql() { PGDATABASE=$POSTGRES_DB psql ${PSQL_OPTIONS.join(' ')} "$@"; }
-aurora_script=$1 aurora_variables=$2; set --; . "$aurora_script"; env -0 >"$aurora_variables"`;
+/** As in that image, scripts get the contents of these files in their place. */
+const WITHOUT_FILES = {
+  POSTGRES_USER_FILE: undefined,
+  POSTGRES_DB_FILE: undefined,
+  POSTGRES_PASSWORD_FILE: undefined,
+};
 
 /** Returns the scripts in the order in which they run, and names the other files. Throws USAGE_INIT_SQL. */
 export async function scriptsIn(directory: string, say: Say): Promise<string[]> {
@@ -31,14 +33,19 @@ export async function scriptsIn(directory: string, say: Say): Promise<string[]> 
       cause,
     });
   });
-  // The order of en_US, the locale of PostgreSQL's image. Kubernetes keeps hidden entries in a mounted directory.
+  // Kubernetes keeps hidden entries in a mounted directory.
   const files = names
     .filter((name) => !name.startsWith('.'))
-    .sort(new Intl.Collator('en-US').compare)
+    .sort(scriptOrder(process.env))
     .map((name) => path.join(directory, name));
   for (const file of files.filter((one) => !SCRIPT.test(one)))
     say(`warning: ${file} is not run: its name does not end in .sql, .sql.gz, .sql.xz, .sql.zst or .sh`);
-  return files.filter((file) => SCRIPT.test(file));
+  const scripts = files.filter((file) => SCRIPT.test(file));
+  if (scripts.toSorted(byBytes).some((file, i) => file !== scripts[i]))
+    say(
+      "note: the scripts run in the order of PostgreSQL's Debian image; for that of Alpine, set LC_COLLATE=C",
+    );
+  return scripts;
 }
 
 export interface ScriptOptions extends Pick<CreationSettings, 'database' | 'password'> {
@@ -57,31 +64,41 @@ export async function runScripts(
   const server = new ScratchServer(directory);
   const env: NodeJS.ProcessEnv = {
     ...server.env,
+    ...WITHOUT_FILES,
+    PG_MAJOR: String(Number.parseInt(directory.install.version, 10)),
     POSTGRES_USER: directory.superuser,
     POSTGRES_DB: database,
-    ...(password !== null && { POSTGRES_PASSWORD: password, PGPASSWORD: password }),
+    POSTGRES_PASSWORD: password ?? '',
+    POSTGRES_INITDB_ARGS: server.env['POSTGRES_INITDB_ARGS'] ?? '',
+    PGPASSWORD: server.env['PGPASSWORD'] || (password ?? ''),
   };
-  await server.during(settings, async () => {
+  const shell = new ScriptShell(server, env, stop);
+  const runOne = async (file: string): Promise<string | null> => {
+    const sayLine = (line: string): void => say(`${path.basename(file)}: ${line}`);
+    if (file.endsWith('.sh')) return shell.run(await commandFor(file, directory), sayLine);
+    return runSql(server, file, { env: shell.env, cwd: shell.cwd, stop, say: sayLine });
+  };
+  const runAll = async (): Promise<void> => {
     for (const file of files) {
       say(`running ${file}`);
-      const run = { env, stop, say: (line: string) => say(`${path.basename(file)}: ${line}`) };
-      const problem = await (file.endsWith('.sh') ? runShell : runSql)(server, file, run).catch(
-        (err: unknown) => {
-          stop.throwIfAborted();
-          return errnoWords(err);
-        },
-      );
+      const problem = await runOne(file).catch((err: unknown) => {
+        stop.throwIfAborted();
+        return errnoWords(err);
+      });
       if (problem !== null)
         throw new DbError('USAGE_INIT_SQL', `initialization script "${file}" failed: ${problem}`, {
           hint: 'No cluster was made. Correct the script and start again, which runs all scripts from the beginning.',
         });
     }
-  });
+  };
+  await server.during(settings, () => runAll().finally(() => shell.close()));
 }
 
-type ScriptRun = Run & { readonly env: NodeJS.ProcessEnv };
-
-async function runSql(server: ScratchServer, file: string, run: ScriptRun): Promise<string | null> {
+async function runSql(
+  server: ScratchServer,
+  file: string,
+  run: Run & { readonly env: NodeJS.ProcessEnv },
+): Promise<string | null> {
   const decompressor = DECOMPRESSORS[path.extname(file)];
   // psql skips a byte order mark. It reads the file itself where it can, because \ir needs the file's name.
   const isDirect = decompressor === undefined && wideEncodingOf(await startOf(file)) === null;
@@ -89,40 +106,30 @@ async function runSql(server: ScratchServer, file: string, run: ScriptRun): Prom
     ? undefined
     : inUtf8(decompressor ? decompressed(decompressor, file) : createReadStream(file));
   // As an argument, a name with "=" would be taken for a connection string.
-  const env = { ...run.env, PGDATABASE: run.env['POSTGRES_DB'] };
+  const env = {
+    ...run.env,
+    ...server.address,
+    PGUSER: run.env['POSTGRES_USER'],
+    PGDATABASE: run.env['POSTGRES_DB'],
+  };
   return server.run('psql', [...PSQL_OPTIONS, '-f', isDirect ? file : '-'], { ...run, env, input });
 }
 
-/** An executable script is run. Any other is sourced by bash, and the variables that it exports go into `run.env`. */
-async function runShell(server: ScratchServer, file: string, run: ScriptRun): Promise<string | null> {
-  const { install, scratch } = server.directory;
-  const [bytes, { mode }] = [await fs.readFile(file), await fs.stat(file)];
+/** A script is run if PostgreSQL's account may execute it, and sourced otherwise. */
+async function commandFor(file: string, { install, scratch }: NewDataDirectory): Promise<string> {
+  const bytes = await fs.readFile(file);
   const text = asUtf8(bytes).toString('latin1');
   const usable = Buffer.from(/^[^\n]*\r\n/.test(text) ? text.replaceAll('\r\n', '\n') : text, 'latin1');
-  const script = usable.equals(bytes) ? file : path.join(scratch, 'script.sh');
+  const script = usable.equals(bytes) ? file : path.join(scratch, path.basename(file));
   if (script !== file) {
     await fs.writeFile(script, usable, { mode: 0o700 });
     await giveTo(install, script);
   }
-  const options = { ...run, isAsServer: true };
   // A converted script still needs the original's name as $0, to find the files beside it.
   const shell = /^#!.*\b((?:ba)?sh)\s*$/m.exec(text.split('\n', 1)[0]!)?.[1];
-  if (mode & EXECUTABLE && text.startsWith('#!'))
-    return script !== file && shell
-      ? server.run(shell, ['-c', `. ${shellWord(script)}`, file], options)
-      : server.run(script, [], options);
-  const variables = path.join(scratch, 'variables');
-  await fs.rm(variables, { force: true });
-  const problem = await server.run(
-    'bash',
-    ['-eo', 'pipefail', '-c', SOURCING, file, script, variables],
-    options,
-  );
-  for (const [, name, value] of (await unlessAbsent(fs.readFile(variables, 'utf8'), '')).matchAll(
-    /([^=\0]+)=([^\0]*)\0/g,
-  ))
-    run.env[name!] = value;
-  return problem;
+  const sourcing = `. ${shellWord(script)}`;
+  const running = script !== file && shell ? `${shell} -c ${shellWord(sourcing)} "$f"` : shellWord(script);
+  return `f=${shellWord(file)}; if [ -x "$f" ]; then ${running}; else BASH_ARGV0=$f; ${sourcing}; fi`;
 }
 
 async function startOf(file: string): Promise<Buffer> {

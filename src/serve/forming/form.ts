@@ -16,6 +16,7 @@ import { untilStopped } from '../../net/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
 import { firstStartOptions } from '../first-start/options.js';
 import { restoreAtFirstStart } from '../first-start/restore.js';
+import { newScratchName, withScratch } from '../first-start/scratch-directory.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import { assertNoBackups } from '../upkeep/backups.js';
@@ -156,6 +157,7 @@ export class Forming {
     const place = {
       root,
       beside: BESIDE_CLUSTER,
+      scratchIn: newScratchName(),
       port: settings.port ?? DEFAULT_PORT,
       network,
       tls: network && ('own' as const),
@@ -166,10 +168,10 @@ export class Forming {
       signal: stop,
     };
     const options = settings.restore ?? (await firstStartOptions(settings, say, stop));
-    recordProgress(root, { step: 'building' });
-    await ('url' in options
-      ? restoreAtFirstStart(options, place, say)
-      : createCluster({ ...options, ...place }));
+    recordProgress(root, { step: 'building', scratch: place.scratchIn });
+    await withScratch(place.scratchIn, () =>
+      'url' in options ? restoreAtFirstStart(options, place, say) : createCluster({ ...options, ...place }),
+    );
     recordProgress(root, { step: 'member' });
     say('made a new cluster');
     return 'formed';

@@ -14,6 +14,7 @@ import type { HostPart } from '../../cluster/hosts/join/token.js';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
+import { removeScratch } from '../first-start/scratch-directory.js';
 
 const OWN_DIRECTORY = 'serve';
 /** What an empty directory may have. It is often the root of a file system. */
@@ -21,7 +22,7 @@ export const BESIDE_CLUSTER = [OWN_DIRECTORY, 'lost+found'];
 
 export type Progress =
   /** The directory is being filled. No daemon has run in it, and no peer has been admitted. */
-  | { readonly step: 'building' }
+  | { readonly step: 'building'; readonly scratch?: string }
   /** The directory is complete, and the host has yet to get these daemons. */
   | { readonly step: 'joining'; readonly parts: readonly HostPart[]; readonly name: string }
   | { readonly step: 'member' };
@@ -61,6 +62,7 @@ export function assertUsable(root: string): void {
  */
 export function clearUnfinished(root: string, isAllOurs: boolean): boolean {
   const progress = readProgress(root);
+  if (progress?.step === 'building' && progress.scratch) removeScratch(progress.scratch);
   // Every daemon has a log. A person may have started what a killed process had just finished.
   const hasRun = existsSync(path.join(root, 'log'));
   const isUnfinished = !hasRun && (progress ? progress.step === 'building' : isUnfinishedCluster(root));
