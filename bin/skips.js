@@ -9,6 +9,7 @@ const EXPECTED = [
   /pass systemd-analyze verify$/,
   /are built by kustomize$/,
   /have rules that promtool accepts$/,
+  /are no more open through PgBouncer, which takes the URL of a branch$/,
   // conda-forge's PostgreSQL is built without copy_file_range.
   /makes whole clones of a cold database$/,
 ];

@@ -103,7 +103,7 @@ export const SOAKS = {
   mixed: { program: 'test/chaos/soak.ts' },
   past: tests({ TEST_TIMEOUT_MS: '1200000', WORKLOADS: 'each' }, 'e2e/point-in-time-lsn.test'),
   policies: { env: { POLICIES: '1' }, program: 'test/answers/soak.ts' },
-  pgbouncer: tests({}, 'soak/pgbouncer'),
+  pgbouncer: tests({}, 'soak/pgbouncer', 'e2e/serve-access.test'),
   replicas: tests(
     { ...THOROUGH, LOAD_MS: '3600000', RATE: '0', REPLICAS: '5' },
     'e2e/replicas-load.test',

@@ -33,7 +33,7 @@ export default class Gateway extends AuroraCommand {
   static override summary = 'Route clients to the primary and the replicas, wherever they run.';
   static override description = `Runs in the foreground until SIGINT or SIGTERM; the process that serves is restarted when it dies. Clients that connect to --port reach the primary, those that connect to --read-port a replica. After a failover they reach the new primary by the same address; sessions on a primary that was replaced, or is cut off from the storage nodes, are ended. While there is no primary, clients wait.
 
-It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.
+It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included. PostgreSQL sees each client's own address, so pg_hba.conf applies as on its own port.
 
 With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by the user name ROLE.LABEL, by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway. While it runs, the URLs of branches lead to it.
 
@@ -82,7 +82,8 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
       exclusive: ['advertise'],
     }),
     'ssl-cert': Flags.string({
-      description: 'with --branches: file with the certificate for clients (default: no TLS)',
+      description:
+        'with --branches: file with the certificate for clients (default: that of the main branch, if it has ssl=on)',
       helpValue: 'FILE',
       dependsOn: ['branches', 'ssl-key'],
     }),

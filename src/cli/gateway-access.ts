@@ -10,7 +10,7 @@ import { Cluster } from '../cluster/directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../cluster/directory/layout.js';
 import { isLoneNode, readLoneNode } from '../cluster/hosts/members/standalone-node.js';
 import { toolAccess } from '../cluster/tls/access.js';
-import { activatorSocketPath } from '../compute/dirs.js';
+import { activatorSocketPath, certificateCopyPath } from '../compute/dirs.js';
 import { DbError, isDbError } from '../engine/errors.js';
 import type { KnownBranch } from '../gateway/branch-choice.js';
 import type { BranchSource } from '../gateway/branch-routes.js';
@@ -68,7 +68,10 @@ export function branchesByDirectory(dir: string, say: (line: string) => void): B
     );
   const known = new KnownBranches(dir, say);
   const rootOf = ({ volumeId }: KnownBranch): string => branchDirectory(clusterLayout(dir), volumeId);
+  const socketDir = Cluster.use(dir, ({ manifest }) => manifest.volume.socketDir);
   return {
+    certificates: (computes) =>
+      (computes ?? computesOf(dir)).map((name) => certificateCopyPath(socketDir, name)),
     list: (freshness) => known.list(freshness),
     access: (branch) => ({
       ...accessByDirectory(rootOf(branch)),

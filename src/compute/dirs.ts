@@ -46,6 +46,11 @@ export function activatorSocketPath(socketDir: string, computeName: string): str
   return path.join(socketDir, `.s.door-${computeName}`);
 }
 
+/** The certificate and key that a compute's PostgreSQL has last loaded; absent while it offers no TLS. */
+export function certificateCopyPath(socketDir: string, computeName: string): string {
+  return path.join(socketDir, `ssl-${computeName}.pem`);
+}
+
 const RUN_DIRECTORY_PREFIX = 'term-';
 /** Next to a run's data directory; see settings/edits.ts. */
 export const BASELINE_FILE = 'settings-baseline.json';

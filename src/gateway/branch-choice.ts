@@ -6,6 +6,7 @@
 import { printable } from '../engine/printable.js';
 import type { Refusal } from '../pgwire/startup.js';
 import type { Routing, Target } from './routing.js';
+import { unmet } from './unmet-rules.js';
 
 /** A finished branch, or main. */
 export interface KnownBranch {
@@ -162,8 +163,8 @@ export function serverLeg(
   if (isOnThisHost) return 'plain';
   const problem =
     certificate === 'none' ? 'does not support TLS' : 'has another certificate than the gateway';
-  return {
-    ...rejected(`the branch's server is on another host, and ${problem}`),
-    hint: "Give PostgreSQL the gateway's certificate and key.",
-  };
+  return unmet(
+    `the branch's server is on another host, and ${problem}`,
+    "Give PostgreSQL the gateway's certificate and key.",
+  );
 }

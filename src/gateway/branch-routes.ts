@@ -24,6 +24,8 @@ export interface BranchSource {
   readonly defaultName?: string | undefined;
   list(freshness: Freshness): Promise<readonly KnownBranch[]>;
   access(branch: KnownBranch): VolumeAccess;
+  /** The files that may have the certificate of these computes of main; null: of all on this host. */
+  certificates(computes: readonly string[] | null): string[];
   /** The ports of the branch's computes on this host. */
   ports(branch: KnownBranch): number[];
 }

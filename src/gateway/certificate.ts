@@ -13,7 +13,12 @@ export interface LoadedCertificate {
   readonly der: Buffer;
 }
 
-export class GatewayCertificate {
+export interface CertificateSource {
+  /** Null: no TLS is offered at present. */
+  readonly current: LoadedCertificate | null;
+}
+
+export class GatewayCertificate implements CertificateSource {
   private version: string;
   private loaded: LoadedCertificate;
 

@@ -6,10 +6,11 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import tls from 'node:tls';
 import { DbError, errorMessage } from '../engine/errors.js';
-import { isLoopback } from '../net/security/tls.js';
 import { serverLeg } from './branch-choice.js';
-import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
+import type { CertificateSource, LoadedCertificate } from './certificate.js';
 import { Client } from './client.js';
+import { isOnThisHost, type EndedTls } from './origin.js';
+import { WEAK_TLS } from './unmet-rules.js';
 import { isSslRequest, SSL_REQUEST_PACKET, type Opening, type Refusal } from '../pgwire/startup.js';
 
 const ALPN = 'postgresql';
@@ -24,22 +25,28 @@ export interface Greeted {
   /** The certificate that it has seen; null without TLS. */
   readonly certificate: LoadedCertificate | null;
   readonly serverName: string | null;
+  /** It has asked for TLS in vain. */
+  readonly wasDeclined: boolean;
 }
 
 /** Negotiates encryption with a client. Null: it has gone, is too slow, or breaks the protocol. */
 export async function greet(
   client: Client,
-  own: GatewayCertificate | null,
+  certificates: CertificateSource,
   timeoutMs: number,
 ): Promise<Greeted | null> {
+  let wasDeclined = false;
   for (let i = 0; i < OPENINGS_MAX; i++) {
     const opening = await client.opening(timeoutMs);
     if (opening === null) return null;
     if (opening.kind === 'startup' || opening.kind === 'cancel')
-      return { client, opening, certificate: null, serverName: null };
+      return { client, opening, certificate: null, serverName: null, wasDeclined };
     const isDirect = opening.kind === 'tls';
-    if (own && (isDirect || isSslRequest(opening)))
-      return greetOverTls(client, opening, own.current, timeoutMs);
+    if (isDirect || isSslRequest(opening)) {
+      const certificate = certificates.current;
+      if (certificate) return greetOverTls(client, opening, certificate, timeoutMs);
+      wasDeclined = true;
+    }
     if (isDirect) return null;
     client.decline(opening);
   }
@@ -66,25 +73,27 @@ async function greetOverTls(
   if (opening?.kind !== 'startup' && opening?.kind !== 'cancel') return null;
   if (isDirect && socket.alpnProtocol !== ALPN) return null;
   const { servername } = socket as tls.TLSSocket & { servername?: string | false };
-  return { client, opening, certificate, serverName: servername || null };
+  return { client, opening, certificate, serverName: servername || null, wasDeclined: false };
 }
 
 /**
- * Connects to a server for a client that has seen `certificate`, as serverLeg() says. A sleeping server
- * answers only when it is awake. Throws GATEWAY_CONNECT.
+ * Connects to a server for a client whose TLS has ended here, as serverLeg() says.
+ * Throws GATEWAY_CONNECT.
  */
 export async function connectForTls(
-  connect: () => Promise<Socket>,
-  certificate: LoadedCertificate,
+  connect: () => Promise<Socket | Refusal>,
+  ended: EndedTls,
   signal: AbortSignal,
 ): Promise<Socket | Refusal> {
   const socket = await connect();
-  const { localAddress, remoteAddress = '' } = socket;
-  const secure = await startTls(socket, signal);
+  if ('sqlstate' in socket) return socket;
+  const isNear = isOnThisHost(socket);
+  const secure = await startTls(socket, ended, signal);
+  if (secure && 'sqlstate' in secure) return secure;
   const shown = secure?.getPeerX509Certificate()?.raw;
   const leg = serverLeg(
-    shown === undefined ? 'none' : shown.equals(certificate.der) ? 'same' : 'other',
-    isLoopback(remoteAddress) || localAddress === remoteAddress,
+    shown === undefined ? 'none' : shown.equals(ended.certificate.der) ? 'same' : 'other',
+    isNear,
   );
   if (leg === 'tls') return secure!;
   if (leg === 'plain' && !secure) return socket;
@@ -92,8 +101,22 @@ export async function connectForTls(
   return leg === 'plain' ? connect() : leg;
 }
 
+/**
+ * Offers the server no more than the client has, so that its ssl_min_protocol_version and ssl_ciphers decide. Its key
+ * may be of another type than the gateway's.
+ */
+function noStrongerThan({ version, cipher }: EndedTls): tls.ConnectionOptions {
+  if (version === 'TLSv1.3') return {};
+  const ciphers = ['-RSA-', '-ECDSA-'].map((type) => cipher.replace(/-(RSA|ECDSA)-/, type));
+  return { maxVersion: version, ciphers: ciphers.join(':') };
+}
+
 /** Null: the server declines, and the connection can be used in plain text. */
-async function startTls(socket: Socket, signal: AbortSignal): Promise<tls.TLSSocket | null> {
+async function startTls(
+  socket: Socket,
+  ended: EndedTls,
+  signal: AbortSignal,
+): Promise<tls.TLSSocket | Refusal | null> {
   try {
     socket.write(SSL_REQUEST_PACKET);
     await once(socket, 'readable', { signal });
@@ -101,12 +124,18 @@ async function startTls(socket: Socket, signal: AbortSignal): Promise<tls.TLSSoc
     if (answer === 'N') return null;
     if (answer !== 'S') throw new Error('it did not answer the request for TLS');
     // The caller compares the certificate itself.
-    const secure = tls.connect({ socket, rejectUnauthorized: false, ALPNProtocols: [ALPN] });
+    const secure = tls.connect({
+      socket,
+      rejectUnauthorized: false,
+      ALPNProtocols: [ALPN],
+      ...noStrongerThan(ended),
+    });
     secure.on('error', () => secure.destroy()); // 'close' follows
     await once(secure, 'secureConnect', { signal });
     return secure;
   } catch (cause) {
     socket.destroy();
+    if (/alert (protocol version|handshake failure)/.test(errorMessage(cause))) return WEAK_TLS;
     throw new DbError('GATEWAY_CONNECT', `could not begin TLS with a server: ${errorMessage(cause)}`, {
       reaction: 'retry',
       cause,

@@ -5,28 +5,41 @@
 import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { DbError, errorMessage } from '../engine/errors.js';
 import { listenOn } from '../net/listen.js';
 import { within } from '../net/time/waiting.js';
 import { announce, type Announcement } from './announcement.js';
 import { namingsInHost, namingsInStartup, type KnownBranch, type Startup } from './branch-choice.js';
 import { BranchRoutes, type BranchSource } from './branch-routes.js';
-import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
+import type { CertificateSource, GatewayCertificate } from './certificate.js';
 import { Client } from './client.js';
-import { connectForTls, greet } from './encryption.js';
+import { greet } from './encryption.js';
 import { beginLogin } from './md5-login.js';
 import type { StorageNodes, VolumeAccess } from './nodes.js';
+import { originOf, type Origin } from './origin.js';
+import { reach } from './reach.js';
 import { Route, type RouteOptions } from './route.js';
 import type { Purpose, Routing, Target } from './routing.js';
-import { connectTo, passOn, sendCancel, sessionsOf, SOCKET_OPTIONS, type Session } from './session.js';
+import { ServerCertificate } from './server-certificate.js';
+import { passOn, sendCancel, sessionsOf, SOCKET_OPTIONS, type Session } from './session.js';
 import type { SqlOptions, SqlServer } from './sql/server.js';
+import {
+  causeOfFailure,
+  isUnmet,
+  OLDER_SERVER,
+  UnmetRules,
+  type GatewayRefusal,
+  type LoginError,
+} from './unmet-rules.js';
+import { forwardingKey } from '../pgwire/forwarding.js';
 import { FOLLOWING_REFUSAL } from '../engine/computes/types.js';
+import { ASLEEP_STATE } from '../pgwire/ping.js';
 import { KeyFinder, keyOfCancel, type Refusal } from '../pgwire/startup.js';
 
 /** The options of a gateway that serves all branches. */
 export interface AllBranches {
   readonly source: BranchSource;
-  /** Null: clients cannot use TLS. */
+  /** Null: clients are shown that of main's PostgreSQL, if it has one. */
   readonly certificate: GatewayCertificate | null;
   /** Host names below this one name branches; null: none do. */
   readonly domain: string | null;
@@ -52,9 +65,10 @@ export interface GatewayOptions extends RouteOptions {
 
 /** Time limit for a client's first packet: PostgreSQL's own default (authentication_timeout). */
 const OPENING_MS = 60_000;
-const CONNECT_MS = 3000;
 /** Pause before a server that could not be reached is tried again. */
 const RETRY_MS = 100;
+/** The same for a server of an earlier release, which logs each attempt. */
+const OLDER_RETRY_MS = 1000;
 const CANCEL_MS = 5000;
 /** Time that clients without a session get to disconnect when the gateway stops. */
 const GOODBYE_MS = 1000;
@@ -94,6 +108,7 @@ interface Picked {
 interface Connected extends Picked {
   readonly server: Target;
   readonly socket: Socket;
+  readonly origin: Origin;
 }
 
 interface GatewayEvents {
@@ -109,12 +124,17 @@ interface GatewayEvents {
   waited: [Purpose, number];
   /** A client was disconnected because of an error in the gateway. */
   dropped: [];
+  /** The list of reasons has changed for which the gateway could not honour a server's rules. */
+  unmet: [GatewayRefusal[]];
 }
 
 /** One running gateway. */
 export class Gateway extends EventEmitter<GatewayEvents> {
   private readonly route: Route;
   private readonly branchRoutes: BranchRoutes | null;
+  private readonly certificates: CertificateSource;
+  private readonly unmet: UnmetRules;
+  private readonly key: string;
   private readonly servers: net.Server[] = [];
   private sqlServer: SqlServer | null = null;
   private readonly clients = new Set<Socket>();
@@ -132,6 +152,10 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     this.branchRoutes = options.branches
       ? new BranchRoutes(options.branches.source, this.route, options)
       : null;
+    this.certificates =
+      options.branches?.certificate ?? new ServerCertificate(() => this.certificateFiles(), options.say);
+    this.unmet = new UnmetRules(options.say, (all) => this.emit('unmet', all));
+    this.key = forwardingKey(options.access.secret);
   }
 
   /**
@@ -218,6 +242,12 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     await this.closeRoutes();
   }
 
+  private certificateFiles(): string[] {
+    const { writer, readers } = this.routing;
+    const names = writer && [writer, ...readers].map(({ name }) => name);
+    return this.options.branches?.source.certificates(names) ?? [];
+  }
+
   /** The announcement lasts while new sessions are accepted. */
   private announce(): void {
     const { host, branches, say } = this.options;
@@ -244,11 +274,12 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     const { host, waitMs, connectionsMax, say } = this.options;
     const routes = this.branchRoutes!;
     const server = await SqlServer.create(
-      { ...sql, host, waitMs, connectionsMax, say, certificate, domain },
+      { ...sql, host, waitMs, connectionsMax, say, certificate, certificates: this.certificates, domain },
       {
         routes,
-        connect: async (branch, shown, left) =>
-          (await this.findServer(left, 'write', shown, async () => {
+        onFailure: (origin, socket, error) => this.explainFailure(origin, socket, error),
+        connect: async (branch, origin, left) =>
+          (await this.findServer(left, 'write', origin, async () => {
             const now = await routes.findAgain(branch);
             return 'sqlstate' in now ? now : routes.pick(now, 'write');
           })) ?? noServerOf(branch, 'write'),
@@ -301,31 +332,41 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return this.refuse(client, TOO_MANY);
     const { route } = this;
-    const found = await this.findServer(client.left, purpose, null, async () => ({
-      route,
-      server: route.choose(purpose),
-    }));
+    const origin = originOf(client.socket, null);
+    if (origin === null) return void client.socket.destroy();
+    const found = await this.findServer(
+      client.left,
+      purpose,
+      { ...origin, packet: opening.packet },
+      async () => ({
+        route,
+        server: route.choose(purpose),
+      }),
+    );
     if (found === null || 'sqlstate' in found) return this.refuse(client, found ?? NO_SERVER[purpose]);
     await this.converse(client, purpose, found, client.handOn());
   }
 
   /** Serves a client of a gateway for all branches. */
   private async serveByName(accepted: Client, purpose: Purpose, routes: BranchRoutes): Promise<void> {
-    const { certificate: own, domain } = this.options.branches!;
+    const { domain } = this.options.branches!;
     const tooMany = this.clients.size > this.options.connectionsMax;
-    const greeted = await greet(accepted, own, OPENING_MS);
+    const greeted = await greet(accepted, this.certificates, OPENING_MS);
     if (greeted === null) {
       accepted.socket.destroy();
       return;
     }
-    const { client, opening, certificate, serverName } = greeted;
+    const { client, opening, certificate, serverName, wasDeclined } = greeted;
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return this.refuse(client, TOO_MANY);
     const startup = namingsInStartup(opening.packet);
     if (startup === null) return this.refuse(client, MALFORMED);
     const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
     if ('sqlstate' in named) return this.refuse(client, named);
-    const found = await this.findServer(client.left, purpose, certificate, async (isFirst) => {
+    const peer = originOf(client.socket, certificate);
+    if (peer === null) return void client.socket.destroy();
+    const origin = { ...peer, wasDeclined, packet: opening.packet };
+    const found = await this.findServer(client.left, purpose, origin, async (isFirst) => {
       const branch = isFirst ? named : await routes.findAgain(named);
       return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
     });
@@ -336,21 +377,28 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   }
 
   private refuse(client: Client, refusal: Refusal): Promise<void> {
-    if (!client.left.aborted) this.emit('refused', refusal);
+    // A sleeping compute's answer to a health check has the form of an error.
+    if (!client.left.aborted && refusal.sqlstate !== ASLEEP_STATE) this.emit('refused', refusal);
     return client.refuse(refusal, OPENING_MS);
   }
 
   /**
-   * Connects to the server that `pick` names, which is asked before each attempt. `certificate`: the one with
-   * which the gateway has ended the client's TLS. Null: no server was available in time, or the client has gone.
+   * Connects to the server that `pick` names, which is asked before each attempt.
+   * Null: no server was available in time, or the client has gone.
    */
   private findServer(
     left: AbortSignal,
     purpose: Purpose,
-    certificate: LoadedCertificate | null,
+    origin: Origin,
     pick: (isFirst: boolean) => Promise<Picked | Refusal>,
   ): Promise<Connected | Refusal | null> {
-    return within(this.options.waitMs, [left, this.stopping.signal], async (over) => {
+    const ends = [left, this.stopping.signal];
+    const noted = (refusal: Refusal): Refusal => {
+      if (isUnmet(refusal)) this.unmet.note(refusal, origin.address);
+      return refusal;
+    };
+    return within(this.options.waitMs, ends, async (over) => {
+      let isOlder = false;
       for (let isFirst = true; !over.aborted; isFirst = false) {
         const picked = await pick(isFirst);
         if ('sqlstate' in picked) return picked;
@@ -359,15 +407,27 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         if (purpose === 'write' && source !== undefined) return following(source);
         route.waiting++;
         try {
-          const socket = server && (await reach(server, certificate, over));
-          if (socket) return 'sqlstate' in socket ? socket : { route, server, socket };
-          await this.waitForRouting(route, purpose, over);
+          const socket = server && (await reach({ route, server, purpose, origin, key: this.key }, ends));
+          isOlder = socket === OLDER_SERVER;
+          if (socket && !isOlder)
+            return 'sqlstate' in socket ? noted(socket) : { route, server, socket, origin };
+          if (isOlder && purpose === 'read' && route.avoid(server!)) continue;
+          // In a rolling update, a compute of this release is about to take over.
+          const untilMs = performance.now() + (isOlder ? OLDER_RETRY_MS : 0);
+          do await this.waitForRouting(route, purpose, over);
+          while (performance.now() < untilMs && !over.aborted);
         } finally {
           route.waiting--;
         }
       }
-      return this.isStopping ? STOPPING : null;
+      return this.isStopping ? STOPPING : isOlder ? noted(OLDER_SERVER) : null;
     });
+  }
+
+  /** Reports it if the gateway is the reason why a server has refused a login. */
+  private explainFailure({ address, tls }: Origin, toServer: Socket, error: LoginError): void {
+    const cause = causeOfFailure(error, { client: tls !== null, server: 'encrypted' in toServer });
+    if (cause) this.unmet.note(cause, address);
   }
 
   private async waitForRouting(route: Route, purpose: Purpose, over: AbortSignal): Promise<void> {
@@ -389,7 +449,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     first: Buffer,
     startup?: Startup,
   ): Promise<void> {
-    const { route, server, socket } = found;
+    const { route, server, socket, origin } = found;
     const session: Session = {
       purpose,
       server,
@@ -403,6 +463,8 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       if (!finder.push(chunk)) return;
       socket.off('data', findKey);
       if (finder.key !== null) this.keys.set(finder.key, server);
+      const [code, routine, message] = ['C', 'R', 'M'].map((field) => finder.error?.get(field));
+      this.explainFailure(origin, socket, { code, routine, message });
     };
     for (const sessions of [this.sessions, route.sessions]) sessions.add(session);
     this.emit('routed', purpose);
@@ -452,21 +514,6 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     for (const { reason } of sent.filter((one) => one.status === 'rejected'))
       this.options.say(`a cancel request was not delivered: ${errorMessage(reason)}`);
     client.socket.destroySoon();
-  }
-}
-
-/** Null: the server has most likely just ended, and the storage nodes will soon report that. */
-async function reach(
-  server: Target,
-  certificate: LoadedCertificate | null,
-  over: AbortSignal,
-): Promise<Socket | Refusal | null> {
-  const connect = (): Promise<Socket> => connectTo(server, CONNECT_MS, over);
-  try {
-    return await (certificate ? connectForTls(connect, certificate, over) : connect());
-  } catch (err) {
-    if (!isDbError(err, 'GATEWAY_CONNECT')) throw err;
-    return null;
   }
 }
 

@@ -6,6 +6,9 @@ import { errorMessage } from '../engine/errors.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { runsWith } from '../net/daemon/pid-file.js';
 import { NO_RESTARTS, restartAfter, type Restarts } from '../net/daemon/restart-policy.js';
+import type { GatewayRefusal } from './unmet-rules.js';
+
+const REFUSALS_SHOWN_MS = 3_600_000;
 
 export interface GatewayReport {
   readonly host: string;
@@ -15,6 +18,8 @@ export interface GatewayReport {
   /** The process that serves clients; null between its death and its restart. */
   readonly workerPid: number | null;
   readonly restarts: Restarts;
+  /** Why it could not honour a server's rules in the last hour, and so refused clients. Absent if it always could. */
+  readonly refusals?: readonly GatewayRefusal[];
 }
 
 export class GatewayRecord {
@@ -36,8 +41,8 @@ export class GatewayRecord {
     return left ? restartAfter(left.restarts.count) : NO_RESTARTS;
   }
 
-  write(workerPid: number | null, restarts: Restarts): void {
-    const report: GatewayReport = { ...this.address, pid: process.pid, workerPid, restarts };
+  write(workerPid: number | null, restarts: Restarts, refusals: readonly GatewayRefusal[] = []): void {
+    const report: GatewayReport = { ...this.address, pid: process.pid, workerPid, restarts, refusals };
     try {
       replaceFileNow(this.file, JSON.stringify(report), { isDurable: false });
     } catch (err) {
@@ -54,7 +59,11 @@ export class GatewayRecord {
 export function runningGateways(runDir: string): GatewayReport[] {
   return filesIn(runDir)
     .flatMap((name) => read(path.join(runDir, name)) ?? [])
-    .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway' || word === 'serve'));
+    .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway' || word === 'serve'))
+    .map(({ refusals: all = [], ...report }) => {
+      const refusals = all.filter(({ at }) => Date.now() - Date.parse(at) < REFUSALS_SHOWN_MS);
+      return refusals.length > 0 ? { ...report, refusals } : report;
+    });
 }
 
 /** Moves all gateway files to the new directory of a branch. */

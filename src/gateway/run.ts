@@ -39,6 +39,7 @@ export async function runGateway(options: RunOptions): Promise<void> {
       if (isDbError(err, 'CLUSTER_PORT_IN_USE')) await notifySupervisor('port-in-use');
       throw err;
     });
+    gateway.on('unmet', (refusals) => void notifySupervisor({ refusals }));
     let health: Awaited<ReturnType<typeof serveHealth>> | null = null;
     try {
       if (httpPort !== null) health = await serveHealth(gateway, options, httpPort);

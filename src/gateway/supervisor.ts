@@ -14,15 +14,16 @@ import {
   type Restarts,
 } from '../net/daemon/restart-policy.js';
 import type { GatewayRecord } from './record.js';
+import type { GatewayRefusal } from './unmet-rules.js';
 
 const WORKER_VARIABLE = 'AURORA_GATEWAY_WORKER';
 export const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 /**
  * `failed`: the worker ends with an error that it reports itself, and that a restart does not repair. `port-in-use`:
- * likewise, and other ports would.
+ * likewise, and other ports would. `refusals`: for `aurora status`.
  */
-export type WorkerMessage = 'listening' | 'failed' | 'port-in-use';
+export type WorkerMessage = 'listening' | 'failed' | 'port-in-use' | { readonly refusals: GatewayRefusal[] };
 
 /** Returns the restarts that led to this process; null when it is not a worker. */
 export function workerRestarts(): Restarts | null {
@@ -60,6 +61,7 @@ export async function superviseGateway(
       const begun = performance.now();
       worker = fork(process.argv[1]!, args(), { env: workerEnvironment(restarts) });
       worker.on('message', (message: WorkerMessage) => {
+        if (typeof message === 'object') return record?.write(worker!.pid!, restarts, message.refusals);
         state = message;
         if (message === 'listening') record?.write(worker!.pid!, restarts);
       });

@@ -18,7 +18,7 @@ export const ASLEEP = 'asleep, ready to wake';
 type Answer = PingResult | typeof ASLEEP;
 
 /** The activator's SQLSTATE (compute/pagein/library/activator/clients.c). */
-const ASLEEP_STATE = '57S01';
+export const ASLEEP_STATE = '57S01';
 /** ERRCODE_CANNOT_CONNECT_NOW: starting up, shutting down. */
 const CANNOT_CONNECT_NOW = '57P03';
 const ANSWER_BYTES_MAX = 64 * 1024;

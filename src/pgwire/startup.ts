@@ -1,8 +1,16 @@
 /** The first packets of PostgreSQL's protocol, as a server or a proxy reads them. Pure. */
-import { CANCEL_REQUEST, frameAt, GSSENC_REQUEST, int32, message, SSL_REQUEST } from './frames.js';
+import {
+  CANCEL_REQUEST,
+  errorFields,
+  frameAt,
+  GSSENC_REQUEST,
+  int32,
+  message,
+  SSL_REQUEST,
+} from './frames.js';
 
 /** The first byte of a direct TLS connection (sslnegotiation=direct). */
-const TLS_HANDSHAKE = 0x16;
+export const TLS_HANDSHAKE = 0x16;
 /** PostgreSQL's own limit (MAX_STARTUP_PACKET_LENGTH), and the length word, which it does not count. */
 export const PACKET_BYTES_MAX = 10_000 + 4;
 const HEADER_BYTES = 8;
@@ -59,6 +67,8 @@ const [NO, TLS, GSS] = [...Buffer.from('NSG')];
 export class KeyFinder {
   /** The key in the session's cancel requests: process and secret, as hexadecimal digits. */
   key: string | null = null;
+  /** The fields of the error that came in its place. */
+  error: Map<string, string> | null = null;
   private seen = 0;
   private begun = false;
   private rest = Buffer.alloc(0);
@@ -82,7 +92,8 @@ export class KeyFinder {
     ) {
       if (frame === 'bad') return true;
       if (frame.type === 'K') this.key = frame.body.toString('hex');
-      if (frame.type === 'K' || frame.type === 'Z') return true;
+      if (frame.type === 'E') this.error = errorFields(frame.body);
+      if (frame.type === 'K' || frame.type === 'Z' || frame.type === 'E') return true;
     }
     return false;
   }

@@ -18,7 +18,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/lmgr storage/pmsignal
   storage/proc storage/buf_internals storage/ipc
-  executor/executor
+  executor/executor common/hmac utils/resowner utils/timestamp
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
   access/nbtxlog utils/rel`.split(/\s+/);
@@ -36,6 +36,7 @@ const CONSTANTS: Record<string, string> = {
   COMMIT_LOCAL_FLUSH: 'SYNCHRONOUS_COMMIT_LOCAL_FLUSH',
   COMMIT_REMOTE_FLUSH: 'SYNCHRONOUS_COMMIT_REMOTE_FLUSH',
   ACCESS_FUNCTION_EXECUTE: 'OAT_FUNCTION_EXECUTE',
+  PROOF_HASH: 'PG_SHA256',
   B_INVALID: 'B_INVALID',
   CONTEXT_POSTMASTER: 'PGC_POSTMASTER',
   CONTEXT_USER: 'PGC_USERSET',
@@ -133,6 +134,13 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct option', 'DefElem', 'tag:type space:defnamespace name:defname'],
   ['struct list', 'List', 'tag:type length capacity:max_length elements'],
   ['struct create_database', 'CreatedbStmt', 'tag:type name:dbname options'],
+  ['struct socket_address', 'SockAddr', 'bytes:addr size:salen'],
+  [
+    'struct port',
+    'Port',
+    `socket:sock noblock protocol:proto local:laddr remote:raddr remote_host remote_hostname
+     lookup_state:remote_hostname_resolv lookup_error:remote_hostname_errcode remote_port`,
+  ],
   ['struct notify', 'NotifyStmt', 'tag:type channel:conditionname payload'],
   ['struct alter_role', 'AlterRoleStmt', 'tag:type role options'],
   ['struct flag', 'DefElem', 'option.name:defname value:arg'],

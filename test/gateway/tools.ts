@@ -125,17 +125,14 @@ const psql = async (url: string, text: string): Promise<string> =>
 /** With the template, as docs/POOLING.md says. */
 async function visitThroughPgBouncer(project: string, url: string): Promise<void> {
   const hash = await psql(url, 'select rolpassword from pg_authid where rolname = current_user');
-  await fs.writeFile(path.join(project, 'userlist.txt'), `"${new URL(url).username}" "${hash}"\n`);
-  await fs.copyFile(
-    path.join(packageRoot(), 'templates/pgbouncer/pgbouncer.ini'),
-    path.join(project, 'pgbouncer.ini'),
-  );
-  const pooler = spawn('/usr/sbin/pgbouncer', ['-q', '-u', 'nobody', 'pgbouncer.ini'], {
+  await fs.writeFile(path.join(project, 'branch-users.txt'), `"${new URL(url).username}" "${hash}"\n`);
+  await fs.cp(path.join(packageRoot(), 'templates/pgbouncer'), project, { recursive: true });
+  const pooler = spawn('/usr/sbin/pgbouncer', ['-q', '-u', 'nobody', 'branches.ini'], {
     cwd: project,
     stdio: 'inherit',
   });
   try {
-    const pooled = Object.assign(new URL(url), { host: '127.0.0.1:6543', search: '' }).href;
+    const pooled = Object.assign(new URL(url), { host: '127.0.0.1:6543' }).href;
     await eventually('PgBouncer listens', () =>
       psql(pooled, 'select').then(
         () => true,

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { chownSync, cpSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
@@ -161,7 +161,7 @@ describe(`PgBouncer with ${CLIENTS} clients`, function () {
   async function startPgBouncer(gatewayPort: number): Promise<number> {
     const [dir, port] = [path.join(cluster.root, 'pgbouncer'), await freePort()];
     const users = `select format('"%s" "%s"', rolname, rolpassword) from pg_authid where rolname = 'app'`;
-    mkdirSync(dir);
+    cpSync(new URL('../../templates/pgbouncer', import.meta.url), dir, { recursive: true });
     writeFileSync(path.join(dir, 'userlist.txt'), `${String(await ask(users))}\n`);
     const ini = TEMPLATE.replace('port=6432', `port=${gatewayPort}`).replace('= 6543', `= ${port}`);
     writeFileSync(path.join(dir, 'pgbouncer.ini'), ini);

@@ -85,9 +85,11 @@ export function statusText(report: ClusterReport): string {
       );
   for (const { id, restarts } of report.storage)
     if (restarts?.count) lines.push(chalk.yellow(`storage ${id}: ${printable(restartsText(restarts))}`));
-  for (const { host, port, pid, workerPid, restarts } of report.gateways) {
+  for (const { host, port, pid, workerPid, restarts, refusals = [] } of report.gateways) {
     const line = `gateway ${host}:${port}: ${workerPid === null ? 'restarting' : 'running'} (PID: ${pid})`;
     lines.push(restarts.count === 0 ? line : chalk.yellow(`${line}; ${restartsText(restarts)}`));
+    for (const { client, at, reason, hint } of refusals)
+      lines.push(chalk.yellow(`  refused a client at ${client} (${at}): ${reason}\n  ${hint}`));
   }
   if (report.restoring) {
     const paint = report.restoring.problem ? chalk.red : chalk.yellow;

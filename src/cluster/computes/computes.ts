@@ -17,6 +17,7 @@ import { computeDaemonName, forgetDaemon, computePid } from '../directory/runnin
 import { Cluster } from '../directory/cluster.js';
 import { computesDirectory } from '../directory/compute-directories.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
+import { certificateCopyPath } from '../../compute/dirs.js';
 import { removeFromRoster } from '../../compute/failover/roster.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 import { wakeComputes, wakeHere } from './sleep.js';
@@ -129,6 +130,7 @@ export async function removeReplica(options: {
     manifest.removeCompute(compute.name);
     forgetDaemon(layout.run, computeDaemonName(compute.name));
     await fs.rm(compute.dir, { recursive: true, force: true });
+    await fs.rm(certificateCopyPath(manifest.volume.socketDir, compute.name), { force: true });
     if (isSpread) await forgetEverywhere({ layout, manifest }, compute.name, false);
   });
 }

@@ -73,6 +73,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     release: RELEASE,
     features: [PLACEMENT_FEATURE],
     canLeave: true,
+    takesClientAddresses: true,
     clockMs: Date.now(),
     pid: process.pid,
     postgresPid: postgres?.running ? postgres.pid : null,

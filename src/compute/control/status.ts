@@ -22,6 +22,8 @@ export interface ComputeStatus {
   features?: readonly string[];
   /** It knows POST /leave, so its host can hand over before it stops. Absent from older releases. */
   canLeave?: true;
+  /** A gateway can tell its PostgreSQL the addresses of clients. Absent from older releases. */
+  takesClientAddresses?: true;
   /** The time of day on its host. Absent from older releases. */
   clockMs?: number;
   pid: number;

@@ -81,6 +81,10 @@ export interface PageinEnvironment {
   sweeps?: string;
   /** The socket of the compute's activator, if it ever gets one (sleep/activator.ts). */
   activatorSocket?: string;
+  /** See pgwire/forwarding.ts. Without it the server takes no clients from gateways. */
+  gatewayKey?: string;
+  /** Where the postmaster keeps a copy of its certificate and key. */
+  certificate?: string;
   /** The role of the daemon's sessions. */
   superuser?: string;
   /** Whether the server's last process prepares the files for a warm start. */
@@ -273,6 +277,8 @@ export function pageinEnvironment(settings: PageinEnvironment): Record<string, s
     ...(settings.walGate === undefined ? {} : { AURORA_PAGEIN_WALGATE: settings.walGate }),
     ...(settings.sweeps === undefined ? {} : { AURORA_PAGEIN_SWEEPS: settings.sweeps }),
     ...(settings.activatorSocket === undefined ? {} : { AURORA_PAGEIN_DOOR: settings.activatorSocket }),
+    ...(settings.gatewayKey === undefined ? {} : { AURORA_PAGEIN_GATEWAY_KEY: settings.gatewayKey }),
+    ...(settings.certificate === undefined ? {} : { AURORA_PAGEIN_CERTIFICATE: settings.certificate }),
     ...(settings.superuser === undefined ? {} : { AURORA_PAGEIN_SUPERUSER: settings.superuser }),
     ...(settings.keepCache ? { AURORA_PAGEIN_KEEP: '1' } : {}),
     AURORA_PDEATHSIG: '1',

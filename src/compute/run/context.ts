@@ -20,6 +20,8 @@ export interface RunContext {
   /** Path of the compiled page-in library. */
   pageinLibrary: string;
   secret: Buffer;
+  /** See forwardingKey(). */
+  gatewayKey: string;
   links: StorageLinks;
   distances: Distances;
   reader: ReadRouter;

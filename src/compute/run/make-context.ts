@@ -5,6 +5,7 @@ import { rmSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { loadFileSecret, loadSecret } from '../../net/security/secret.js';
 import { TlsCredentials } from '../../net/security/tls.js';
+import { forwardingKey } from '../../pgwire/forwarding.js';
 import type { ComputeConfig } from '../config.js';
 import { computeDirs, activatorSocketPath } from '../dirs.js';
 import { Distances } from '../nodes/distances.js';
@@ -60,6 +61,7 @@ export async function makeContext(
     install,
     pageinLibrary,
     secret: loadFileSecret(config.secretFile),
+    gatewayKey: forwardingKey(secret),
     links,
     distances,
     reader,

@@ -1,7 +1,7 @@
 /** The step of a start that launches PostgreSQL, with the page-in library preloaded. */
 import { readFile } from 'node:fs/promises';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { type RunDirs, activatorSocketPath } from '../dirs.js';
+import { type RunDirs, activatorSocketPath, certificateCopyPath } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
 import { pageinEnvironment, probePagein } from '../pagein/build.js';
 import { createSweepCounter, type DiskCache } from '../pagein/disk-cache.js';
@@ -34,11 +34,17 @@ export async function startPostgres(
   const sweeps = cache?.sweeps ?? (await onDisk(context, () => createSweepCounter(dirs.maps, install)));
   const env = pageinEnvironment({
     ...pageinOf(context, dirs),
+    gatewayKey: context.gatewayKey,
     superuser: config.superuser,
     ...(walGate === undefined ? {} : { walGate }),
     sweeps,
     keepCache: config.keepCache && !config.past,
-    ...(config.past ? {} : { activatorSocket: activatorSocketPath(config.socketDir, config.name) }),
+    ...(config.past
+      ? {}
+      : {
+          activatorSocket: activatorSocketPath(config.socketDir, config.name),
+          certificate: certificateCopyPath(config.socketDir, config.name),
+        }),
   });
   const logFile = config.postgresLog ?? dirs.postgresLog;
   const values = await settingValues(dirs.data);

@@ -8,13 +8,14 @@ import { within } from '../../net/time/waiting.js';
 import type { Refusal } from '../../pgwire/startup.js';
 import type { KnownBranch } from '../branch-choice.js';
 import type { BranchRoutes } from '../branch-routes.js';
-import type { GatewayCertificate, LoadedCertificate } from '../certificate.js';
+import type { CertificateSource } from '../certificate.js';
+import { originOf, type Origin } from '../origin.js';
 import { CLIENT_GONE, refused } from './errors.js';
 import { DELAY_MS_MAX, FailedLogins } from './limits.js';
 import type { Credentials } from './credentials.js';
 import { CONNECTION_LOST, ServerSession, type Connected } from './server-session.js';
 
-/** PostgreSQL's default for authentication_timeout. It includes the wake of a sleeping server. */
+/** PostgreSQL's default for authentication_timeout. */
 const LOGIN_MS = 60_000;
 const RETRY_MS = 100;
 /** PostgreSQL ignores the rest of a role's name. */
@@ -30,15 +31,13 @@ const TOO_MANY_FAILURES: Refusal = {
 export interface Servers {
   readonly routes: BranchRoutes;
   /** Connects to the branch's primary, and waits while there is none. */
-  connect(
-    branch: KnownBranch,
-    certificate: LoadedCertificate | null,
-    left: AbortSignal,
-  ): Promise<Connected | Refusal>;
+  connect(branch: KnownBranch, origin: Origin, left: AbortSignal): Promise<Connected | Refusal>;
+  /** A login on that connection has failed. */
+  onFailure(origin: Origin, toServer: Socket, error: pg.DatabaseError): void;
 }
 
 export interface LoginOptions {
-  readonly certificate: GatewayCertificate | null;
+  readonly certificates: CertificateSource;
   readonly waitMs: number;
   readonly say: (line: string) => void;
 }
@@ -108,15 +107,19 @@ export class Logins {
   private async attempt({
     credentials,
     branch,
+    socket,
     left,
   }: Caller): Promise<{ session: ServerSession; failure: pg.DatabaseError | null }> {
-    const { certificate, waitMs, say } = this.options;
+    const { certificates, waitMs, say } = this.options;
+    const origin = originOf(socket, certificates.current);
+    if (origin === null) throw refused(CLIENT_GONE);
     const deadlineMs = performance.now() + waitMs;
     for (;;) {
-      const connected = await this.servers.connect(branch, certificate?.current ?? null, left);
+      const connected = await this.servers.connect(branch, origin, left);
       if ('sqlstate' in connected) throw refused(connected);
       const session = new ServerSession(connected, credentials, say);
       const failure = await logIn(session, left);
+      if (failure) this.servers.onFailure(origin, connected.socket, failure);
       if (!failure || !isTransient(failure) || performance.now() > deadlineMs) return { session, failure };
       await sleep(RETRY_MS);
     }

@@ -127,7 +127,7 @@ export class ServerSession implements Session {
         throw refused({
           sqlstate: '08004',
           message: 'the server did not ask for a password',
-          hint: "Use scram-sha-256 instead of trust for the gateway's address in pg_hba.conf.",
+          hint: "Use scram-sha-256 instead of trust for the client's address in pg_hba.conf.",
         });
       if (this.mustWrite && isReadOnly)
         throw refused({

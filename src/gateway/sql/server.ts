@@ -15,11 +15,13 @@ import { fastify } from '../../net/framework.js';
 import { within } from '../../net/time/waiting.js';
 import { isLoopback } from '../../net/security/tls.js';
 import type { Refusal } from '../../pgwire/startup.js';
+import type { GatewayCertificate } from '../certificate.js';
 import { SOCKET_OPTIONS } from '../session.js';
 import { assertNoToken, credentialsInHeaders, credentialsOf } from './credentials.js';
 import { CLIENT_GONE, errorAsJson, forClient, malformed, refused, unsupported } from './errors.js';
 import { MemoryBudget, type Reservation } from './limits.js';
 import { Logins, type Caller, type LoginOptions, type Servers } from './logins.js';
+import { offerTls } from './optional-tls.js';
 import { REQUEST_HEADERS, ValueCounter, VALUES_MAX, workOf } from './request.js';
 import { runWork } from './results.js';
 import type { ServerSession } from './server-session.js';
@@ -39,6 +41,8 @@ export interface SqlOptions {
 }
 
 interface ServerOptions extends SqlOptions, LoginOptions {
+  /** The gateway's own. With it the port speaks only TLS. */
+  readonly certificate: GatewayCertificate | null;
   readonly host: string;
   readonly domain: string | null;
   /** The most requests and WebSockets at once. */
@@ -130,6 +134,7 @@ export class SqlServer extends EventEmitter<{ left: [] }> {
     const { server } = app;
     server.headersTimeout = HEADERS_MS;
     server.maxConnections = connectionsMax + REFUSED_MAX;
+    if (!certificate) offerTls(server, this.options.certificates, HEADERS_MS);
     server.prependListener('connection', (socket: Socket) => {
       this.sockets.add(socket);
       socket.once('close', () => this.sockets.delete(socket));

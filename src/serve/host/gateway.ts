@@ -11,6 +11,7 @@ import { packageRoot } from '../../engine/package-root.js';
 import { GatewayRecord } from '../../gateway/record.js';
 import { servedEnvironment } from '../../gateway/served.js';
 import type { WorkerMessage } from '../../gateway/supervisor.js';
+import type { GatewayRefusal } from '../../gateway/unmet-rules.js';
 import {
   DEATHS_MAX,
   NO_RESTARTS,
@@ -54,9 +55,9 @@ export class GatewayProcess {
     try {
       for (let deaths = 1; !signal.aborted; deaths++) {
         const begunMs = performance.now();
-        const [status, killer] = await this.runOnce(restarts, (pid) => {
+        const [status, killer] = await this.runOnce(restarts, (pid, refusals) => {
           hasListened = true;
-          record.write(pid, restarts);
+          record.write(pid, restarts, refusals);
         });
         if (signal.aborted) return;
         if (performance.now() - begunMs >= RECOVERED_MS) deaths = 1;
@@ -83,7 +84,7 @@ export class GatewayProcess {
 
   private async runOnce(
     restarts: Restarts,
-    onListening: (pid: number) => void,
+    onServing: (pid: number, refusals: GatewayRefusal[]) => void,
   ): Promise<[number | null, NodeJS.Signals | null]> {
     const { listen } = this.settings;
     const port = await freePort(listen);
@@ -100,7 +101,10 @@ export class GatewayProcess {
       },
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
-    child.on('message', (message: WorkerMessage) => message === 'listening' && onListening(child.pid!));
+    child.on('message', (message: WorkerMessage) => {
+      if (message === 'listening') onServing(child.pid!, []);
+      else if (typeof message === 'object') onServing(child.pid!, message.refusals);
+    });
     for (const input of [child.stdout!, child.stderr!])
       createInterface({ input }).on('line', (line) => this.output.pass('gateway', [line]));
     this.child = child;

@@ -18,8 +18,8 @@ const SWITCHOVER_MS = 30_000;
 const LATE_PRIMARY_MS = 30_000;
 
 /**
- * A primary of an older release does not hand over when its host stops, so in a rolling update the first new host
- * takes over from it. Throws as promote().
+ * A primary of an older release cannot serve this host's gateway, and may not hand over when its host stops. So in a
+ * rolling update the first new host takes over from it. Throws as promote().
  */
 export async function takeOverFromOlder(
   { root, title }: HostedBranch,
@@ -28,7 +28,7 @@ export async function takeOverFromOlder(
 ): Promise<void> {
   const name = await HostComputes.use(root, (host) => successorOfOlder(host, stop));
   if (name === null || stop.aborted) return;
-  say(`${title}: the primary's release cannot hand over when its host stops, so "${name}" takes over now`);
+  say(`${title}: the primary is of an earlier release, so "${name}" takes over now`);
   await promote({ root, name, force: false, timeoutMs: SWITCHOVER_MS, warn: say });
 }
 
@@ -44,7 +44,7 @@ async function successorOfOlder(host: HostComputes, stop: AbortSignal): Promise<
     );
     const primary = primaryOf(heard);
     if (primary?.state !== 'running' || host.own.includes(primary.name)) return null;
-    if ((await host.ask<ComputeStatus>(primary.name, 'GET', '/status')).canLeave) return null;
+    if ((await host.ask<ComputeStatus>(primary.name, 'GET', '/status')).takesClientAddresses) return null;
     const ours = heard.filter(({ name }) => host.own.includes(name));
     if (ours.length > 0 && ours.every(({ failover }) => !failover)) return null;
     const replica = ours.find(({ state, failover }) => state === 'running' && failover);

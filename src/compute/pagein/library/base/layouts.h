@@ -93,6 +93,8 @@ enum { SENDER_STOPPING = 4 };
 #define EXCLUSIVE_LOCK 7
 /* The connection limit of a database whose DROP was interrupted, pg_database.h */
 #define INVALID_DATABASE -2
+/* PG_SHA256, cryptohash.h */
+enum { PROOF_HASH = 3 };
 /* Request codes of startup packets, pqcomm.h */
 enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104 };
 
@@ -244,6 +246,23 @@ struct relation {
     uint64_t generic[7];
     const char *class_row;
     void *columns;
+};
+
+/* SockAddr, pqcomm.h */
+struct socket_address {
+    uint64_t bytes[16];
+    uint32_t size;
+};
+
+/* Port, libpq-be.h */
+struct port {
+    int socket;
+    bool noblock;
+    uint32_t protocol;
+    struct socket_address local, remote;
+    char *remote_host, *remote_hostname;
+    int lookup_state, lookup_error;
+    char *remote_port;
 };
 
 /* HeapTupleData, htup.h */

@@ -41,6 +41,9 @@ struct server {
     const int *NBuffers;
     bool **wal_consistency_checking;
     authentication_hook *ClientAuthentication_hook;
+    struct port **MyProcPort;
+    const int64_t *PgReloadTime;
+    void **CurrentResourceOwner;
     char **application_name;
     utility_hook *ProcessUtility_hook;
     access_hook *object_access_hook;
@@ -82,6 +85,14 @@ struct server {
     void (*SetConfigOption)(const char *name, const char *value, int context, int source);
     void *(*GetPortalByName)(const char *name);
     char *(*get_rolespec_name)(const void *role);
+    void *(*ResourceOwnerCreate)(void *parent, const char *name);
+    void (*ResourceOwnerDelete)(void *owner);
+    void *(*pg_hmac_create)(int hash);
+    int (*pg_hmac_init)(void *hmac, const uint8_t *key, size_t size);
+    int (*pg_hmac_update)(void *hmac, const uint8_t *bytes, size_t size);
+    int (*pg_hmac_final)(void *hmac, uint8_t *digest, size_t size);
+    void (*pg_hmac_free)(void *hmac);
+    bool (*pg_strong_random)(void *bytes, size_t size);
     char *(*nodeToString)(const void *node);
     void *(*table_open)(uint32_t oid, int lock);
     void (*table_close)(void *table, int lock);

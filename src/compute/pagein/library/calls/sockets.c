@@ -14,6 +14,8 @@
 #include "../wal/bulk-load-limit.h"
 #include "../wal/commits.h"
 #include "../wal/senders.h"
+#include "certificate.h"
+#include "forwarded.h"
 #include "logins.h"
 
 ssize_t send(int fd, const void *bytes, size_t size, int flags)
@@ -25,7 +27,7 @@ ssize_t send(int fd, const void *bytes, size_t size, int flags)
 ssize_t recv(int fd, void *bytes, size_t size, int flags)
 {
     ready();
-    return senders_recv(fd, bytes, size, flags);
+    return forwarded_admits(fd) ? senders_recv(fd, bytes, size, flags) : -1;
 }
 
 ssize_t __recv_chk(int fd, void *bytes, size_t size, size_t capacity, int flags)
@@ -37,6 +39,7 @@ ssize_t __recv_chk(int fd, void *bytes, size_t size, size_t capacity, int flags)
 int epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)
 {
     ready();
+    certificate_share();
     if (postmaster_waits_on(epoll)) return postmaster_epoll_wait(epoll, events, max, timeout);
     bulk_load_limit_waits(true);
     int n = commits_epoll_wait(epoll, events, max, timeout);
@@ -59,6 +62,7 @@ int bind(int fd, const struct sockaddr *address, socklen_t size)
 int accept(int fd, struct sockaddr *address, socklen_t *size)
 {
     ready();
+    certificate_share();
     int client = postmaster_accept(fd, address, size);
     if (client >= 0) logins_accepted();
     return client;

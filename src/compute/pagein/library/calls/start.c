@@ -33,7 +33,9 @@
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
 #include "announced.h"
+#include "certificate.h"
 #include "defaults.h"
+#include "forwarded.h"
 #include "last-buffers.h"
 #include "logins.h"
 #include "prewarm.h"
@@ -137,6 +139,8 @@ static void join(void)
     read_only_join();
     tablespaces_join();
     logins_join();
+    forwarded_join();
+    certificate_join();
     session_state_join();
     copies_join();
     if (keeps_cache) last_buffers_join();
