@@ -72,7 +72,7 @@ export async function describeVolumes(
   volumes: Volumes,
   history: readonly MainPeriod[],
 ): Promise<string[]> {
-  const text = (ms: number): string => formatMicros(microsOf(new Date(ms - (ms % 1000))));
+  const text = (ms: number): string => formatMicros(microsOf(new Date(ms)));
   const lines: { period: number; logMs: number; line: string }[] = [];
   for (const [id, facts] of volumes) {
     let [baseMs, logMs] = [Infinity, 0];

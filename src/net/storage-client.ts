@@ -299,7 +299,7 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * The newest LSN at which the state is what PostgreSQL's recovery_target_time would give, or the end of the
+   * The LSN of the state at a time (storage/volume/history/moments.ts), or the end of the
    * last record at or before an LSN. A compute can start there. With `lease`, the name of one, the node holds
    * history from there on as after renewLease(), and nothing can be removed in between. `committedAt`: the
    * latest time of a commit up to there, in microseconds since 1970. Only for nodes that have

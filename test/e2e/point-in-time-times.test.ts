@@ -1,5 +1,5 @@
 /**
- * The LSN that a storage node returns for a time is the one at which PostgreSQL's own recovery stops with
+ * The commits that a storage node finds for a time end where PostgreSQL's own recovery stops with
  * that recovery_target_time: at the times of commits and aborts and a microsecond beside them, also when
  * clocks were set back and forward in between, unless the WAL shows that one was ahead. `npm run soak -- times`
  * takes them all.
@@ -18,6 +18,7 @@ import { LogClock, newestTime, readTime } from '../../src/engine/log-clock.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { formatLsn, lsn as toLsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { formatMicros } from '../../src/engine/moment.js';
+import { otherTimeOf } from '../../src/engine/pages/effects/record-times.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { spaceKey, KeySpace, prefixEnd } from '../../src/engine/pages/rows/keys.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
@@ -160,9 +161,25 @@ describe('the LSN of a time', function () {
       assert.equal((await times.before(time))?.lsn, stopAt(steps[passed - 1]?.lsn ?? 0, stamp));
     }
     const placed = await placeTarget(catalog, [base], { kind: 'time', micros: BigInt(step.to) }, LATER);
-    assert.deepEqual(placed.target, { kind: 'lsn', lsn });
+    assert.deepEqual(placed.target, { kind: 'lsn', lsn: (await times.stateAt(step.to, log.importLsn))!.lsn });
     assert.match(placed.clockWarning!, /clock went back .* are included/);
     assert.equal(times.warning(step.to), placed.clockWarning);
+  });
+
+  it('has all those commits, and ends with a record that has a time', async () => {
+    for (const time of records.flatMap((rec) => endTimeOf(rec) ?? [])) {
+      const stop = await times.before(time);
+      if (!stop) continue;
+      const { lsn } = (await times.stateAt(time, log.importLsn))!;
+      const [last, ...rest] = records.filter(({ endLsn }) => lsn <= endLsn && endLsn <= stop.lsn);
+      assert.notEqual(endTimeOf(last!) ?? otherTimeOf(last!), null);
+      assert.deepEqual(
+        rest.flatMap((rec) => endTimeOf(rec) ?? []),
+        [],
+      );
+      // History that begins after the last commit still has the time.
+      assert.equal((await times.stateAt(time, stop.lsn))?.lsn, stop.lsn);
+    }
   });
 
   it('has the latest time of a commit up to there', async () => {

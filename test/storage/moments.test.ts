@@ -1,6 +1,6 @@
 /**
- * Which LSN a moment is, as storage nodes answer it: the same on all of them, where PostgreSQL's
- * recovery_target_time stops, and held from the answer on.
+ * Which LSN a moment is, as storage nodes answer it: the same on all of them, with the commits that PostgreSQL's
+ * recovery_target_time includes, and held from the answer on.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -97,7 +97,7 @@ describe('points in time on storage nodes', function () {
     });
   const timed = (micros: number): Moment => ({ kind: 'time', micros: BigInt(micros) });
 
-  it('are found before the first later end of a transaction, on every node', async () => {
+  it('are found at the last end of a transaction before a later one, on every node', async () => {
     const all = ends();
     const rebuiltAt = (await clients[2]!.status()).gcLsn;
     assert.ok(rebuiltAt >= all[15]!.rec.endLsn && rebuiltAt < all[20]!.rec.startLsn, `${rebuiltAt}`);
@@ -114,8 +114,10 @@ describe('points in time on storage nodes', function () {
             continue;
           }
           const found = await client.findMoment({ moment: timed(micros), lease: null });
-          assert.equal(found.lsn, stop, `${micros} at ${client.nodeId}`);
-          assert.equal((await client.controlState({ lsn: found.lsn })).lastRecordEnd, stop);
+          const first = client.nodeId === 'n3' ? rebuiltAt : volume.recording.importLsn;
+          const last = Math.max(first, all.findLast(({ rec }) => rec.endLsn <= stop)?.rec.endLsn ?? 0);
+          assert.equal(found.lsn, last, `${micros} at ${client.nodeId}`);
+          assert.equal((await client.controlState({ lsn: found.lsn })).lastRecordEnd, last);
         }
       }
     }
@@ -161,13 +163,13 @@ describe('points in time on storage nodes', function () {
   });
 
   it('are held from the answer on', async () => {
-    const { time, before } = ends()[30]!;
+    const { time } = ends()[30]!;
     const found = await clients[0]!.findMoment({ moment: timed(time - 1), lease: 'reader' });
     assert.equal(found.ttlMs, 60_000);
     const { vacuum } = await clients[0]!.status();
     assert.deepEqual(
       vacuum.leases.map(({ name, lsn: at }) => [name, at]),
-      [['reader', before]],
+      [['reader', ends()[29]!.rec.endLsn]],
     );
   });
 });

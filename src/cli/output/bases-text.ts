@@ -19,7 +19,7 @@ const count = (pages: number): string => (pages < 100 ? String(pages) : shortCou
 
 const COLUMNS: readonly Column<Restorable>[] = [
   { title: 'base', cell: ({ base }) => base.id },
-  { title: 'restores from', cell: ({ base }) => formatMicros((timeOf(base) / 1_000_000n) * 1_000_000n) },
+  { title: 'restores from', cell: ({ base }) => formatMicros(timeOf(base)) },
   { title: 'LSN', cell: ({ base }) => formatLsn(base.lsn) },
   { title: 'up to', cell: ({ end }) => formatLsn(end) },
   { title: 'pages', rank: 2, align: 'right', cell: ({ base }) => count(base.pages) },

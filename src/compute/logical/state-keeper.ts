@@ -52,6 +52,7 @@ export class StateKeeper {
       this.context.secret,
       LOGICAL_STATE_FILE,
       Buffer.from(JSON.stringify(next)),
+      Date.now(),
     );
     const end = await this.sessions.logMessage(FILE_MESSAGE_PREFIX, content);
     this.state = next;

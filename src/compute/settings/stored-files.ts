@@ -364,7 +364,11 @@ export class ConfigFiles {
     const { put, secret } = this.options;
     try {
       if (put) await put(name, content);
-      else await this.sessions.logMessage(FILE_MESSAGE_PREFIX, encodeFileMessage(secret, name, content));
+      else
+        await this.sessions.logMessage(
+          FILE_MESSAGE_PREFIX,
+          encodeFileMessage(secret, name, content, Date.now()),
+        );
     } catch (cause) {
       throw new DbError(
         'COMPUTE_STORE_FILE',

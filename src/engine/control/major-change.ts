@@ -25,10 +25,14 @@ export function majorChangeRecord(
   return { rmid: Rmgr.XLOG, info: XLOG_NOOP, xid: 0, mainData };
 }
 
+export function isMajorChange({ rmid, info, mainData }: WalRecord): boolean {
+  return rmid === Rmgr.XLOG && (info & 0xf0) === XLOG_NOOP && mainData.subarray(0, TAG.length).equals(TAG);
+}
+
 /** Applies a NOOP record, of which most change nothing. Throws CONTROL_*. */
-export function applyNoop(state: ControlState, { mainData }: WalRecord): void {
-  if (!mainData.subarray(0, TAG.length).equals(TAG)) return;
-  const { postgresMajor, image } = parseControlFile(mainData.subarray(TAG.length));
+export function applyNoop(state: ControlState, rec: WalRecord): void {
+  if (!isMajorChange(rec)) return;
+  const { postgresMajor, image } = parseControlFile(rec.mainData.subarray(TAG.length));
   state.postgresMajor = postgresMajor;
   state.controlImage = image.toString('base64');
 }

@@ -77,8 +77,17 @@ export function endTimeOf(rec: WalRecord): number | null {
     op === XactOp.abort ||
     op === XactOp.commitPrepared ||
     op === XactOp.abortPrepared;
-  if (!isEnd || rec.mainData.length < 8) return null;
-  return rec.mainData.readInt32LE(4) * TWO_32 + rec.mainData.readUInt32LE(0) + PG_EPOCH_MICROS;
+  return isEnd ? timeAt(rec.mainData, 0) : null;
+}
+
+/** Likewise for a PREPARE record (twophase.ts). */
+export function prepareTimeOf({ rmid, info, mainData }: WalRecord): number | null {
+  return rmid === Rmgr.Transaction && (info & XACT_OPMASK) === XactOp.prepare ? timeAt(mainData, 16) : null;
+}
+
+function timeAt(data: Buffer, at: number): number | null {
+  if (data.length < at + 8) return null;
+  return data.readInt32LE(at + 4) * TWO_32 + data.readUInt32LE(at) + PG_EPOCH_MICROS;
 }
 
 /** Throws REDO_BAD_RECORD. */

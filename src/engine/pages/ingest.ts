@@ -15,7 +15,6 @@
  */
 import { advance } from '../control/advance.js';
 import type { ControlState } from '../control/state.js';
-import { endTimeOf } from '../control/xact-record.js';
 import { DbError, errorMessage, type ErrorCode } from '../errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
@@ -387,8 +386,7 @@ export class Ingester {
     if (effects.length > 0 && rec.blocks.length > 0) this.effects.put(effects, rec.endLsn);
     this.pages.endRecord(rec.endLsn);
     advance(control, rec);
-    const time = endTimeOf(record);
-    if (time !== null) this.ends.observe(time, this.endLsn, this.lastRecordLsn);
+    this.ends.observe(record, this.endLsn, this.lastRecordLsn);
     return mustWrite || this.forksAreStale;
   }
 

@@ -3,6 +3,7 @@
  * PostgreSQL does not log, under the prefix `aurora.file`. Any SQL user may write such a record with
  * pg_logical_emit_message(), so the payload carries an authentication code made with the volume's secret:
  *   one line of JSON { "name", "mac" }, "\n", content; mac = hex HMAC-SHA256(secret, name + "\0" + content)
+ * The line may also have "ms", the time of the change (record-times.ts). Older releases ignore it.
  */
 import {
   createCipheriv,
@@ -22,8 +23,8 @@ export const FILE_MESSAGE_PREFIX = 'aurora.file';
 const NEWLINE = 0x0a;
 
 /** The payload of an `aurora.file` message. `name` is relative to the data directory. */
-export function encodeFileMessage(secret: Buffer, name: string, content: Buffer): Buffer {
-  const header = JSON.stringify({ name, mac: fileMac(secret, name, content).toString('hex') });
+export function encodeFileMessage(secret: Buffer, name: string, content: Buffer, ms?: number): Buffer {
+  const header = JSON.stringify({ name, mac: fileMac(secret, name, content).toString('hex'), ms });
   return Buffer.concat([Buffer.from(`${header}\n`), content]);
 }
 
@@ -43,7 +44,7 @@ function openFileMessage(payload: Buffer, secret: Buffer): Effect[] | string {
   return [{ kind: 'file', name: header.name, content }];
 }
 
-function parseHeader(text: string): { name: string; mac: string } | null {
+function parseHeader(text: string): { name: string; mac: string; ms: unknown } | null {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
@@ -51,8 +52,8 @@ function parseHeader(text: string): { name: string; mac: string } | null {
     return null;
   }
   if (typeof parsed !== 'object' || parsed === null) return null;
-  const { name, mac } = parsed as Record<string, unknown>;
-  return typeof name === 'string' && typeof mac === 'string' ? { name, mac } : null;
+  const { name, mac, ms } = parsed as Record<string, unknown>;
+  return typeof name === 'string' && typeof mac === 'string' ? { name, mac, ms } : null;
 }
 
 function isPlainPath(name: string): boolean {
@@ -89,6 +90,22 @@ export function logicalMessageEffects(rec: WalRecord, ctx: EffectContext): reado
   if (typeof effects !== 'string') return effects;
   ctx.onRejectedFile?.(rec, effects);
   return NO_EFFECTS;
+}
+
+const FILE_PREFIX = prefixBytes(FILE_MESSAGE_PREFIX);
+const PREFIX_AT = 24;
+const HEADER_LINE_MAX = 4096;
+
+/**
+ * The time in the LogicalMessage record of a file, in microseconds since 1970, or null. It is not authenticated, since
+ * backups may lack the secret. A forged time can neither add a commit to a state nor remove one.
+ */
+export function fileTimeOf({ mainData }: WalRecord): number | null {
+  const payloadAt = PREFIX_AT + FILE_PREFIX.length;
+  if (!mainData.subarray(PREFIX_AT, payloadAt).equals(FILE_PREFIX)) return null;
+  const [line] = mainData.toString('utf8', payloadAt, payloadAt + HEADER_LINE_MAX).split('\n', 1);
+  const ms = parseHeader(line!)?.ms;
+  return typeof ms === 'number' && ms > 0 && Number.isSafeInteger(ms * 1000) ? ms * 1000 : null;
 }
 
 function prefixBytes(prefix: string): Buffer {

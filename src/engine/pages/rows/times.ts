@@ -12,13 +12,17 @@
  *
  *   head      07 zero:4 [00]          how far the WAL is indexed, and the last sample: see Head; u64 each
  *   steps     07 zero:4 00 00         ShiftedStep[] as JSON
+ *   distant   07 zero:4 00 00 00      the head's LSN, and its `distant`; u64 each. Void if that LSN differs
  *   sample    07 zero:4 time:8        see TimeSample; u64 each
  *
  * A release that keeps no samples leaves the head behind the applied LSN; the WAL in between is indexed later
  * (storage/volume/history/moments.ts).
  */
+import { endTimeOf } from '../../control/xact-record.js';
 import { LogClock, type ClockJump, type ClockStep, type Micros } from '../../log-clock.js';
 import { readLsn, writeLsn, type Lsn } from '../../lsn.js';
+import type { WalRecord } from '../../wal/types.js';
+import { otherTimeOf } from '../effects/record-times.js';
 import { spaceKey, KeySpace, prefixEnd } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
 
@@ -34,6 +38,11 @@ export interface TimeSample extends RecordEnd {
   readonly before: Micros;
   /** Time of the sample before this one; 0: there was none. */
   readonly previous: Micros;
+  /**
+   * The earliest time, not shifted, of the records between that sample and this one that lie SAMPLE_BYTES or more after
+   * it. A search for an earlier time need not read so far. 0: one is a commit or an abort, or it is not known.
+   */
+  readonly distant: Micros;
 }
 
 /** The end of a record, and where it began. */
@@ -48,6 +57,8 @@ interface Head extends RecordEnd {
   /** Time of the newest sample. */
   readonly sampled: Micros;
   readonly sampledLsn: Lsn;
+  /** That of the next sample, so far. */
+  readonly distant: Micros;
   readonly leaps: readonly ClockJump[];
   readonly steps: readonly ShiftedStep[];
 }
@@ -59,6 +70,8 @@ const PREFIX = spaceKey(KeySpace.times);
 const END = prefixEnd(PREFIX);
 const SHIFTED_HEAD = Buffer.concat([PREFIX, Buffer.alloc(1)]);
 const STEPS = Buffer.concat([PREFIX, Buffer.alloc(2)]);
+const DISTANT = Buffer.concat([PREFIX, Buffer.alloc(3)]);
+const NEVER = Number.MAX_SAFE_INTEGER;
 /**
  * How many clock steps from before the retained history are kept, since their times may still lie in the
  * future.
@@ -77,16 +90,18 @@ function shiftBy({ from, to }: ClockJump): Micros {
   return from - to + 1;
 }
 
-/** Ends of transactions in a stretch of WAL. */
+/** The ends of transactions in a stretch of WAL, and its other records with a time. */
 export class TransactionEnds {
   /**
-   * Three numbers for each end: its time, the LSN before its record, and the start of the record that ends
-   * there.
+   * Four numbers for each: its time, the LSN before its record, the start of the record that ends there, and 1 for the
+   * end of a transaction.
    */
   readonly ends: number[] = [];
 
-  observe(time: Micros, before: Lsn, lastRecordLsn: Lsn): void {
-    this.ends.push(time, before, lastRecordLsn);
+  observe(rec: WalRecord, before: Lsn, lastRecordLsn: Lsn): void {
+    const end = endTimeOf(rec);
+    const time = end ?? otherTimeOf(rec);
+    if (time !== null) this.ends.push(time, before, lastRecordLsn, end === null ? 0 : 1);
   }
 
   clear(): void {
@@ -114,7 +129,7 @@ export class CommitTimes {
       const shifted = this.db.get(SHIFTED_HEAD);
       const value = shifted ?? this.db.get(PREFIX);
       const steps = shifted ? (JSON.parse(this.db.get(STEPS)!.toString()) as ShiftedStep[]) : [];
-      this.known = value && decodeHead(value, steps);
+      this.known = value && decodeHead(value, steps, this.db.get(DISTANT));
     }
     return this.known;
   }
@@ -130,13 +145,14 @@ export class CommitTimes {
    * unknown, the next end of a transaction sets it.
    */
   begin(batch: RocksBatch, time: Micros, { lsn, lastRecordLsn }: RecordEnd): void {
-    if (time > 0) putSample(batch, { lsn, lastRecordLsn, time, before: time, previous: 0 });
+    if (time > 0) putSample(batch, { lsn, lastRecordLsn, time, before: time, previous: 0, distant: 0 });
     this.putHead(batch, {
       lsn,
       lastRecordLsn,
       latest: time,
       sampled: time,
       sampledLsn: lsn,
+      distant: NEVER,
       leaps: [],
       steps: [],
     });
@@ -146,21 +162,29 @@ export class CommitTimes {
   put(batch: RocksBatch, from: Lsn, to: RecordEnd, { ends }: TransactionEnds): void {
     const { head } = this;
     if (head?.lsn !== from) return;
-    let { latest, sampled, sampledLsn, steps } = head;
+    let { latest, sampled, sampledLsn, distant, steps } = head;
     let shift = shiftAfter(steps, steps.length);
     const clock = new LogClock(latest - shift, head.leaps, steps);
-    for (let i = 0; i < ends.length; i += 3) {
-      const [stamp, lsn, lastRecordLsn] = ends.slice(i, i + 3) as [Micros, Lsn, Lsn];
+    for (let i = 0; i < ends.length; i += 4) {
+      const [stamp, lsn, lastRecordLsn, isEnd] = ends.slice(i, i + 4) as [Micros, Lsn, Lsn, number];
+      const isDistant = lsn - sampledLsn >= SAMPLE_BYTES;
+      if (!isEnd) {
+        if (isDistant) distant = Math.max(0, Math.min(distant, stamp));
+        continue;
+      }
       const step = latest - stamp > SHIFT_MAX ? null : clock.observe(stamp, lsn);
       if (step) {
         shift += shiftBy(step);
         steps = this.putSteps(batch, [...steps, { ...step, shift }]);
       }
       const time = stamp + shift;
-      if (time <= latest) continue;
-      if (step || sampled === 0 || lsn - sampledLsn >= SAMPLE_BYTES) {
-        putSample(batch, { time, lsn, lastRecordLsn, before: latest || time, previous: sampled });
-        [sampled, sampledLsn] = [time, lsn];
+      if (time <= latest) {
+        if (isDistant) distant = 0;
+        continue;
+      }
+      if (step || sampled === 0 || isDistant) {
+        putSample(batch, { time, lsn, lastRecordLsn, before: latest || time, previous: sampled, distant });
+        [sampled, sampledLsn, distant] = [time, lsn, NEVER];
       }
       latest = time;
     }
@@ -170,6 +194,7 @@ export class CommitTimes {
       latest,
       sampled,
       sampledLsn,
+      distant,
       leaps: clock.leaps,
       steps,
     });
@@ -203,6 +228,7 @@ export class CommitTimes {
     const leaps = head.leaps.flatMap((leap) => [leap.lsn, leap.from, leap.to]);
     const key = head.steps.length > 0 ? SHIFTED_HEAD : PREFIX;
     batch.put(key, encode([lsn, lastRecordLsn, latest, sampled, sampledLsn, ...leaps]));
+    batch.put(DISTANT, encode([lsn, head.distant]));
   }
 
   /** The newest sample of `time` or before, and the oldest later one. */
@@ -264,8 +290,11 @@ function sampleKey(time: Micros): Buffer {
   return key;
 }
 
-function putSample(batch: RocksBatch, { time, lsn, lastRecordLsn, before, previous }: TimeSample): void {
-  batch.put(sampleKey(time), encode([lsn, lastRecordLsn, before, previous]));
+function putSample(
+  batch: RocksBatch,
+  { time, lsn, lastRecordLsn, before, previous, distant }: TimeSample,
+): void {
+  batch.put(sampleKey(time), encode([lsn, lastRecordLsn, before, previous, distant]));
 }
 
 function decodeSample(key: Buffer, value: Buffer): TimeSample {
@@ -275,10 +304,11 @@ function decodeSample(key: Buffer, value: Buffer): TimeSample {
     lastRecordLsn: readLsn(value, 8),
     before: readLsn(value, 16),
     previous: readLsn(value, 24),
+    distant: value.length > 32 ? readLsn(value, 32) : 0,
   };
 }
 
-function decodeHead(value: Buffer, steps: readonly ShiftedStep[]): Head {
+function decodeHead(value: Buffer, steps: readonly ShiftedStep[], distant: Buffer | null): Head {
   const leaps: ClockJump[] = [];
   for (let at = 40; at < value.length; at += 24)
     leaps.push({ lsn: readLsn(value, at), from: readLsn(value, at + 8), to: readLsn(value, at + 16) });
@@ -288,6 +318,7 @@ function decodeHead(value: Buffer, steps: readonly ShiftedStep[]): Head {
     latest: readLsn(value, 16),
     sampled: readLsn(value, 24),
     sampledLsn: readLsn(value, 32),
+    distant: distant && readLsn(distant, 0) === readLsn(value, 0) ? readLsn(distant, 8) : 0,
     leaps,
     steps,
   };

@@ -1,6 +1,7 @@
 /**
- * Maps times to LSNs and back. A moment's LSN is the one that PostgreSQL's recovery_target_time finds: the
- * end of the last record before the first commit or abort, in WAL order, whose time is later. Clocks differ
+ * Maps times to LSNs and back. A moment has the commits that PostgreSQL's recovery_target_time finds: those
+ * before the first commit or abort, in WAL order, whose time is later. Of the records after them it has only those
+ * that are known to be earlier (engine/pages/effects/record-times.ts). Clocks differ
  * and are set, so times in the WAL may go back; engine/log-clock.ts says which one counts then.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
@@ -11,6 +12,7 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import { formatMicros, IN_BACKUPS, type Moment } from '../../../engine/moment.js';
 import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
+import { StateEnd } from '../../../engine/pages/effects/record-times.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import {
@@ -61,6 +63,7 @@ const SETTLED_MS = 3000;
 const APPLIED_MS = 20_000;
 /** Timeout for WAL to be read again for its times. */
 const READY_MS = 10_000;
+const TRIES = 3;
 
 export class Moments {
   constructor(private readonly parts: MomentParts) {}
@@ -115,11 +118,19 @@ export class Moments {
     const aheadMs = (time - this.parts.clock()) / 1000;
     if (aheadMs > AHEAD_MS_MAX) throw await this.inFuture(micros);
     if (aheadMs > 0) await sleep(aheadMs);
-    const place = await times.before(time);
-    if (!place?.isLast) return place;
     // Another node may know of a later commit, or of more of them before that.
-    await this.settled(await this.parts.newestLog());
-    return times.before(time);
+    if ((await times.before(time))?.isLast) await this.settled(await this.parts.newestLog());
+    for (let tries = 1; ; tries++) {
+      const horizon = this.parts.horizon();
+      // Garbage collection may pass the last commit meanwhile, although the time is still in the history.
+      const isOvertaken = (at: Lsn): boolean => tries < TRIES && at < this.parts.horizon();
+      try {
+        const place = await times.stateAt(time, horizon);
+        if (!place || !isOvertaken(place.lsn)) return place;
+      } catch (err) {
+        if (!isDbError(err, 'LOG_OUT_OF_RANGE') || !isOvertaken(horizon)) throw err;
+      }
+    }
   }
 
   /**
@@ -251,6 +262,26 @@ export class LogTimes {
     return place && { ...place, time: this.unshifted(place) };
   }
 
+  /**
+   * Like before(), but without the last records that may be later than `time`, as far as they lie after `horizon`.
+   */
+  async stateAt(time: number, horizon: Lsn): Promise<TimedPosition | null> {
+    const stop = await this.before(time);
+    if (!stop || stop.lsn < horizon) return null;
+    const { samples } = this.past;
+    const head = samples.head!;
+    const { passed, stamp } = readTime(head.steps, time, this.parts.clock());
+    const { from, to } = samples.around(stamp + shiftAfter(head.steps, passed));
+    const start = from && from.lsn >= horizon ? from : await this.endFrom(horizon);
+    const reach = from && stamp < (to ?? head).distant ? from.lsn + SAMPLE_BYTES : Infinity;
+    const end = new StateEnd(stamp, start.lsn);
+    await this.parts.logReader.records(start.lsn, start.lastRecordLsn, stop.lsn, (rec) => {
+      end.observe(rec);
+      return rec.endLsn < reach;
+    });
+    return { lsn: end.lsn, time: stop.time };
+  }
+
   /** Returns a warning if a wrong clock affects a time, judged by the WAL that has samples; else null. */
   warning(time: number, doubtsOnly = false): string | null {
     const { head } = this.past.samples;
@@ -294,15 +325,19 @@ export class LogTimes {
 
   /** The first end of a record at or after `horizon`. */
   async from(horizon: Lsn): Promise<TimedPosition> {
+    return this.timed((await this.endFrom(horizon)).lsn);
+  }
+
+  private async endFrom(horizon: Lsn): Promise<RecordEnd> {
     const { pages, logReader } = this.parts;
     const control = pages.controlSnapshot(horizon)!;
-    let end = control.lsn;
-    await logReader.records(end, control.state.lastRecordLsn, pages.appliedLsn, ({ endLsn }) => {
-      if (end >= horizon) return false;
-      end = endLsn;
+    let end = { lsn: control.lsn, lastRecordLsn: control.state.lastRecordLsn };
+    await logReader.records(end.lsn, end.lastRecordLsn, pages.appliedLsn, ({ startLsn, endLsn }) => {
+      if (end.lsn >= horizon) return false;
+      end = { lsn: endLsn, lastRecordLsn: startLsn };
       return true;
     });
-    return this.timed(end);
+    return end;
   }
 
   private async timed(lsn: Lsn): Promise<TimedPosition> {
@@ -361,8 +396,7 @@ export class LogTimes {
     const ends = new TransactionEnds();
     let to = from;
     await logReader.records(from.lsn, from.lastRecordLsn, pages.appliedLsn, (rec) => {
-      const time = endTimeOf(rec);
-      if (time !== null) ends.observe(time, to.lsn, to.lastRecordLsn);
+      ends.observe(rec, to.lsn, to.lastRecordLsn);
       to = { lsn: rec.endLsn, lastRecordLsn: rec.startLsn };
       return to.lsn - from.lsn < PASS_BYTES;
     });

@@ -1,0 +1,48 @@
+/**
+ * The records that say when they were written. The state at a time ends with the last of them that is no later, since
+ * any record after it may be: a setval() or the beginning of a DROP DATABASE takes effect without its commit.
+ */
+import { CHECKPOINT_SIZE, parseCheckpoint } from '../../control/checkpoint.js';
+import { isMajorChange } from '../../control/major-change.js';
+import { endTimeOf, prepareTimeOf } from '../../control/xact-record.js';
+import type { Micros } from '../../log-clock.js';
+import type { Lsn } from '../../lsn.js';
+import { Rmgr, type WalRecord } from '../../wal/types.js';
+import { fileTimeOf } from './files.js';
+
+const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
+
+/**
+ * The time of a record that is no commit or abort; null if it has none. That of an online checkpoint does not count: it
+ * is from long before its record.
+ */
+export function otherTimeOf(rec: WalRecord): Micros | null {
+  if (rec.rmid === Rmgr.LogicalMessage) return fileTimeOf(rec);
+  if (rec.rmid !== Rmgr.XLOG) return prepareTimeOf(rec);
+  // Rounded down to a second. Every start writes one, after the records that make a copy independent.
+  if ((rec.info & 0xf0) === XLOG_CHECKPOINT_SHUTDOWN && rec.mainData.length >= CHECKPOINT_SIZE)
+    return parseCheckpoint(rec.mainData).time * 1_000_000;
+  return isMajorChange(rec) ? 0 : null;
+}
+
+/** Finds the end of the state at a time, given the records before the first later commit or abort. */
+export class StateEnd {
+  private isPassed = false;
+
+  /** `lsn`: at first, the position before those records. */
+  constructor(
+    private readonly time: Micros,
+    public lsn: Lsn,
+  ) {}
+
+  observe(rec: WalRecord): void {
+    // Whatever the other records say, no commit is left out, and an upgraded volume keeps its version.
+    if (endTimeOf(rec) !== null || isMajorChange(rec)) this.isPassed = false;
+    else {
+      const time = otherTimeOf(rec);
+      if (time === null) return;
+      this.isPassed ||= time > this.time;
+    }
+    if (!this.isPassed) this.lsn = rec.endLsn;
+  }
+}

@@ -1,0 +1,84 @@
+/** The state at a time has no later change, not even one that needs no commit, in the history and in the backups. */
+import assert from 'node:assert/strict';
+import { openCatalog, restorable, chooseBase } from '../../src/archive/catalog.js';
+import { placeTarget } from '../../src/archive/target-time.js';
+import { parseLsn } from '../../src/engine/lsn.js';
+import { parseMoment } from '../../src/engine/moment.js';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
+import { TestCluster } from '../helpers/cluster.js';
+
+const STATE = `select current_setting('work_mem'), (select last_value >= 50 from orders_id_seq),
+  (select count(*) from pg_prepared_xacts), (select datconnlimit from pg_database where datname = 'shop')`;
+/** Each follows the time at which the state is to be as given. */
+const CHANGES = [
+  ['5MB|t|0|-1', "alter system set work_mem = '77MB'"],
+  ['77MB|t|0|-1', "begin; insert into orders values (-1); prepare transaction 'p'"],
+  ['77MB|t|1|-1', "select setval('orders_id_seq', 1)"],
+  ['77MB|f|1|-1', 'drop database shop'],
+] as const;
+
+describe('the state at a time', function () {
+  this.timeout(300_000);
+  let scratch: Awaited<ReturnType<typeof tempDirectory>>;
+  let cluster: TestCluster;
+  let url: string;
+  const times: string[] = [];
+
+  const run = async (...args: string[]): Promise<string> => {
+    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
+    assert.equal(status, 0, stderr);
+    return stdout.trim();
+  };
+
+  before(async () => {
+    scratch = await tempDirectory();
+    url = `file://${scratch.dir}`;
+    const settings = { autovacuum: 'off', max_prepared_transactions: '2' };
+    cluster = await TestCluster.start({ storageNodes: 1, hasTemplates: true, settings });
+    const { backups } = cluster.manager;
+    await backups.configure({ to: url, schedule: null });
+    await backups.startAndWait();
+    await cluster.sql('create database shop strategy file_copy');
+    await cluster.sql(
+      'create table orders (id serial); insert into orders select from generate_series(1, 50)',
+    );
+    // More WAL without a commit than is usually searched.
+    await cluster.sql("select pg_logical_emit_message(false, 'filler', repeat('x', 400000))");
+    await cluster.sql("alter system set work_mem = '5MB'");
+    for (const [, change] of CHANGES) {
+      times.push((await cluster.sql('select now()::text'))[0]!['now'] as string);
+      await cluster.sql(change);
+      // This base backup has no commit after the first times, but is too new for them.
+      if (change.includes('prepare')) await backups.startAndWait();
+    }
+    await backups.startAndWait();
+  });
+  after(async () => {
+    await cluster?.destroy();
+    await scratch?.remove();
+  });
+
+  for (const [i, [state, change]] of CHANGES.entries())
+    it(`has the earlier changes, and nothing of: ${change}`, async () => {
+      assert.equal(await run('psql', 'postgres', '--as-of', times[i]!, '-XAtc', STATE), state);
+      const moment = parseMoment(times[i]!, new Date());
+      const { lsn } = await withNodes(cluster.layout.root, 'test', (nodes) =>
+        nodes.askOne(
+          (node) => node.findMoment({ moment, lease: null }),
+          () => false,
+        ),
+      );
+      const catalog = await openCatalog(url, null);
+      const bases = (await restorable(catalog)).map(({ base }) => base);
+      assert.deepEqual((await placeTarget(catalog, bases, moment)).target, { kind: 'lsn', lsn });
+    });
+
+  it('can be had for the earliest times that are printed', async () => {
+    const [, since] = /history since ([^,]+),/.exec(await run('status'))!;
+    assert.equal(await run('psql', 'postgres', '--as-of', since!, '-XAtc', 'select 1'), '1');
+    const [, from, at] = / (\d{4}-\S+ \S+) +(\S+)/.exec(await run('backup', 'list'))!;
+    const all = await restorable(await openCatalog(url, null));
+    assert.equal(chooseBase(all, parseMoment(from!, new Date())).base.lsn, parseLsn(at!));
+  });
+});
