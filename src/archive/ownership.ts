@@ -87,6 +87,17 @@ export function otherOwner({ url }: ObjectStore, directory: string): DbError {
   });
 }
 
+/**
+ * For a cluster that reads backups as its own. A copy has the same volume id, but other commits. Throws
+ * BACKUP_OTHER_OWNER.
+ */
+export function assertOwner({ url }: ObjectStore, { owner }: VolumeFacts, reader: Owner): void {
+  if (!owner || owner.id === reader.id) return;
+  throw new DbError('BACKUP_OTHER_OWNER', `the backups in ${url} belong to another copy of this cluster`, {
+    hint: 'If this cluster was moved or has a new secret, run "aurora backup configure --to" again. To read them anyway, give their URL to "aurora restore" or "aurora backup list".',
+  });
+}
+
 /** Whether an error says that the backups are another cluster's. */
 export function isRefusal(err: unknown): err is DbError {
   return isDbError(err, 'BACKUP_OTHER_OWNER') || isDbError(err, 'BACKUP_OTHER_HISTORY');

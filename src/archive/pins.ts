@@ -5,6 +5,7 @@
  * A restore writes its pin and then looks for the manifest. The retention removes manifests and then lists the pins. So
  * either the restore fails before it has begun, or the retention sees the pin.
  */
+import { randomUUID } from 'node:crypto';
 import { PINS } from './format/names.js';
 import type { VolumeStore } from './format/volume.js';
 
@@ -13,6 +14,11 @@ const NAME = /^pins\/([^/]+)\/(\d{1,4})-[^/]+$/;
 
 export function pinName(baseId: string, days: number, holder: string): string {
   return `${PINS}${baseId}/${days}-${holder}`;
+}
+
+/** The name of an equal pin with a new holder. */
+export function anotherPin(name: string): string {
+  return name.replace(/(?<=\/\d+-)[^/]+$/, randomUUID());
 }
 
 /** Creates or renews a pin. Throws the errors of VolumeStore. */

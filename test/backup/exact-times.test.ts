@@ -1,10 +1,13 @@
 /** The state at a time has no later change, not even one that needs no commit, in the history and in the backups. */
 import assert from 'node:assert/strict';
 import { openCatalog, restorable, chooseBase } from '../../src/archive/catalog.js';
+import { writeVolumeFacts } from '../../src/archive/format/volume.js';
+import { ownerOf } from '../../src/archive/ownership.js';
 import { placeTarget } from '../../src/archive/target-time.js';
+import { findBackups } from '../../src/cluster/point-in-time/backup-source.js';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { TestCluster } from '../helpers/cluster.js';
 
@@ -80,5 +83,15 @@ describe('the state at a time', function () {
     const [, from, at] = / (\d{4}-\S+ \S+) +(\S+)/.exec(await run('backup', 'list'))!;
     const all = await restorable(await openCatalog(url, null));
     assert.equal(chooseBase(all, parseMoment(from!, new Date())).base.lsn, parseLsn(at!));
+  });
+
+  it('is not read from backups that a copy of the cluster has taken over', async () => {
+    const find = (): Promise<unknown> => findBackups(cluster.layout.root, parseMoment(times[0]!, new Date()));
+    assert.ok(await find());
+    const { store, volume } = await openCatalog(url, null);
+    const owner = ownerOf('/copy/secret', Buffer.from('the secret of a copy'));
+    await writeVolumeFacts(store.destination, { ...volume, owner });
+    await assert.rejects(find(), { code: 'BACKUP_OTHER_OWNER' });
+    await assert.rejects(cluster.manager.backups.archive(), { code: 'BACKUP_OTHER_OWNER' });
   });
 });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { openCatalog } from '../../src/archive/catalog.js';
+import { PINS } from '../../src/archive/format/names.js';
 import { pinnedBases } from '../../src/archive/pins.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
@@ -48,6 +49,8 @@ describe('a cluster that ed8e0d01 has stopped during an instant restore', functi
   });
 
   it('ends its fill, and keeps its rows, its history and its history window', async () => {
+    const { store } = await openCatalog(url, null);
+    const pins = await store.names(PINS);
     await run(root, 'restore', url, '--resume');
     await run(root, 'start', '-p', String(await freePort()));
     assert.equal(await run(root, ...ITEMS), 'first replayed own last');
@@ -56,5 +59,7 @@ describe('a cluster that ed8e0d01 has stopped during an instant restore', functi
     const source = path.join(root, 'storage', '1', PAGE_SOURCE_FILE);
     await eventually('the end of the fill', async () => !existsSync(source));
     assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select sum(n) from big'), '32004000');
+    // This is a copy, so the original's pin must outlast its fill.
+    assert.deepEqual(await store.names(PINS), pins);
   });
 });

@@ -7,6 +7,9 @@ import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
 import { assertName, isName, noObject, type ObjectStore, type StoredObject } from './object-store.js';
 import { syncPath } from '../../engine/sync-path.js';
 
+/** The characters that end the path of a URL, or that its parser drops or replaces. */
+export const NOT_IN_URL = /[#?\\\p{Cc}]| $/gu;
+
 /** Prefix of the temporary file of put(). No object's name begins with it. */
 const UNFINISHED = '.unfinished-';
 const UNFINISHED_AGE_MS = 86_400_000;
@@ -24,7 +27,7 @@ export class DirectoryStore implements ObjectStore {
     private readonly root: string,
     private readonly marker?: string,
   ) {
-    this.url = `file://${root}`;
+    this.url = `file://${root.replaceAll('%', '%25').replace(NOT_IN_URL, encodeURIComponent)}`;
   }
 
   async put(name: string, bytes: Buffer, { ifAbsent = false } = {}): Promise<boolean> {

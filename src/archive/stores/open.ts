@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { DbError } from '../../engine/errors.js';
 import { S3Store, type RetryPolicy } from './s3/s3.js';
 import { s3Access, type Environment, type S3Access } from './s3/credentials.js';
-import { DirectoryStore } from './directory.js';
+import { DirectoryStore, NOT_IN_URL } from './directory.js';
 import type { ObjectStore } from './object-store.js';
 
 /** Everything needed to reach a backup destination from any host, including credentials. */
@@ -55,7 +55,15 @@ function parse(url: string): Parsed {
  * Builds a destination with the current credentials of `env`. Throws USAGE_BACKUP_URL, BACKUP_NO_CREDENTIALS.
  */
 export function storePlace(url: string, env: NodeJS.ProcessEnv = process.env): StorePlace {
-  return { url, access: parse(url).bucket === null ? null : s3Access(env) };
+  if (parse(url).bucket !== null) return { url, access: s3Access(env) };
+  // Not in parse(): a stored URL must keep leading to the directory that has its backups.
+  if (url.search(NOT_IN_URL) >= 0)
+    throw new DbError(
+      'USAGE_BACKUP_URL',
+      `invalid backup URL "${url}": it has a character that does not count as part of the path`,
+      { hint: `Write it as: ${url.replace(NOT_IN_URL, encodeURIComponent)}` },
+    );
+  return { url, access: null };
 }
 
 /**

@@ -3,10 +3,10 @@
  * down.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { prepareVolume, readVolumeFacts } from '../../archive/format/volume.js';
+import { prepareVolume, readVolumeFacts, type Owner } from '../../archive/format/volume.js';
 import type { Catalog } from '../../archive/catalog.js';
 import { withAncestors } from '../../archive/inherited.js';
-import { ownerOf } from '../../archive/ownership.js';
+import { assertOwner, ownerOf } from '../../archive/ownership.js';
 import {
   baseEveryOf,
   keyOf,
@@ -150,6 +150,7 @@ export async function configureBackup(
 function chosenPlace(to: string | undefined, before: StorePlace | null, notes: string[]): StorePlace {
   if (to !== undefined) return storePlace(to);
   if (!before) throw noBackups();
+  if (before.access === null) return before;
   try {
     const place = storePlace(before.url);
     if (place.access?.endpoint === before.access?.endpoint) return place;
@@ -179,21 +180,23 @@ export async function startBase(root: string): Promise<BackupSettings> {
 
 /**
  * Opens the backups of a running cluster, with the keys that its nodes have. Throws BACKUP_OFF,
- * INSPECT_NO_NODE.
+ * BACKUP_OTHER_OWNER, INSPECT_NO_NODE.
  */
 export async function clusterCatalog(root: string): Promise<Catalog> {
-  const { settings, volumeId } = await backupsInUse(root);
+  const { settings, volumeId, owner } = await backupsInUse(root);
   const store = openStore(settings.place);
   const volume = await readVolumeFacts(store, volumeId);
   if (!volume) throw volumeGone(store, volumeId);
+  assertOwner(store, volume, owner);
   return { volume, store: await withAncestors(store, volume, keyOf(settings)) };
 }
 
 /** Asks the nodes for their settings. Throws BACKUP_OFF, INSPECT_NO_NODE. */
-export function backupsInUse(root: string): Promise<{ settings: InUse; volumeId: string }> {
+export function backupsInUse(root: string): Promise<{ settings: InUse; volumeId: string; owner: Owner }> {
   return withNodes(root, 'backup', async (nodes) => ({
     settings: await settingsInUse(nodes),
     volumeId: nodes.members().volume.volumeId,
+    owner: ownerOf(clusterLayout(nodes.home).secret),
   }));
 }
 

@@ -2,7 +2,6 @@
  * Creates a cluster from backups. It gets a new volume id, so its own backups never overwrite those of its
  * source.
  */
-import { pathToFileURL } from 'node:url';
 import { manifestName, type BaseManifest } from '../../archive/base/page-index.js';
 import { chooseBase, type Catalog, type RestoreTarget } from '../../archive/catalog.js';
 import { TAIL, WALS } from '../../archive/format/names.js';
@@ -161,7 +160,7 @@ async function restoreFrom(
       const { lsn, timeline, newWal, lastMarkedLsn } = restored;
       const others = placement.nodes.filter(({ id }) => id !== node.nodeId);
       savePendingRestore(node.dir, {
-        url: urlOf(catalog),
+        url: catalog.store.objects.url,
         base: base.id,
         end: { lsn, timeline, newWal: newWal.toString('base64'), lastMarkedLsn },
         ...(link && { isInstant: true }),
@@ -206,12 +205,6 @@ function isCompleteAt(
 ): boolean {
   if (target.kind !== 'time' || closedAt === undefined || closedLsn === undefined) return false;
   return target.micros <= microsOf(new Date(closedAt));
-}
-
-/** A URL that openCatalog() takes. That of a directory store has its path unescaped. */
-function urlOf({ store }: Catalog): string {
-  const { url } = store.objects;
-  return url.startsWith('file://') ? pathToFileURL(url.slice('file://'.length)).href : url;
 }
 
 async function warnOfSize(base: BaseManifest, options: RestoreOptions): Promise<void> {

@@ -21,6 +21,7 @@ import {
   statSync,
 } from 'node:fs';
 import path from 'node:path';
+import { anotherPin } from '../../archive/pins.js';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
 import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { markCopied } from '../../compute/primary/copied-marker.js';
@@ -31,6 +32,7 @@ import { findEdits } from '../../compute/settings/edits.js';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { renewSecret } from '../../net/security/secret.js';
+import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { isOfThisHost } from '../network.js';
 import { freePort, portIsFree } from '../ports.js';
 import { unassignedPort } from './cluster-ports.js';
@@ -106,7 +108,10 @@ async function settleInPlace(
     const original = standing === 'elsewhere' ? originalOf(layout, manifest.storedRoot) : null;
     // A branch uses the secret and the nodes of its cluster, which has been adapted already.
     const isCopy = standing !== 'here' && !volume.isBranch;
-    if (isCopy) assertOwnFiles(layout, storageNodes, original);
+    if (isCopy) {
+      assertOwnFiles(layout, storageNodes, original);
+      renamePins(storageNodes, say);
+    }
     if (isCopy && isSameMember) say('the directory was copied or moved: this host takes its own place again');
     else if (isCopy) {
       say(
@@ -155,6 +160,21 @@ async function settleInPlace(
   } finally {
     manifest.close();
   }
+}
+
+/**
+ * During an instant restore, the first cluster to have all pages would remove a pin that both share. After a move, the
+ * former pins expire.
+ */
+function renamePins(nodes: readonly StorageNodeInfo[], say: Say): void {
+  for (const { dir } of nodes)
+    try {
+      const source = dir === '' ? null : loadPageSource(dir);
+      if (source) savePageSource(dir, { ...source, pin: anotherPin(source.pin) });
+    } catch (err) {
+      if (!isDbError(err, 'NODE_RESTORE_FILE')) throw err;
+      say(`warning: ${err.message}`); // the other nodes can start
+    }
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Finds the backups that have a moment of main or a branch, with the credentials and the key of the storage nodes. */
 import { hasCommitBy } from '../../archive/catalog.js';
 import { isKeyOf, readVolumeFacts, type VolumeFacts } from '../../archive/format/volume.js';
+import { assertOwner } from '../../archive/ownership.js';
 import { keyOf } from '../../archive/settings.js';
 import { openStore, type StorePlace } from '../../archive/stores/open.js';
 import { volumeGone } from '../../archive/volumes.js';
@@ -35,7 +36,8 @@ type Destination = Awaited<ReturnType<typeof backupsInUse>>;
 
 /**
  * Returns null if no volume that has the moment has backups in a destination that is in use. Whether they reach back
- * far enough is not checked. Throws BACKUP_KEY, BACKUP_NONE, INSPECT_NO_NODE, and the errors of ObjectStore.
+ * far enough is not checked. Throws BACKUP_KEY, BACKUP_NONE, BACKUP_OTHER_OWNER, INSPECT_NO_NODE,
+ * and the errors of ObjectStore.
  */
 export async function findBackups(root: string, moment: Moment): Promise<BackupSource | null> {
   const [home, name] = [homeOf(root), nameOfRoot(root)];
@@ -120,10 +122,13 @@ async function destinationsOf(roots: readonly string[]): Promise<Destination[]> 
   return found.flat();
 }
 
-/** Throws BACKUP_KEY. */
-async function factsIn({ settings }: Destination, volumeId: string): Promise<VolumeFacts | null> {
-  const volume = await readVolumeFacts(openStore(settings.place), volumeId);
-  if (volume) assertKey(settings, volume);
+/** Throws BACKUP_OTHER_OWNER, BACKUP_KEY. */
+async function factsIn({ settings, owner }: Destination, volumeId: string): Promise<VolumeFacts | null> {
+  const store = openStore(settings.place);
+  const volume = await readVolumeFacts(store, volumeId);
+  if (!volume) return null;
+  assertOwner(store, volume, owner);
+  assertKey(settings, volume);
   return volume;
 }
 
