@@ -187,7 +187,7 @@ describe('an instant restore', function () {
     });
   });
 
-  it('reports a server that does not answer, lets a query be cancelled, and takes a new location at once', async () => {
+  it('reports a server that does not answer, delays only the work that needs it, and takes a new location at once', async () => {
     const server = await S3Server.start('backups');
     try {
       const store = openStore({ url: 's3://backups/one', access: server.access });
@@ -214,11 +214,31 @@ describe('an instant restore', function () {
         set enable_seqscan = off; set enable_bitmapscan = off`;
       await assert.rejects(copy.sql(`${settings}; ${SUM} where id > 0`), /still in the backups|timeout/);
       assert.ok(performance.now() - begunMs < 30_000);
+      // The scan has more reads in progress than there are I/O workers.
+      const [scanner, other] = [await copy.client(), await copy.client()];
+      const method = async (): Promise<string | null> =>
+        (await other.query("select current_setting('io_method', true) as method")).rows[0].method;
+      const scan = assert.rejects(scanner.query(SUM), /still in the backups|terminat/);
+      scanner.on('error', () => undefined);
+      const to = path.join(scratch.dir, 'new');
+      await fs.mkdir(to);
+      await copy.manager.backups.configure({ to: `file://${to}`, schedule: null });
       await eventually('the report', async () =>
         /sent no pack/.test((await copy.status()).restoring!.problem ?? ''),
       );
+      const stalledMs = performance.now();
+      assert.equal((await other.query('select * from small')).rowCount, 99);
+      await other.query('select pg_terminate_backend(pid) from pg_stat_activity where query = $1', [SUM]);
+      await scan;
+      assert.ok(performance.now() - stalledMs < 30_000);
+      const { making, problem } = (await copy.status()).backup!;
+      assert.deepEqual([Boolean(making), problem], [true, null]);
       assert.equal((await command('restore', url(), '--resume')).status, 0);
       await filled(copy);
+      await eventually('the base backup', async () => (await copy.status()).backup!.base);
+      await eventually('the use of I/O workers', async () => (await method()) !== 'sync');
+      assert.deepEqual((await other.query(SUM)).rows, expected.sum);
+      await other.end();
       assert.deepEqual(await copy.sql(SUM), expected.sum);
     } finally {
       await server.close();

@@ -29,6 +29,8 @@ export class MemberFeatures {
    * asked again.
    */
   private readonly heard = new Map<string, { from: StorageClient; status: HeardMember['status'] }>();
+  /** The nodes that were part of an instant restore when they last answered. */
+  private readonly restoring = new Set<string>();
 
   constructor(
     private readonly links: VoterLinks &
@@ -74,10 +76,23 @@ export class MemberFeatures {
     );
   }
 
-  private async ask(node: StorageClient): Promise<void> {
-    if (this.heard.get(node.nodeId)?.from === node) return;
+  /**
+   * Whether a member still gets pages from backups. It does not wait for a silent minority, and judges a node that is
+   * away by its last answer.
+   */
+  async areRestoring(): Promise<boolean> {
+    const { links, restoring } = this;
+    const asked = links.connected().map((node) => this.ask(node, restoring.has(node.nodeId)));
+    await enoughAnswers(asked, Math.floor(asked.length / 2) + 1, 0);
+    return links.endpoints.some(({ id }) => restoring.has(id));
+  }
+
+  private async ask(node: StorageClient, again = false): Promise<void> {
+    if (!again && this.heard.get(node.nodeId)?.from === node) return;
     try {
-      const { features } = await node.status(ASK_MS);
+      const { features, restoring } = await node.status(ASK_MS);
+      if (restoring) this.restoring.add(node.nodeId);
+      else this.restoring.delete(node.nodeId);
       this.heard.set(node.nodeId, { from: node, status: { features } });
     } catch (err) {
       this.heard.delete(node.nodeId); // it may run another release by now

@@ -12,6 +12,7 @@ import { insteadOfRefused } from '../postgres/settings.js';
 import { withoutEffect } from '../settings/without-effect.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { RunContext } from './context.js';
+import { markIfRestoring, unmarkAfterFill } from './restoring-marker.js';
 import { withSettings } from './start-settings.js';
 import { forgetTried } from './tried-postgres.js';
 import { onDisk, type OnFailure } from './start-steps.js';
@@ -53,6 +54,7 @@ export async function startPostgres(
   const where = "the compute's configuration";
   const given = Object.entries(config.settings).map(([name, value]) => [name, { value, where }] as const);
   context.warnings.set('given', withoutEffect(given, settings));
+  const isRestoring = await untilStopped(markIfRestoring(context, dirs), stop);
   const postgres = await withSettings(context, dirs, settings, async (inUse) => {
     const server = { install, dataDir: dirs.data, settings: inUse };
     // The WAL of a point-in-time compute never reaches storage.
@@ -67,6 +69,7 @@ export async function startPostgres(
     throw err;
   });
   onFailure(() => postgres.kill());
+  if (isRestoring) unmarkAfterFill(context, dirs, postgres.exited);
   await assertPreloaded(context, postgres);
   return postgres;
 }

@@ -5,7 +5,12 @@ import { DbError } from '../../engine/errors.js';
 import type { BackupPart, Fetcher } from '../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { PageKey } from '../../engine/pages/types.js';
-import { putLatePages, wantedBlocks } from '../../engine/pages/upkeep/late-pages.js';
+import {
+  isReadable,
+  putLatePages,
+  wantedBlocks,
+  type AskBranch,
+} from '../../engine/pages/upkeep/late-pages.js';
 
 /** Each takes up to 12 MB while it is unpacked. */
 const PARTS_AT_ONCE = 12;
@@ -67,6 +72,16 @@ export class PageFetcher implements Fetcher {
         this.inTurn(() => this.copy(part)).finally(() => this.running.delete(name)),
       );
     await this.running.get(name);
+  }
+
+  /** Does without a part that is lost, if no branch can read its pages any more. Returns whether it has. */
+  async giveUp(part: BackupPart, askBranch: AskBranch): Promise<boolean> {
+    const { pages, parts } = this;
+    const { unfetched } = pages.parts;
+    const { forks, all } = await (await parts.object(part.object)).ofPack(part.pack);
+    if (unfetched.lsn === null || (await isReadable(pages, forks, unfetched.lsn, askBranch))) return false;
+    if (unfetched.lsn !== null && !unfetched.has(part)) unfetched.add(part, all);
+    return true;
   }
 
   /** Resolves when no part is in progress. */

@@ -63,6 +63,8 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly balancer: Balancer;
   readonly mover: Mover;
   readonly missingVotes: MissingVotes;
+  readonly askBranch: NodeServices['askBranch'] = async (volumeId, ask) =>
+    !this.volumes.has(volumeId) || this.volumes.with(volumeId, ({ pages }) => ask(pages));
   private readonly inventory: Inventory;
   private readonly main: MainBranch;
   private readonly upkeep: BranchUpkeep;

@@ -10,6 +10,7 @@ import { describeDamage, type Damage, type LogStore } from '../../engine/log/ind
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Ingester } from '../../engine/pages/ingest.js';
 import type { PageStore } from '../../engine/pages/store.js';
+import type { AskBranch } from '../../engine/pages/upkeep/late-pages.js';
 import type { SharedParent } from '../../engine/pages/upkeep/share.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import type { LiveVerifier } from '../../engine/verify/index.js';
@@ -68,6 +69,7 @@ export interface NodeServices {
   readonly placement: { readonly current: Placement | null };
   /** host:port at which peers reach the node. */
   readonly address: string;
+  readonly askBranch: AskBranch;
   statusOf(volume: Volume): NodeStatus;
   /** The requests that the node itself answers on the volume's connections. */
   routesOf(volume: Volume): Route[];
@@ -166,7 +168,7 @@ export class Volume {
     this.pageService = new PageService(pages, ingest, config.readWaitMs, this.prefetcher);
     this.base = new BaseService(pages, ingest, config.readWaitMs, this.prefetcher);
     const restoring = { dir: config.dir, pages, waitMs: config.readWaitMs, isFull: this.isFull };
-    this.instantRestore = InstantRestore.of(restoring, logger);
+    this.instantRestore = InstantRestore.of({ ...restoring, askBranch: node.askBranch }, logger);
 
     // Members
     const join = config.join.map((address) => endpointOf(address)!);

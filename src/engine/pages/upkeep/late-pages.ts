@@ -2,6 +2,7 @@
  * Stores the pages of a base backup in a store that is already in use (rows/unfetched.ts). Each image goes under its
  * original LSN, below all that ingest has added, so it changes the result of no read, and may be stored twice.
  */
+import { lsn, type Lsn } from '../../lsn.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { ChangeList } from '../rows/changes.js';
 import { Kind, OLDEST, PageVersionKey, REL_PREFIX } from '../rows/keys.js';
@@ -26,6 +27,35 @@ export function wantedBlocks(store: PageStore, rel: Fork): (blkno: number) => bo
     .flatMap((version) => (version?.exists ? [version] : []));
   return (blkno) =>
     versions.some((version) => unfetched.counts({ relNumber, fork, blkno }, oldestVisible(version, blkno)));
+}
+
+/** Runs `ask` on the store of the branch that holds a point. True if there is none to ask. */
+export type AskBranch = (point: string, ask: (store: PageStore) => Promise<boolean>) => Promise<boolean>;
+
+/**
+ * Whether the history of a store or of any descendant has one of these blocks as of `base`. Unlike wantedBlocks(), it
+ * does not count a point whose branch has dropped them. False is durable.
+ */
+export async function isReadable(
+  store: PageStore,
+  blocks: readonly { readonly rel: Fork; readonly pages: readonly { readonly blkno: number }[] }[],
+  base: Lsn,
+  askBranch: AskBranch,
+): Promise<boolean> {
+  if (store.appliedLsn === 0) return true; // it is being rebuilt
+  const assertSame = store.watchReopening();
+  const { forks, points } = store.parts;
+  const isSeenAt = (at: Lsn): boolean =>
+    blocks.some(({ rel, pages }) => {
+      const version = forks.rowAt(rel, rel.fork, at)?.version;
+      return version?.exists && pages.some(({ blkno }) => oldestVisible(version, blkno) <= base);
+    });
+  if (isSeenAt(lsn(Math.max(store.horizon, base, store.sharedFrom?.upTo ?? 0)))) return true;
+  for (const { name } of points.all.filter((point) => isSeenAt(point.lsn)))
+    if (await askBranch(name, (branch) => isReadable(branch, blocks, base, askBranch))) return true;
+  await store.flush();
+  assertSame();
+  return false;
 }
 
 /** Writes those of a fork's images that are wanted. They must be in the order of their blocks. Throws PAGE_BAD_IMPORT. */

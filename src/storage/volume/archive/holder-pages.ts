@@ -67,7 +67,7 @@ export class HolderPages {
     for (const group of groups) await this.withHolder(group, () => Promise.resolve());
   }
 
-  /** Like basePages(), for blocks of one group. Throws BACKUP_NO_HOLDER. */
+  /** Like basePages(), for blocks of one group. Throws BACKUP_NO_HOLDER, PAGE_NOT_FETCHED. */
   fetch(group: number, run: Omit<PageRun, 'lsn'>, known: readonly Lsn[]): Promise<BaseImage[]> {
     return this.withHolder(group, ({ client }) =>
       client.changedPages({ ...run, lsn: this.lsn }, known, FETCH_MS),
@@ -79,6 +79,7 @@ export class HolderPages {
     const deadlineMs = performance.now() + patienceMs;
     for (; ; await sleep(RETRY_MS, undefined, { signal })) {
       const problems: string[] = [];
+      let unfetched: DbError | undefined;
       for (const peer of this.options.peers()) if (!this.leased.has(peer.client)) this.renewLease(peer);
       for (const holder of this.holdersOf(group))
         try {
@@ -86,9 +87,11 @@ export class HolderPages {
           return await ask(holder);
         } catch (err) {
           if (!isDbError(err)) throw err;
+          if (err.code === 'PAGE_NOT_FETCHED') unfetched = err;
           this.failedAtMs.set(holder.id, performance.now());
           problems.push(`node ${holder.id}: ${errorMessage(err)}`);
         }
+      if (unfetched) throw unfetched;
       if (performance.now() >= deadlineMs) throw noHolder(group, this.lsn, problems);
     }
   }

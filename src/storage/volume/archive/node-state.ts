@@ -12,6 +12,7 @@ import type { RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { isStriped, stripesOf } from '../../../engine/placement/striping.js';
 import type { PageRun } from '../../../net/storage-client.js';
+import { retrying } from '../../../net/time/waiting.js';
 import type { BaseService } from '../pages/page-service.js';
 import { clientReads } from '../giving-way.js';
 import { takeSteps } from '../take-steps.js';
@@ -23,6 +24,9 @@ import type { HolderPages } from './holder-pages.js';
 const PAUSE_MS_MIN = 2;
 /** Clients count as writing for this long after the WAL has grown. */
 const WRITING_MS = 200;
+/** How long one step waits for the backups of an instant restore. Its lease holds back garbage collection meanwhile. */
+const FETCH_MS = 3_600_000;
+const FETCH_AGAIN_MS = 500;
 
 export interface NodeStateOptions {
   readonly committedAt: number;
@@ -88,11 +92,13 @@ export class NodeState implements BaseSource {
 
   images(step: RebuildStep, known: readonly Lsn[]): Promise<readonly BaseImage[]> {
     const run = { blkno: step.first, count: step.count, lsn: this.lsn };
-    return this.paced(() =>
-      step.kind === 'slru'
-        ? this.base.slru({ ...run, slru: step.slru }, known)
-        : this.relation({ ...run, ...step.rel }, known),
-    );
+    const read = (): Promise<readonly BaseImage[]> =>
+      this.paced(() =>
+        step.kind === 'slru'
+          ? this.base.slru({ ...run, slru: step.slru }, known)
+          : this.relation({ ...run, ...step.rel }, known),
+      );
+    return retrying(read, (err) => isDbError(err, 'PAGE_NOT_FETCHED'), FETCH_MS, FETCH_AGAIN_MS);
   }
 
   private async relation(run: PageRun, known: readonly Lsn[]): Promise<BaseImage[]> {

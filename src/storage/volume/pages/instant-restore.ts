@@ -13,6 +13,7 @@ import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { pageText, type BackupPart, type Fetcher } from '../../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageKey } from '../../../engine/pages/types.js';
+import type { AskBranch } from '../../../engine/pages/upkeep/late-pages.js';
 import { isBehind } from '../../../engine/pages/writing/database-copy.js';
 import { pause } from '../../../engine/timers.js';
 import type { RestoringStatus } from '../../../net/node-status.js';
@@ -35,6 +36,7 @@ export interface InstantRestoreParts {
   /** The longest that any read may wait. */
   readonly waitMs: number;
   isFull(): boolean;
+  readonly askBranch: AskBranch;
 }
 
 /** The fill begins this long after the node, so that it does not slow the start of PostgreSQL. */
@@ -51,7 +53,7 @@ const READ_MS = 2000;
 /** A server that has sent no pack for this long is reported, before its requests time out. */
 const SILENT_MS = 10_000;
 const RELOAD_MS = 1000;
-/** Pauses between attempts double up to this. */
+/** Pauses between attempts without progress double up to this. */
 const AGAIN_MS_MAX = 15_000;
 const PIN_MS = 600_000;
 
@@ -61,6 +63,8 @@ export class InstantRestore implements Fetcher {
   /** Why the last fetch, and the last renewal of the pin, have failed. */
   private problem: string | null = null;
   private pinProblem: string | null = null;
+  /** The fill has all parts of the first so many objects of the index. A store that is reopened may lose some. */
+  private filled = { objects: 0, openings: 0 };
   private readers = 0;
   private readAtMs = -Infinity;
   private readonly rests = new Rests();
@@ -200,12 +204,14 @@ export class InstantRestore implements Fetcher {
   private async fill(): Promise<void> {
     const { signal } = this.stopping;
     for (let ms = START_MS, failures = 0; await pause(ms, signal);) {
+      const { pagesDone } = this.parts.pages.parts.unfetched;
       try {
         if (await this.complete()) return;
       } catch (err) {
         if (signal.aborted) return;
         this.failed(err);
       }
+      if (this.parts.pages.parts.unfetched.pagesDone > pagesDone) failures = 0;
       ms = Math.min(500 * 2 ** failures++, AGAIN_MS_MAX);
     }
   }
@@ -250,7 +256,9 @@ export class InstantRestore implements Fetcher {
       // A directory that is not mounted seems to have lost all objects.
       goesOn &&= isLoss(err) && (await parts.store.has(parts.base.packs.name).catch(() => null)) !== null;
     };
-    for (let object = 0; object < parts.base.index.length && goesOn; object++) {
+    const { openings } = this.parts.pages.parts.db;
+    if (this.filled.openings !== openings) this.filled = { objects: 0, openings };
+    for (let object = this.filled.objects; object < parts.base.index.length && goesOn; object++) {
       const packs = (await parts.object(object).catch(lost))?.packs ?? [];
       const work = async (): Promise<void> => {
         for (let pack = packs.shift(); pack !== undefined && goesOn; pack = packs.shift())
@@ -259,6 +267,7 @@ export class InstantRestore implements Fetcher {
           }, lost);
       };
       await Promise.all(Array.from({ length: FILL_PARTS }, work));
+      if (errors.length === 0) this.filled.objects = object + 1;
     }
     if (errors.length > 0) throw errors[0];
   }
@@ -276,7 +285,9 @@ export class InstantRestore implements Fetcher {
     signal.throwIfAborted();
     if (isFull()) throw new DbError('NODE_DISK_FULL', 'the disk of this node is full');
     const begunMs = performance.now();
-    await this.fetcher.store(part);
+    await this.fetcher.store(part).catch(async (err: unknown) => {
+      if (!isLoss(err) || !(await this.fetcher.giveUp(part, this.parts.askBranch))) throw err;
+    });
     const restMs = this.rests.extraMs((performance.now() - begunMs) * REST_FACTOR);
     if (restMs > 0) await pause(restMs, signal);
   }

@@ -348,6 +348,7 @@ struct builtin {
 
 /* Asynchronous I/O, from PostgreSQL 18 on: miscadmin.h, aio.h and aio_internal.h */
 enum { B_IO_WORKER = 12, AIO_SUBMITTED = 4, AIO_TARGET_RELATION = 1, AIO_READ = 1 };
+enum { AIO_METHOD_SYNC = 0, AIO_METHOD_WORKER = 1 };
 
 /* PgAioHandle, whole */
 struct aio_handle {

@@ -38,6 +38,7 @@
 #include "forwarded.h"
 #include "last-buffers.h"
 #include "logins.h"
+#include "own-reads.h"
 #include "prewarm.h"
 #include "read-only.h"
 #include "refusals.h"
@@ -133,6 +134,7 @@ static void join(void)
     zero_pages_return();
     defaults_join();
     commits_join();
+    own_reads_join();
     messages_join();
     sequence_locks_join();
     refusals_join();
