@@ -49,7 +49,7 @@ export interface ScrubConfig {
 
 /** How much history a node keeps. `aurora storage configure` overrides the first two settings. */
 export interface RetentionConfig {
-  /** How long history is kept, counted in the node's running time and limited by `retention.bytes`. */
+  /** How long history is kept, counted in the node's running time and limited by `retention.bytes`. A new cluster sets a day. */
   timeMs: number;
   /** Maximum bytes of WAL kept as history, and for peers that are behind. */
   bytes: number;

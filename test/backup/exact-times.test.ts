@@ -77,6 +77,10 @@ describe('the state at a time', function () {
       assert.deepEqual((await placeTarget(catalog, bases, moment)).target, { kind: 'lsn', lsn });
     });
 
+  it('is kept for a day in a new cluster', async () => {
+    assert.match(await run('storage', 'configure'), /^history is kept for 1 d, but no more than 1(\.0)? GB/);
+  });
+
   it('can be had for the earliest times that are printed', async () => {
     const [, since] = /history since ([^,]+),/.exec(await run('status'))!;
     assert.equal(await run('psql', 'postgres', '--as-of', since!, '-XAtc', 'select 1'), '1');

@@ -50,6 +50,9 @@ import { initdbWarnings } from './initdb-warnings.js';
 import { templateFor } from './templates.js';
 import { unloggedRelations } from './source-catalogs.js';
 
+/** The history window of a new cluster. Few mistakes are noticed within minutes. */
+const HISTORY_MS = 86_400_000;
+
 /** Options of every new cluster, wherever its data comes from. */
 export interface ClusterOptions extends FillOptions {
   root: string;
@@ -337,6 +340,7 @@ async function fillCluster(
       runAs: options.runAs ?? null,
       socketDir: directories.sockets,
       createdAt: new Date().toISOString(),
+      historyMs: HISTORY_MS,
       membership: { generation: 1, members, settled: 1, retired: [] },
       ...(placement ? { isSpread: true } : {}),
       ...(tls ? { tls } : {}),

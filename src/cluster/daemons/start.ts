@@ -406,7 +406,7 @@ export function storageConfig(
   node: StorageNodeInfo,
   tls: TlsFiles | null,
 ): Record<string, unknown> {
-  const { firstVolume, mainId } = manifest.cluster;
+  const { firstVolume, mainId, historyMs } = manifest.cluster;
   const { volumeId } = firstVolume;
   return {
     volumeId,
@@ -422,6 +422,7 @@ export function storageConfig(
     settled: firstVolume.membership.settled,
     redoVerify: volume.redoVerify ?? false,
     leaveOut: volume.leaveOut ?? [],
+    ...(historyMs !== undefined && { retention: { timeMs: historyMs } }),
     ...keptPoolSettings(volume.isBranch ? homeOfBranch(layout) : layout.root),
     ...logLevel(),
   };

@@ -28,6 +28,8 @@ export interface VolumeInfo {
   /** Directory of the unix sockets, 0700. */
   readonly socketDir: string;
   readonly createdAt: string;
+  /** Stored in a cluster's file only: the history window until a command sets one. Absent: the nodes' default. */
+  readonly historyMs?: number | undefined;
   /** Storage nodes compare what they replay with the page images in the WAL; default off. */
   readonly redoVerify?: boolean;
   /** LSNs of records that storage nodes leave out if they cannot replay them. */

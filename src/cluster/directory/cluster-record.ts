@@ -65,6 +65,11 @@ export class ClusterRecord {
     return mainId ?? volumeId;
   }
 
+  /** See VolumeInfo. */
+  get historyMs(): number | undefined {
+    return this.file.info.historyMs;
+  }
+
   /**
    * The volume that the cluster was made with. Its members are the cluster's storage nodes, so both are in
    * one file, and change in one transaction.

@@ -96,6 +96,7 @@ export function makeInvitation({ root, parts, name }: Omit<InviteOptions, 'ttlMs
           superuser,
           createdAt,
           postgresMajor,
+          historyMs: manifest.cluster.historyMs,
           ...(redoVerify && { redoVerify }),
           ...(leaveOut && { leaveOut }),
           ...(isSpread && { isSpread }),

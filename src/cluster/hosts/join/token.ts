@@ -28,6 +28,7 @@ export interface Invitation {
     | 'createdAt'
     | 'redoVerify'
     | 'leaveOut'
+    | 'historyMs'
     | 'isSpread'
     | 'postgresMajor'
   >;
