@@ -181,7 +181,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       const { volumeId } = volume;
       const { postgresMajor } = majorOf(volume);
       if (history.length > 0) this.log(`${backedUpHistoryText(history)}\n`);
-      this.log(basesText(survey));
+      this.log(basesText(survey, await archive.archivedAt()));
       this.log(`These are the backups of volume ${volumeId}, PostgreSQL ${postgresMajor}.`);
       if (survey.whole.length > 0)
         this.log(
@@ -215,6 +215,8 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
     this.log(timelineNotice(made.timeline, { hasEarlierWal: false }));
     for (const line of made.notice) this.printNotice(line);
+    if (volume.encryption)
+      this.log('Its own backups will be encrypted only if you give --encrypt to "aurora backup configure".');
     if (made.instant) this.log(INSTANT_NOTICE);
     this.log(nextSteps(`-D ${shellWord(root)}`, otherHosts.length > 0));
     return made;

@@ -25,7 +25,7 @@ export default class BackupList extends ClusterCommand {
     const { args, flags } = await this.parse(BackupList);
     const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata));
     const survey = await archive.list();
-    this.log(basesText(survey));
+    this.log(basesText(survey, await archive.archivedAt()));
     const earlier = (await archive.earlierMains()).map(({ url }) => url);
     if (earlier.length > 0) this.log('\nEarlier volumes of main have backups too. List them with:');
     for (const url of earlier) this.log(`    aurora backup list ${shellWord(url)}`);

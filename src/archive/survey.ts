@@ -24,6 +24,8 @@ import { noObject } from './stores/object-store.js';
 export interface Restorable {
   readonly base: BaseManifest;
   readonly end: Lsn;
+  /** One of its packs that is in an archive storage class, if there is any. */
+  readonly archived?: Written;
 }
 
 export interface BrokenBase {
@@ -71,8 +73,12 @@ export async function surveyBackups(
 ): Promise<Survey> {
   // Manifests are listed first, because everything that they refer to was written before them.
   const ofBases = await store.sizes(BASES);
+  const inArchive = new Set<string>();
   const listing = awaitedLater(
-    Promise.all([store.sizes(PACKS), LogListing.read(store, form, { without: damaged })]),
+    Promise.all([
+      store.sizes(PACKS, (name) => inArchive.add(name)),
+      LogListing.read(store, form, { without: damaged }),
+    ]),
   );
 
   async function requireAll(objects: readonly Written[], sizes: ReadonlyMap<string, number>): Promise<void> {
@@ -98,7 +104,8 @@ export async function surveyBackups(
       const { end } = log.from(logBegin(base));
       if (end < base.lsn)
         throw noObject(store.objects.url, `WAL from ${formatLsn(end)} to ${formatLsn(base.lsn)}`);
-      return { base, end };
+      const archived = packs.findLast(({ name }) => inArchive.has(name));
+      return { base, end, ...(archived && { archived }) };
     } catch (error) {
       if (!isLoss(error)) throw error;
       return { id, base, error };

@@ -86,7 +86,15 @@ export async function describeVolumes(
     const log = logMs === 0 ? 'no WAL' : `newest WAL from ${text(logMs)}`;
     const major = facts ? `PostgreSQL ${facts.postgresMajor ?? UNRECORDED_MAJOR}, ` : '';
     const period = history.findLastIndex(({ volumeId }) => volumeId === id);
-    lines.push({ period, logMs, line: `${store.url}/${id}  ${major}${base}, ${log}` });
+    const role =
+      period >= 0
+        ? period === history.length - 1
+          ? ' (main)'
+          : ' (an earlier main)'
+        : facts?.isBranch
+          ? ' (a branch)'
+          : '';
+    lines.push({ period, logMs, line: `${store.url}/${id}  ${major}${base}, ${log}${role}` });
   }
   return lines.sort((a, b) => a.period - b.period || a.logMs - b.logMs).map(({ line }) => line);
 }

@@ -34,9 +34,22 @@ export function parseMoment(text: string, now: Date): Moment {
   if (/^[0-9a-f]+\/[0-9a-f]+$/i.test(words)) return { kind: 'lsn', lsn: parseLsn(words) };
   const micros = words.toLowerCase() === 'now' ? microsOf(now) : (ageOf(words, now) ?? timeOf(words, now));
   if (micros !== null) return { kind: 'time', micros };
-  throw new DbError('USAGE_MOMENT', `"${text}" is neither a time nor an LSN`, {
+  throw new DbError('USAGE_MOMENT', `"${text}" is neither a time nor an LSN${causeOf(words)}`, {
     hint: 'Write it like one of these: "2026-02-01 10:00", 2026-02-01T10:00:30.5+01, 10:00 (today), "10 minutes ago", 0/1A2B3C40.',
   });
+}
+
+/** Common ways to write a time that are refused. */
+const CAUSES: readonly (readonly [RegExp, string])[] = [
+  [/^(yesterday|today|tomorrow)\b/i, 'a day must be given as its date'],
+  [/^\d{1,2}[./-]\d{1,2}[./-]\d{2,4}\b/, 'a date must be written as YEAR-MONTH-DAY'],
+  [/\d\s*[ap]m\b/i, 'hours must be given from 0 to 23'],
+  [/:[\d.]+\s+(?!(z|utc|gmt|ago)$)[a-z/_]+$/i, 'a time zone must be UTC or an offset, such as +01'],
+];
+
+function causeOf(words: string): string {
+  const cause = CAUSES.find(([form]) => form.test(words));
+  return cause ? `: ${cause[1]}` : '';
 }
 
 /** A time as PostgreSQL prints it here: `2026-02-01 10:00:00.5+01`. */

@@ -17,6 +17,7 @@ import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';
+import { ShortHistory } from '../helpers/short-history.js';
 import { difference, logicalFingerprint } from '../helpers/sql-fingerprint.js';
 
 const PASSPHRASE = 'correct horse';
@@ -199,8 +200,15 @@ describe('an instant restore', function () {
       const command = (...args: string[]): ReturnType<typeof aurora> =>
         aurora([...args, '-D', copy.layout.root], { env });
       const port = `--port=${(copy.port = await freePort())}`;
+      server.archived.add(`one/${path.relative(backups, packOfBig)}`);
+      const refused = await aurora(['restore', store.url, '--instant', '-D', copy.layout.root], {
+        env: { ...env, AWS_SESSION_TOKEN: 'token' },
+      });
+      assert.match(refused.stderr, /have a session token.*error: .* archive storage class/s);
+      server.archived.clear();
       const made = await command('restore', store.url, '--instant', port, '--storage-nodes=1');
       assert.equal(made.status, 0, made.stderr);
+      assert.match(made.stdout, /encrypted only if/);
       assert.match((await command('start', '--redo-verify')).stderr, /redo_verify needs all pages/);
       server.faults = [{ kind: 'away' }];
       const { stdout, stderr } = await command('start', '-t', '3');
@@ -257,6 +265,22 @@ describe('an instant restore', function () {
     });
     await filled(copy);
     assert.equal((await copy.status()).computes[0]!.problem, null);
+  });
+
+  it('does without a lost pack when main and all branches have dropped its table', async () => {
+    const copy = await restored({});
+    const short = new ShortHistory(copy.layout.root);
+    await without(packOfBig, async () => {
+      await short.said('start');
+      await short.said('branch', 'create', 'kept');
+      await short.write('drop table big');
+      await short.forget();
+      const { stderr } = await short.run(['psql', 'postgres', '--branch', 'kept', '-c', SUM]);
+      assert.match(stderr, /still in the backups/);
+      await short.write('drop table big', '--branch', 'kept');
+      await short.forget('--branch', 'kept');
+      await filled(copy);
+    });
   });
 
   it('can stop at the newest base backup, whose nodes are copies of the first', async () => {

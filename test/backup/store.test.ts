@@ -230,11 +230,19 @@ describe('with backup destinations,', () => {
       's3://b',
       'file://x/y',
       'file:///',
+      'file:///nas#2/db',
+      'file:///nas?2/db',
+      'file:///nas\\2',
       '/tmp/x',
       'https://host/x',
       's3://bucket/../x',
     ])
       assert.throws(() => storePlace(url, server.environment), failsWith('USAGE_BACKUP_URL'), url);
+  });
+
+  it('a directory is shown by a URL that leads to it, and a stored URL keeps its directory', () => {
+    assert.equal(openStore(storePlace('file:///nas%232/100%25')).url, 'file:///nas%232/100%25');
+    assert.equal(openStore({ url: 'file:///nas#2/db', access: null }).url, 'file:///nas');
   });
 
   it('credentials come from the environment, or from the shared files', async () => {

@@ -82,6 +82,14 @@ describe('a point in time', () => {
       );
   });
 
+  it('is refused with the cause, if that is a common one', () => {
+    assert.throws(() => parseMoment('yesterday 14:00', now), /as its date/);
+    assert.throws(() => parseMoment('31.12.2026 09:00', now), /YEAR-MONTH-DAY/);
+    assert.throws(() => parseMoment('2:00 PM', now), /0 to 23/);
+    assert.throws(() => parseMoment('2026-02-01 10:00 CET', now), /UTC or an offset/);
+    assert.throws(() => parseMoment('2026-02-30 10:00 UTC', now), /nor an LSN$/);
+  });
+
   it('is printed as PostgreSQL does, and parses back', () => {
     const texts = ['2026-02-01 10:00:30.123456+01', '2026-07-01 00:00:00+02', '1969-12-31 23:59:59.5+01'];
     for (const text of texts) {

@@ -48,6 +48,8 @@ export class S3Server {
   locked = false;
   /** Session tokens that have ended. */
   readonly endedTokens = new Set<string>();
+  /** Keys in an archive storage class. */
+  readonly archived = new Set<string>();
   readonly access: S3Access;
   private readonly objects = new Map<string, Stored>();
 
@@ -175,6 +177,7 @@ export class S3Server {
       response.writeHead(200, { 'content-length': found.bytes }).end();
       return;
     }
+    if (this.archived.has(key)) return fail(response, 403, 'InvalidObjectState');
     const [, begin, end] = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range ?? '') ?? [];
     const whole = await fs.readFile(found.file);
     const part = begin === undefined ? whole : whole.subarray(Number(begin), Number(end) + 1);
@@ -210,7 +213,7 @@ export class S3Server {
     const more = wanted.length > page.length;
     const entries = page.map((key) => {
       const { bytes, modified, etag } = this.objects.get(key)!;
-      return `<Contents><Key>${escaped(key)}</Key><LastModified>${modified.toISOString()}</LastModified><ETag>${escaped(etag)}</ETag><Size>${bytes}</Size></Contents>`;
+      return `<Contents><Key>${escaped(key)}</Key><LastModified>${modified.toISOString()}</LastModified><ETag>${escaped(etag)}</ETag><Size>${bytes}</Size><StorageClass>${this.archived.has(key) ? 'GLACIER' : 'STANDARD'}</StorageClass></Contents>`;
     });
     const token = more ? `<NextContinuationToken>${escaped(page.at(-1)!)}</NextContinuationToken>` : '';
     const xml = `<?xml version="1.0"?><ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><KeyCount>${page.length}</KeyCount><IsTruncated>${more}</IsTruncated>${token}${entries.join('')}</ListBucketResult>`;

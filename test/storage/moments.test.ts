@@ -9,6 +9,7 @@ import { endTimeOf } from '../../src/engine/control/xact-record.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { Moment } from '../../src/engine/moment.js';
+import { otherTimeOf } from '../../src/engine/pages/effects/record-times.js';
 import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../src/engine/wal/types.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
@@ -97,7 +98,7 @@ describe('points in time on storage nodes', function () {
     });
   const timed = (micros: number): Moment => ({ kind: 'time', micros: BigInt(micros) });
 
-  it('are found at the last end of a transaction before a later one, on every node', async () => {
+  it('are found at the last record with a time before a later end of a transaction, on every node', async () => {
     const all = ends();
     const rebuiltAt = (await clients[2]!.status()).gcLsn;
     assert.ok(rebuiltAt >= all[15]!.rec.endLsn && rebuiltAt < all[20]!.rec.startLsn, `${rebuiltAt}`);
@@ -115,7 +116,12 @@ describe('points in time on storage nodes', function () {
           }
           const found = await client.findMoment({ moment: timed(micros), lease: null });
           const first = client.nodeId === 'n3' ? rebuiltAt : volume.recording.importLsn;
-          const last = Math.max(first, all.findLast(({ rec }) => rec.endLsn <= stop)?.rec.endLsn ?? 0);
+          const isEarlier = (rec: WalRecord): boolean =>
+            (endTimeOf(rec) ?? otherTimeOf(rec) ?? Infinity) <= micros;
+          const last = Math.max(
+            first,
+            records.findLast((rec) => rec.endLsn <= stop && isEarlier(rec))?.endLsn ?? 0,
+          );
           assert.equal(found.lsn, last, `${micros} at ${client.nodeId}`);
           assert.equal((await client.controlState({ lsn: found.lsn })).lastRecordEnd, last);
         }

@@ -150,9 +150,13 @@ export class VolumeStore {
   }
 
   /** Lists the sizes of objects by their names. */
-  async sizes(prefix: string): Promise<Map<string, number>> {
+  async sizes(prefix: string, onArchived?: (name: string) => void): Promise<Map<string, number>> {
     const sizes = new Map<string, number>();
-    for await (const page of this.list(prefix)) for (const { name, bytes } of page) sizes.set(name, bytes);
+    for await (const page of this.list(prefix))
+      for (const { name, bytes, isArchived } of page) {
+        sizes.set(name, bytes);
+        if (isArchived) onArchived?.(name);
+      }
     return sizes;
   }
 

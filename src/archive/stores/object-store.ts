@@ -10,6 +10,8 @@ export interface StoredObject {
   readonly name: string;
   readonly bytes: number;
   readonly modified: Date;
+  /** Only in listings: its storage class can be read only while a temporary copy exists. */
+  readonly isArchived?: boolean;
 }
 
 export interface PutOptions {

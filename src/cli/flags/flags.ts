@@ -18,10 +18,10 @@ export const SIZE_UNITS: Readonly<Record<string, number>> = {
   TB: 1024 ** 4,
 };
 
-/** Parses a size in the format of PostgreSQL's settings. Returns bytes, or NaN if the text is invalid. */
+/** Parses a size in the format of PostgreSQL's settings, or without the B. Returns bytes, or NaN if the text is invalid. */
 export function bytesOf(text: string): number {
-  const [, digits, unit = 'B'] = /^(\d+) ?([kMGT]?B)?$/.exec(text.trim()) ?? [];
-  return Number(digits) * SIZE_UNITS[unit]!;
+  const [, digits, prefix] = /^(\d+) ?([kMGT]?)B?$/.exec(text.trim()) ?? [];
+  return Number(digits) * SIZE_UNITS[`${prefix}B`]!;
 }
 
 /** A size in bytes; 0: no limit. */

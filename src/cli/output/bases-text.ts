@@ -10,7 +10,7 @@ import {
   type Survey,
 } from '../../archive/survey.js';
 import { formatLsn } from '../../engine/lsn.js';
-import { formatMicros } from '../../engine/moment.js';
+import { formatMicros, microsOf } from '../../engine/moment.js';
 import { tableText, type Column } from '../../terminal/table.js';
 import { shortBytes, shortCount } from '../../terminal/units.js';
 
@@ -27,12 +27,13 @@ const COLUMNS: readonly Column<Restorable>[] = [
   { title: 'written', rank: 2, align: 'right', cell: ({ base }) => shortBytes(base.newBytes) },
 ];
 
-export function basesText(survey: Survey): string {
+export function basesText(survey: Survey, archivedAt: Date | null = null): string {
   const { whole, broken, knownEnd } = survey;
   const lost = broken.map(brokenText);
   if (whole.length === 0)
     return [`There is no base ${lost.length === 0 ? 'yet ' : ''}that is whole.`, ...lost].join('\n');
-  return [tableText(COLUMNS, whole), gapsBetween(whole), shortfall(survey, knownEnd) ?? [], lost]
+  const latest = archivedAt ? `The newest WAL was archived at ${formatMicros(microsOf(archivedAt))}.` : [];
+  return [tableText(COLUMNS, whole), latest, gapsBetween(whole), shortfall(survey, knownEnd) ?? [], lost]
     .flat()
     .join('\n');
 }

@@ -76,6 +76,10 @@ export async function configureBackup(
     const before = newestOf(known);
     const notes: string[] = [];
     const place = chosenPlace(choice.to, before?.place ?? null, notes);
+    if (place.access?.sessionToken)
+      notes.push(
+        'the credentials have a session token, and backups stop when it expires; run this again by then, or use a source of temporary credentials that the storage nodes can renew',
+      );
     const store = openStore(place);
     const isInUse = Boolean(before?.place) && openStore(before!.place!).url === store.url;
     const checked = await checkDestination(nodes, place, isInUse);

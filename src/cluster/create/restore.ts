@@ -6,6 +6,7 @@ import { manifestName, type BaseManifest } from '../../archive/base/page-index.j
 import { chooseBase, type Catalog, type RestoreTarget } from '../../archive/catalog.js';
 import { TAIL, WALS } from '../../archive/format/names.js';
 import { isLoss } from '../../archive/format/volume.js';
+import { placeOf } from '../../archive/stores/open.js';
 import {
   brokenJson,
   logGone,
@@ -96,6 +97,7 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
       throw logGone(chosen, survey.knownEnd);
     let link: BackupLink | undefined;
     try {
+      if (instant === 'fill') await checkForFill(catalog, chosen, warn);
       if (instant) link = await BackupLink.to({ catalog, base: chosen.base }, instant, warn);
       return await restoreFrom({ ...chosen, link }, placed, survey, options);
     } catch (err) {
@@ -108,6 +110,23 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
       options.progress?.(`${err.message}; looking for a way without it`);
     }
   }
+}
+
+/** The cluster will have commits of its own before the fill finds that it cannot go on. Throws BACKUP_STORE_REFUSED. */
+async function checkForFill(
+  { store }: Catalog,
+  { archived }: Restorable,
+  warn: (line: string) => void,
+): Promise<void> {
+  if (placeOf(store.destination).access?.sessionToken)
+    warn(
+      'warning: the credentials have a session token; if it expires during the fill, give new ones with: aurora restore URL --resume',
+    );
+  if (!archived) return;
+  await store.read(archived.name);
+  warn(
+    'warning: some packs are in an archive storage class; all must stay readable until the fill has ended',
+  );
 }
 
 function ofNewest(target: RestoreOptions['target'], bases: readonly BaseManifest[]): RestoreTarget {

@@ -109,6 +109,16 @@ export class BackupArchive {
     private readonly passphrase: string | null = null,
   ) {}
 
+  /** When the newest WAL was stored, by the store's clock; null if there is none. */
+  async archivedAt(): Promise<Date | null> {
+    const { TAIL, WALS } = await import('../../archive/format/names.js');
+    let newest: Date | null = null;
+    for (const prefix of [TAIL, WALS])
+      for await (const page of this.catalog.store.list(prefix))
+        for (const { modified } of page) if (!newest || modified > newest) newest = modified;
+    return newest;
+  }
+
   /**
    * Opens the backups at s3://BUCKET/PREFIX or file:///PATH. If main has changed, they are those of the volume that was
    * main at `target`, or last. Throws BACKUP_NONE, BACKUP_SEVERAL, BACKUP_KEY.

@@ -25,6 +25,7 @@ export function listedObjects(xml: string): ListedPage | null {
     name: textOf(entry!, 'Key') ?? '',
     bytes: Number(textOf(entry!, 'Size')),
     modified: new Date(textOf(entry!, 'LastModified') ?? 0),
+    ...(/^(GLACIER|DEEP_ARCHIVE)$/.test(textOf(entry!, 'StorageClass') ?? '') && { isArchived: true }),
   }));
   if (textOf(xml, 'IsTruncated') !== 'true') return { objects, next: null };
   const next = textOf(xml, 'NextContinuationToken');

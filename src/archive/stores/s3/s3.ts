@@ -239,6 +239,10 @@ export class S3Store implements ObjectStore {
       return new DbError('BACKUP_STORE_REFUSED', `there is no bucket "${this.options.bucket}"`, {
         hint: 'Create it first, or check AWS_ENDPOINT_URL and AWS_REGION.',
       });
+    if (code === 'InvalidObjectState')
+      return new DbError('BACKUP_STORE_REFUSED', `${says}: the object is in an archive storage class`, {
+        hint: 'Restore the archived objects in S3 first, and remove the lifecycle rule that archives them.',
+      });
     if (status === 401 || status === 403)
       return new DbError('BACKUP_STORE_DENIED', says, {
         hint: 'Check that the credentials are correct and allow reading, writing, listing and deleting there.',
