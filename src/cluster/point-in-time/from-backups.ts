@@ -122,6 +122,8 @@ async function spawnReader(
 
 function explained(err: unknown, tooOld: DbError): unknown {
   if (!isDbError(err) || err.code === 'INTERRUPTED') return err;
+  if (err.code === 'BACKUP_OTHER_OWNER')
+    return reworded(err, `${tooOld.message}, and ${err.message}`, { hint: err.hint });
   // The hints of those errors are about the options of "aurora restore".
   if (OUT_OF_REACH.includes(err.code))
     return reworded(tooOld, `${tooOld.message}, and the backups do not reach it: ${err.message}`, {
