@@ -105,6 +105,15 @@ static bool try_lock_more(int lock_fd, struct range r)
     return fcntl(lock_fd, F_OFD_SETLK, &lock) == 0;
 }
 
+/* Gives up all blocks but those of `r`. If that fails, the others are merely held for longer. */
+static void unlock_around(int lock_fd, struct range r)
+{
+    struct flock before = {.l_type = F_UNLCK, .l_whence = SEEK_SET, .l_len = r.first};
+    struct flock after = {.l_type = F_UNLCK, .l_whence = SEEK_SET, .l_start = r.end};
+    if (r.first > 0) fcntl(lock_fd, F_OFD_SETLK, &before);
+    fcntl(lock_fd, F_OFD_SETLK, &after);
+}
+
 /* Returns `result` and preserves errno. */
 static ssize_t unlock(int lock_fd, ssize_t result)
 {
@@ -323,6 +332,8 @@ static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct r
         struct range group = group_of(t, r.first, blocks_of(t, 0, (size_t) st.st_size).end);
         if (read_with_neighbours(t, fd, lock_fd, &read_request, r.first, group, deadline_ms))
             return BLOCK_SIZE;
+        /* The block alone may take a minute, and a wait for the lock cannot be cancelled. */
+        if (group.first < group.end) unlock_around(lock_fd, r);
     }
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
         if (deliver(&read_request, (struct range){r.first, run.first}, NULL, fd) < 0 ||
