@@ -362,6 +362,8 @@ describe('the page-in library', function () {
     let fd: string;
     let isFull: boolean;
     let damaged: number;
+    /** Runs while the damaged block is being fetched alone. */
+    let meanwhile: () => Promise<void>;
     const marks = (first: number, end: number): string =>
       readFileSync(path.join(root, 'maps', LARGE))
         .subarray(first, end)
@@ -376,6 +378,7 @@ describe('the page-in library', function () {
 
     beforeEach(async () => {
       [isFull, damaged] = [false, -1];
+      meanwhile = () => Promise.resolve();
       await fs.writeFile(
         path.join(root, 'storage', LARGE),
         Buffer.concat(Array.from({ length: LARGE_BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
@@ -385,10 +388,11 @@ describe('the page-in library', function () {
       await agent.close();
       agent = new PageAgent(
         {
-          fetch: (file, first, count) =>
-            first <= damaged && damaged < first + count
-              ? Promise.reject(new DbError('NODE_NONE_READABLE', 'damaged', { details: { isLasting: true } }))
-              : source.fetch(file, first, count),
+          fetch: async (file, first, count) => {
+            if (damaged < first || first + count <= damaged) return source.fetch(file, first, count);
+            if (count === 1) await meanwhile();
+            throw new DbError('NODE_NONE_READABLE', 'damaged', { details: { isLasting: true } });
+          },
           putFile: (name, content) => source.putFile(name, content),
           keeps: (_file, _first, _count, isScan) => !(isFull && isScan),
         },
@@ -434,6 +438,16 @@ describe('the page-in library', function () {
         [agent.unreadable, agent.counters.errors, agent.counters.prefetchErrors],
         [null, 0, 1],
       );
+    });
+
+    it('does not keep the neighbours locked while it waits for the block alone', async () => {
+      const other = drive();
+      const own = await other.call(`open ${LARGE} w`);
+      let answer = 'none yet';
+      damaged = 326;
+      meanwhile = async () => void (answer = await other.call(`pread ${own} 8192 ${330 * BLOCK}`));
+      await d.call(`pread ${fd} 8192 ${damaged * BLOCK}`);
+      assert.equal(answer, '8192 76x8192');
     });
 
     it('fetches no neighbours while the cache is short of space', async () => {
