@@ -51,6 +51,10 @@ const APPLICATIONS = {
   },
 };
 
+/** The application's writes can deadlock with its own migration. The follower waits for no lock of a writer's kind. */
+const isOwnDeadlock = ({ code, detail }) =>
+  code === '40P01' && detail.split('\n').length === 2 && /RowExclusiveLock|RowShareLock/.test(detail);
+
 async function say(word) {
   console.log(word);
   await once(process.stdin, 'data');
@@ -66,12 +70,12 @@ for (const migrate of stages) {
       const { isMigrating } = state;
       // A statement that has waited for a migration may find its table or function gone, also without a follower.
       await write(count++).catch((err) => {
-        if (!isMigrating || !/^(42|XX|0A)/.test(err.code)) throw err;
+        if (!isMigrating || !(isOwnDeadlock(err) || /^(42|XX|0A)/.test(err.code))) throw err;
       });
     }
   };
   const writing = keepWriting();
-  await migrate();
+  await migrate().catch((err) => (isOwnDeadlock(err) ? migrate() : Promise.reject(err)));
   state.isMigrating = false;
   await say('migrated');
   state.isPaused = true;
