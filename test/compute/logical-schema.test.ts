@@ -32,6 +32,8 @@ const CREATED = `create role app; create role reader;
   create table leaf partition of bough for values with (modulus 2, remainder 0);
   create table bird (id int references tree, during span, exclude using gist (during with &&));
   create materialized view m as table s.steady; create unique index on m (id); create sequence free as int2 cycle;
+  create materialized view late as select id, n from s.steady group by id; create unique index on late (id);
+  grant select on m to reader with grant option; set role reader; grant select on m to app; reset role;
   create foreign data wrapper w; create server there foreign data wrapper w; create foreign table f (n int) server there;
   create function noted() returns event_trigger language plpgsql as 'begin end';
   create event trigger noted on sql_drop execute function noted(); comment on schema public is 'ours'`;
@@ -71,7 +73,7 @@ describe('following a schema', function () {
       const main = await connections.main();
       const { entries } = adapt(await dumpMain(install.bindir, at('source')), {
         service: await serviceOf(main),
-        role: '',
+        role: 'postgres',
         groups: [],
       });
       const dump = (): ReturnType<typeof dumpMain> => dumpMain(install.bindir, connections);

@@ -106,6 +106,27 @@ describe('the tables of a database that is followed by logical replication', fun
     await followed.assertEqual('main');
   });
 
+  it('are followed while no slot is free for a snapshot, and computed again after a function has changed', async () => {
+    const times = (n: number): string =>
+      `create or replace function times(int) returns int immutable language plpgsql as 'begin return $1 * ${n}; end'`;
+    await source(`${times(2)}; create function outer_one(int) returns int immutable language plpgsql as 'begin return public.times($1); end';
+      create table computed (id int primary key, n int generated always as (times(id)) stored);
+      insert into computed values (3); create index indirect on idle (outer_one(id)); insert into idle values (7)`);
+    await followed.caughtUp();
+    await source(`select pg_create_physical_replication_slot('taken' || g)
+      from generate_series(2, current_setting('max_replication_slots')::int) g`);
+    await source(`${times(100)}; update computed set id = id; reindex index indirect`);
+    await arrives(4);
+    await source(
+      `select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name ~ 'taken'`,
+    );
+    await followed.caughtUp();
+    assert.deepEqual(await main('table computed'), [{ id: 3, n: 300 }]);
+    assert.deepEqual(await main('set enable_seqscan = off; select id from idle where outer_one(id) = 700'), [
+      { id: 7 },
+    ]);
+  });
+
   it('get rows that their checks would now refuse, and a branch enforces those checks', async () => {
     await source(`create domain positive as int; create table allowed (id int primary key); insert into allowed values (1), (2);
       create function is_allowed(int) returns bool language sql as 'select $1 in (table allowed)';
@@ -138,12 +159,17 @@ describe('the tables of a database that is followed by logical replication', fun
     await source(`create function day_of(timestamptz) returns text immutable language sql as 'select $1::date::text';
       create table sale (at timestamptz primary key, day text generated always as (day_of(at)) stored);
       insert into sale values ('2024-03-01 21:00'); create materialized view daily as select at::date::text from sale;
-      create table audited (id int primary key, what regclass[]); insert into audited values (1, '{orders,sale_pkey}')`);
+      create table audited (id int primary key, what regclass[], who regrole); create role auditor;
+      insert into audited values (1, '{orders,sale_pkey}', 'auditor')`);
     await followed.caughtUp();
     await assertSame('table daily');
     await source(`insert into sale values ('2024-03-02 22:00'); alter table orders drop coupon`);
     await followed.caughtUp();
     for (const table of ['sale', 'audited']) await assertSame(`table ${table} order by 1`);
+    await source('alter role auditor rename to checker');
+    await followed.caughtUp();
+    await assertSame('table audited');
+    await source('drop table audited');
   });
 
   it('are named and left out if main cannot compute them, until the hint is followed', async () => {
@@ -167,13 +193,18 @@ describe('the tables of a database that is followed by logical replication', fun
         words tsvector generated always as (to_tsvector('english', body)) stored); insert into post values (1, 'added');
       create table event (id int generated always as identity primary key) partition by range (id);
       create table event_1 (like event including ${major < 17 ? 'all' : 'indexes'});
-      alter table event attach partition event_1 default; insert into event default values`);
+      alter table event attach partition event_1 default; insert into event default values;
+      create type letter as enum ('a', 'b', 'c', 'd', 'e', 'f');
+      create table hashed (k letter primary key, "system_user" text check ("system_user" <> 'system_user')) partition by hash (k);
+      create table hashed_0 partition of hashed for values with (modulus 2, remainder 0);
+      create table hashed_1 partition of hashed for values with (modulus 2, remainder 1);
+      insert into hashed select unnest(enum_range(null::letter)), 'me'; create view users as select "system_user" from hashed`);
     const { isEqual, leftOut } = await followed.follow.verify();
     assert.equal(isEqual, true);
     assert.equal(/generated columns of public\.post/.test(String(leftOut)), major < 18);
     assert.equal(/a partition has no identity/.test(String(leftOut)), major < 17);
-    await assertSame('table event');
-    await source('drop table event; alter table orders add last int');
+    for (const table of ['event', 'users', 'hashed_0']) await assertSame(`table ${table} order by 1`);
+    await source('drop table event, hashed cascade; alter table orders add last int');
     await followed.caughtUp();
   });
 

@@ -221,7 +221,7 @@ describe('a cluster that follows a database by logical replication', function ()
       alter table child drop constraint child_pkey;
       update child set customer = 1; alter table child add primary key (id);
       alter table tenant drop constraint tenant_pkey; update tenant set id = 2;
-      alter table whole_rows set unlogged; delete from whole_rows`);
+      alter table whole_rows set /* for speed */ unlogged; delete from whole_rows`);
     await caughtUp();
     await assertEqual();
   });

@@ -74,20 +74,20 @@ export class Attempt {
     await this.refreshConstrained();
     await stream.pass(schema.tables, moment, moment.timeMs);
     stream.relay!.pause();
-    await this.repair(
-      this.unfailed.filter(
-        ({ oid, namesObjects }) => this.positions.get(oid)?.rows === 'doubtful' && !namesObjects,
-      ),
-    );
+    // An earlier attempt may have changed objects, and ended before it had compared what depends on them.
+    const mayBeStale = wasChanging || change.hasChangedFunctions;
+    const isDoubtful = ({ oid, callsFunctions }: Relation): boolean =>
+      this.positions.get(oid)?.rows === 'doubtful' ||
+      (callsFunctions && mayBeStale && !this.current.has(oid));
+    await this.repair(this.unfailed.filter((table) => isDoubtful(table) && !table.namesObjects));
     onActivity('creating indexes and constraints');
     await withChecks(main, () => change.createIndexes(this.connections));
     this.noteRefusedTables();
-    const mayDangle = wasChanging || change.hasDropped;
-    await this.repair(
-      this.unfailed.filter(
-        ({ oid, namesObjects }) => namesObjects && (mayDangle || !this.positions.has(oid)),
-      ),
-    );
+    const mayDangle =
+      wasChanging || change.hasDropped || keeper.state.roles.length > schema.roles.names.length;
+    const isDue = (table: Relation): boolean =>
+      mayDangle || isDoubtful(table) || !this.positions.has(table.oid);
+    await this.repair(this.unfailed.filter((table) => table.namesObjects && isDue(table)));
     return this.finish();
   }
 
@@ -123,7 +123,7 @@ export class Attempt {
       roles: [...new Set([...before.roles, ...schema.roles.names])],
       atRelease: [...new Set([...before.atRelease, RESUME_CHECKS])],
     });
-    await applyRoles(main, schema.roles, before.roles);
+    change.leftOut.push(...(await applyRoles(main, schema.roles, before.roles)));
     await withChecks(main, async () => {
       if (!before.tables) await change.keepIdentical();
       await change.dropStale(before.objects, this.withoutPosition);

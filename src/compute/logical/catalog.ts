@@ -2,6 +2,7 @@
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
 import type { TableVersion } from '../../engine/copies/table-positions.js';
+import { requoted } from './keywords.js';
 import { expressionOf, serviceOf, type Service } from './services.js';
 import { identifier, literal, textArray, type Session } from './session.js';
 
@@ -99,6 +100,8 @@ export interface Relation extends TableVersion {
   readonly isDescending: boolean;
   /** It has values of regclass or a similar type, which are stored as oids. */
   readonly namesObjects: boolean;
+  /** A stored generated column of it calls a function that is not PostgreSQL's own. */
+  readonly callsFunctions: boolean;
 }
 
 export const isStreamed = (table: Relation): boolean => table.isPublished && table.canStream;
@@ -124,12 +127,12 @@ const NAMING_TYPES = `naming (oid) as (
 
 const digest = (text: string): string => `to_hex(hashtextextended(${text} collate "C", 0))`;
 
-export function readRelations(source: Session, scope: Scope): Promise<Relation[]> {
+export async function readRelations(source: Session, scope: Scope): Promise<Relation[]> {
   const everyColumn = (value: string): string =>
     `array(select ${value} from pg_attribute where attrelid = c.oid and attnum > 0 order by attnum)::text`;
   const shape = `row(nspname, relname, r.oid, relreplident, (select k.oid ${KEY}),
     ${everyColumn('row(attname, atttypid, atttypmod, attcollation, attgenerated)::text')})::text`;
-  return source.objects<Relation>(`with recursive ${excludedTables(scope)}, ${NAMING_TYPES}
+  const relations = await source.objects<Relation>(`with recursive ${excludedTables(scope)}, ${NAMING_TYPES}
     select c.oid::int8, relkind as kind, format('%I.%I', nspname, relname) as name,
       encode(convert_to(nspname, getdatabaseencoding()), 'hex') || '00' ||
         encode(convert_to(relname, getdatabaseencoding()), 'hex') || '00' as "sentName",
@@ -144,6 +147,8 @@ export function readRelations(source: Session, scope: Scope): Promise<Relation[]
       (has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')) is not false as "isReadable",
       row_security_active(c.oid) as "hasHiddenRows", relpersistence = 'u' as "isUnlogged", relispopulated as "isPopulated",
       exists (select from pg_sequence where seqrelid = c.oid and seqincrement < 0) as "isDescending",
+      exists (select from pg_attrdef join pg_attribute on attrelid = adrelid and attnum = adnum
+        where adrelid = c.oid and attgenerated = 's' and adbin::text ~ 'funcid [0-9]{5}') as "callsFunctions",
       reltype in (table naming) as "namesObjects", relfilenode::int8 as filenode,
       ${digest(shape)} as shape, ${digest(everyColumn('xmin::text'))} as "alteredBy"
     from pg_class c join pg_namespace n on n.oid = relnamespace
@@ -154,6 +159,13 @@ export function readRelations(source: Session, scope: Scope): Promise<Relation[]
       and not exists (select from pg_depend where classid = c.tableoid and objid = c.oid
         and (deptype = 'e' or deptype = 'i' and relkind = 'S' and refobjid in (table excluded)))
     order by bytes, name`);
+  const quote = (name: string): string => requoted(name, scope.major);
+  return relations.map((one) => ({
+    ...one,
+    name: quote(one.name),
+    columns: one.columns.map(quote),
+    generated: one.generated.map(quote),
+  }));
 }
 
 /** Says what our role cannot read in full, and what to do about it. */

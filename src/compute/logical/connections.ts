@@ -153,6 +153,11 @@ export class Connections {
   /** Safe to repeat. */
   close(reason: unknown = notWaitedFor()): void {
     this.ended.abort(reason);
+    this.endAll();
+  }
+
+  /** Further ones may be opened afterwards. */
+  endAll(): void {
     for (const member of this.members) member.close();
     this.members.clear();
   }

@@ -79,9 +79,10 @@ export interface Fingerprint {
 }
 
 export async function readFingerprint(source: Session, scope: Scope): Promise<Fingerprint> {
+  const read = scope.major < 15 ? READ : [...READ, 'select parname from pg_parameter_acl'];
   const [row] = await source.query(`${catalogsOf(scope)}
     select sum(hashtextextended(part collate "C", 0)), (select sum(relfilenode::int8) from relations where relkind = 'r')
-    from (select part from printed union all ${READ.join(' union all ')}) parts`);
+    from (select part from printed union all ${read.join(' union all ')}) parts`);
   return { definitions: row![0]!, files: row![1] ?? '' };
 }
 

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { continuing, mayCopyAt, type Trouble } from '../../engine/copies/table-positions.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { mayWaitForFollower } from '../replication/source.js';
 import { Attempt } from './attempt.js';
@@ -57,6 +57,8 @@ export class Link {
   private seen = '';
   private files = { fingerprint: '', dueMs: 0 };
   private publishDueMs = Infinity;
+  /** When synchronize() was last called, or has last got the schema. */
+  private tryingSinceMs = 0;
 
   private constructor(
     readonly parts: LinkParts,
@@ -94,6 +96,7 @@ export class Link {
 
   /** Tries until main is consistent. With `inspect`, everything is refreshed first; it returns null to be called again. */
   async synchronize<T = true>(inspect?: Inspection<T | null>): Promise<T> {
+    this.tryingSinceMs = performance.now();
     for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
       if (inspect) this.refresher.hurry();
       const result = await this.givingWay(async (connections, shortage) => {
@@ -259,18 +262,15 @@ export class Link {
     onActivity('publishing tables', true);
     const postponed = await publication.updatePublication(source, scope);
     this.isGuarded = await publication.isGuarded(source, scope.name);
-    const moment = await this.awaitMoment(connections);
-    if (!mayCopyAt(stream.relay!.position, moment.lsn)) return null;
+    const moment = await this.awaitMoment(connections).catch((err: unknown) =>
+      this.streamDespite(err, connections),
+    );
+    if (moment === null || !mayCopyAt(stream.relay!.position, moment.lsn)) return null;
     onActivity("reading the source's schema", true);
     const options = { scope, settings, bindir: context.install.bindir, known: this.schema };
-    const schema = await readSchema(connections, moment, source, options).catch(async (err: unknown) => {
-      if (connections.signal.aborted || !isFrom('the source', err)) throw err;
-      connections.end(moment.reader);
-      await this.streamMeanwhile();
-      if ((err as DbError).details!['isLasting'] === true) throw err;
-      onActivity(`trying again to read the schema of ${(err as DbError).message}`, true);
-      return null;
-    });
+    const schema = await readSchema(connections, moment, source, options).catch((err: unknown) =>
+      this.streamDespite(err, connections),
+    );
     if (schema === null) return null;
     // Until it is published, such a table is treated as one without a key.
     const pauses = schema.tables
@@ -281,8 +281,21 @@ export class Link {
     this.isSynchronized = await (this.hasSchema(schema)
       ? this.continueTo(connections, moment, schema)
       : this.change(connections, moment, schema));
+    this.tryingSinceMs = performance.now();
     stream.relay!.pause();
     return this.isSynchronized ? moment : null;
+  }
+
+  /** An attempt has got no snapshot or no schema from the source. Its `connections` are ended. */
+  private async streamDespite(err: unknown, connections: Connections): Promise<null> {
+    if (connections.signal.aborted || !isDbError(err) || !isFrom('the source', err)) throw err;
+    connections.endAll();
+    await this.streamMeanwhile();
+    if (err.details!['isLasting'] === true) throw err;
+    if (performance.now() > this.tryingSinceMs + this.patienceMs)
+      throw new DbError('FOLLOW_INCOMPLETE', `nothing can be compared with ${err.message}`);
+    this.parts.onActivity(`trying again to read the schema of ${err.message}`, true);
+    return null;
   }
 
   /** Throws FOLLOW_INCOMPLETE. */

@@ -8,7 +8,9 @@ import { isStreamed, readingObstacles, readRelations, type Relation, type Scope 
 import type { Connections } from './connections.js';
 import { adapt, digestOf, type Adapted } from './definitions.js';
 import { dumpSource } from './dump.js';
+import { withEnumOids } from './enums.js';
 import { alteredSince, readFingerprint, type Altered } from './fingerprint.js';
+import { requoted } from './keywords.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
 import { readRoles, type Roles } from './roles.js';
 import { wantedOf, type Wanted } from './schema.js';
@@ -145,10 +147,15 @@ async function readDefinitions(
   const { scope, fingerprint } = options;
   const roles = await readRoles(snapshot.reader, scope, connections.servers.main?.superuser ?? '');
   const configured = await snapshot.reader.query(
-    'select unnest(extconfig)::regclass, extname from pg_extension order by 1',
+    `select c.oid::regclass, extname from pg_extension e
+      join pg_depend on refclassid = 'pg_extension'::regclass and refobjid = e.oid and deptype = 'e'
+      join pg_class c on classid = c.tableoid and objid = c.oid and (relkind = 'r' or c.oid = any (extconfig)) order by 1`,
   );
+  const parameters =
+    scope.major < 15 ? [] : await snapshot.reader.query('select parname from pg_parameter_acl order by 1');
   const { dumped, altered, skipped } = await dumpAround(connections, snapshot, now, options);
-  const { entries, leftOut, atRelease } = adapt(dumped, scope);
+  const quoted = dumped.map((entry) => ({ ...entry, create: requoted(entry.create, scope.major) }));
+  const { entries, leftOut, atRelease } = adapt(await withEnumOids(snapshot.reader, quoted), scope);
   const { schemas, tables } = scope.exclusions;
   leftOut.unshift(
     ...schemas.map((pattern) => `schema ${pattern}: it is excluded`),
@@ -157,6 +164,8 @@ async function readDefinitions(
   for (const [table, extension] of configured)
     if (entries.some(({ kind, name }) => kind === 'EXTENSION' && name === extension))
       leftOut.push(`rows that were added to ${table}: it belongs to extension ${extension}`);
+  for (const [name] of parameters)
+    leftOut.push(`privileges on parameter ${name}: they are the server's, like its settings`);
   const troubleOf = ({ object, isDropped }: Altered): Trouble =>
     isDropped
       ? { object, kind: 'dropped', reason: 'the source has dropped it since' }

@@ -4,12 +4,9 @@
  * their tables shared one. The publication with the slot's own name stays empty, and identifies the stream.
  */
 import { CAN_STREAM, readRelations, type Relation, type Scope } from './catalog.js';
-import { identifier, literal, sqlstate, type Session } from './session.js';
+import { identifier, isLockTimeout, isRefusal, literal, sqlstate, type Session } from './session.js';
 
 const INSUFFICIENT_PRIVILEGE = '42501';
-const LOCK_NOT_AVAILABLE = '55P03';
-/** The table was dropped, renamed or changed since it was listed. */
-const CHANGED_MEANWHILE = ['42P01', '3F000', '42704', '42710', '22023', '42809', INSUFFICIENT_PRIVILEGE];
 
 export const publicationOf = (name: string, table: number): string => `${name}_${table}`;
 const isOfTable = (name: string): string => `starts_with(pubname, '${name}_')`;
@@ -26,7 +23,7 @@ export function guardStatements(name: string): string {
     declare lost regclass;
     begin
       if tg_tag !~ '^(ALTER (TABLE|TYPE)|DROP (?!PUBLICATION))' then return; end if;
-      if tg_event = 'ddl_command_start' and current_query() !~* 'set[[:space:]]+unlogged' then return; end if;
+      if tg_event = 'ddl_command_start' and current_query() !~* 'set([[:space:]]|/[*][^/]*/|--[^[:cntrl:]]*)+unlogged' then return; end if;
       for lost in select c.oid from pg_publication p join pg_publication_rel r on r.prpubid = p.oid
             join pg_class c on c.oid = r.prrelid
           where tg_event = 'ddl_command_start' and ${isOfTable(name)}
@@ -112,7 +109,8 @@ export async function updatePublication(source: Session, scope: Scope): Promise<
       await statements();
       return true;
     } catch (err) {
-      if (![LOCK_NOT_AVAILABLE, ...CHANGED_MEANWHILE].includes(sqlstate(err) ?? '')) throw err;
+      // The table may have been changed since it was listed, or the source may forbid it. It is then named as refreshed.
+      if (!isLockTimeout(err) && !isRefusal(err)) throw err;
       await source.query('rollback');
       return false;
     }

@@ -6,7 +6,7 @@ import type { Connections } from './connections.js';
 import { copyLargeObjects, hasLargeObjects } from './large-objects.js';
 import type { Schema, Snapshot } from './moment.js';
 import type { LinkParts } from './parts.js';
-import { isFrom, isRefusal, reasonOf, type Session } from './session.js';
+import { isFrom, isRefusal, reasonOf, textArray, type Session } from './session.js';
 import { settingsOfView } from './settings.js';
 import { forEachTable, repairTable } from './tables.js';
 
@@ -127,8 +127,15 @@ export class Refresher {
     areAllDue: boolean,
   ): Promise<string[]> {
     const { keeper, onActivity } = this.parts;
+    for (const { name } of await existing(
+      this.main,
+      schema.relations.filter(({ isPopulated }) => !isPopulated),
+    ))
+      await this.main.query(`refresh materialized view ${name} with no data`);
     const views = await existing(this.main, viewsOf(schema));
-    const empty = await this.main.query('select oid::regclass from pg_class where not relispopulated');
+    const empty = await this.main
+      .query(`select name from unnest(${textArray(views.map(({ name }) => name))}) name
+      join pg_class on oid = name::regclass where not relispopulated`);
     const isDue = ({ name }: Relation): boolean =>
       areAllDue ||
       empty.some(([one]) => one === name) ||

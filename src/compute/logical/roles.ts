@@ -1,6 +1,7 @@
 /** The source's roles with their memberships and settings, and the database's owner, privileges and settings. No passwords. */
 import { isServiceRole, type Scope } from './catalog.js';
-import { identifier, literal, sqlstate, textArray, type Session } from './session.js';
+import { requoted } from './keywords.js';
+import { identifier, isRefusal, literal, reasonOf, sqlstate, textArray, type Session } from './session.js';
 
 const DEPENDENT_OBJECTS = '2BP01';
 const ATTRIBUTES = {
@@ -70,12 +71,14 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
     where setdatabase in (0, (select oid from db)) and (setrole = 0 or rolname is not null)`);
   return {
     names: await column('select rolname from copied'),
-    statements: [...alterations, ...memberships, ...owner, ...privileges, ...settings],
+    statements: [...alterations, ...memberships, ...owner, ...privileges, ...settings].map((text) =>
+      requoted(text, scope.major),
+    ),
   };
 }
 
-/** In one transaction. `former`: the roles that were copied before. */
-export async function applyRoles(main: Session, roles: Roles, former: readonly string[]): Promise<void> {
+/** In one transaction. `former`: the roles that were copied before. Returns lines for LogicalState.leftOut. */
+export async function applyRoles(main: Session, roles: Roles, former: readonly string[]): Promise<string[]> {
   const ours = `(select oid from pg_roles where rolname = any (${textArray([...roles.names, ...former])}))`;
   const preparations = await main.query(`
     select format('create role %I', name) from unnest(${textArray(roles.names)}) name
@@ -85,7 +88,16 @@ export async function applyRoles(main: Session, roles: Roles, former: readonly s
     union all select format('revoke all on database %I from %s cascade', current_database(), name)
     from (select oid::regrole::text from ${ours} r union all select 'public') grantees (name)`);
   const forget = `delete from pg_db_role_setting where setrole = 0 or setrole in ${ours}`;
-  await main.query([...preparations.flat(), forget, ...roles.statements].join(';\n'));
+  const leftOut = new Set<string>();
+  await main.query('begin');
+  for (const statement of [...preparations.flat(), forget, ...roles.statements])
+    await main.query(`savepoint one; ${statement}; release one`).catch(async (err: unknown) => {
+      if (!isRefusal(err)) throw err;
+      await main.query('rollback to one');
+      leftOut.add(`a role, or one of its rights or settings: ${reasonOf(err)}`);
+    });
+  await main.query('commit');
+  return [...leftOut];
 }
 
 /** Returns those that must stay, because something here still belongs to them. They cannot log in. */

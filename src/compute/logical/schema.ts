@@ -49,6 +49,8 @@ export class SchemaChange {
   readonly contradicted = new Map<number, string>();
   /** Objects have been dropped, so those that replace them have other oids. */
   hasDropped = false;
+  /** Functions have been replaced or dropped, so what main has computed with them may be wrong. */
+  hasChangedFunctions = false;
   /** What has been found up to date, or replaced in place, although it has no record. */
   private readonly accepted = new Set<string>();
   private readonly byId: ReadonlyMap<number, Wanted>;
@@ -111,7 +113,7 @@ export class SchemaChange {
       const staysAnyway = (entry: Entry): boolean =>
         entry.kind === 'SCHEMA' && (this.wanted.has(keyOf(entry)) || entry.name === 'public');
       const stale = present.filter((entry) => !this.kept.has(keyOf(entry)) && !staysAnyway(entry)).reverse();
-      if (await this.replaceFunctions(stale, tried)) continue;
+      if (await this.changeFunctions(stale, present, tried)) continue;
       this.hasDropped ||= stale.some((entry) => !isProperty(entry));
       const statements = waysToDrop(stale, present)
         .map((way) => new Set(way.flatMap(removal).filter((statement) => !tried.has(statement))))
@@ -122,12 +124,7 @@ export class SchemaChange {
         return;
       }
       for (const statement of statements) tried.add(statement);
-      for (const statement of statements)
-        await this.main.query(statement).catch((err: unknown) => {
-          if (!isRefusal(err)) throw err;
-          // It may be gone already. If not, the next dump has it.
-          this.log.debug({ statement, err: err.message }, 'an object was not dropped');
-        });
+      await this.drop(statements);
     }
   }
 
@@ -165,9 +162,7 @@ export class SchemaChange {
 
     const byTable = new Map<number, Wanted[]>();
     for (const entry of missing) {
-      const table = entry.needs.find((id) =>
-        ['TABLE', 'MATERIALIZED VIEW'].includes(this.byId.get(id)?.kind ?? ''),
-      );
+      const table = entry.needs.find((id) => this.byId.get(id)?.kind === 'TABLE');
       if (table === undefined || !entry.isPostData || !['INDEX', 'CONSTRAINT'].includes(entry.kind)) continue;
       byTable.set(table, [...(byTable.get(table) ?? []), entry]);
     }
@@ -226,28 +221,46 @@ export class SchemaChange {
     }
   }
 
-  /** DROP FUNCTION would take the defaults, checks and columns along that call it. Returns whether any was replaced. */
-  private async replaceFunctions(stale: readonly Entry[], tried: Set<string>): Promise<boolean> {
-    const { size } = this.accepted;
-    for (const entry of stale) {
+  private async drop(statements: Iterable<string>): Promise<void> {
+    for (const statement of statements)
+      await this.main.query(statement).catch((err: unknown) => {
+        if (!isRefusal(err)) throw err;
+        // It may be gone already. If not, the next dump has it.
+        this.log.debug({ statement, err: err.message }, 'an object was not dropped');
+      });
+  }
+
+  /**
+   * DROP FUNCTION would take the defaults, checks and columns along that call it. So a function is replaced if it can be,
+   * after the indexes that it has computed are dropped. Returns whether there was any.
+   */
+  private async changeFunctions(
+    stale: readonly Entry[],
+    present: readonly Entry[],
+    tried: Set<string>,
+  ): Promise<boolean> {
+    const functions = stale.filter((entry) => entry.kind === 'FUNCTION' && !tried.has(keyOf(entry)));
+    if (functions.length === 0) return false;
+    this.hasChangedFunctions = true;
+    const oids = new Set((await this.main.query(indexesCalling(functions))).flat().map(Number));
+    const indexes = present.filter(
+      ({ kind, oid }) => ['INDEX', 'CONSTRAINT'].includes(kind) && oids.has(oid),
+    );
+    this.hasDropped ||= indexes.length > 0;
+    await this.drop(indexes.flatMap(removal));
+    for (const entry of functions) {
+      tried.add(keyOf(entry));
       const wanted = this.wanted.get(keyOf(entry));
-      if (wanted?.kind !== 'FUNCTION' || tried.has(wanted.create)) continue;
-      tried.add(wanted.create);
-      const reindex = await this.main
-        .query(`select distinct 'reindex index ' || objid::regclass from pg_depend
-        join pg_class c on classid = c.tableoid and objid = c.oid and relkind = 'i'
-        where refclassid = 'pg_proc'::regclass and refobjid = ${entry.oid}`);
+      if (!wanted) continue;
       try {
-        await this.main.query(
-          [creation(wanted).replace(/^CREATE /, 'CREATE OR REPLACE '), ...reindex.flat()].join(';'),
-        );
+        await this.main.query(creation(wanted).replace(/^CREATE /, 'CREATE OR REPLACE '));
         this.accepted.add(acceptance(entry));
       } catch (err) {
         if (!isRefusal(err)) throw err;
         this.log.debug({ err: err.message }, 'a function cannot be replaced, so it is dropped');
       }
     }
-    return this.accepted.size > size;
+    return true;
   }
 
   /** Anything may need what was excluded or left out, or an extension that this host lacks. */
@@ -270,6 +283,9 @@ export class SchemaChange {
       else if (state === FOREIGN_KEY_VIOLATION) {
         await session.query(entry.create.replace(/;\s*$/, ' NOT VALID'));
         this.leftOut.push(`${labelOf(entry)}: rows of the source violate it, so it is NOT VALID`);
+      } else if (entry.kind === 'ACL' && !isUndefined(err) && asOwner(entry) !== entry.create) {
+        await this.create(session, { ...entry, create: asOwner(entry) });
+        this.leftOut.push(`${labelOf(entry)}: a grantor could not grant it now, so the owner has`);
       } else if (!isProperty(entry) || !isUndefined(err)) {
         this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}`);
         if (CONTRADICTION.test(state))
@@ -280,6 +296,17 @@ export class SchemaChange {
 }
 
 const tableOid = ({ kind, oid }: Entry): number[] => (kind === 'TABLE' ? [oid] : []);
+
+/** A query for their oids, or those of their constraints. No catalog has the calls in a body, so any mention counts. */
+const indexesCalling = (functions: readonly Entry[]): string => `with recursive calling (oid, name) as (
+    select oid, proname from pg_proc where oid = any ('{${functions.map(({ oid }) => oid).join()}}')
+    union select p.oid, proname from pg_proc p join calling c on p.oid >= 16384
+      and (strpos(lower(prosrc), lower(name)) > 0 or strpos(prosqlbody::text, 'funcid ' || c.oid) > 0))
+  select coalesce(k.oid, objid) from pg_depend join pg_index on classid = 'pg_class'::regclass and indexrelid = objid
+    left join pg_constraint k on conindid = objid and contype = 'x'
+  where refclassid = 'pg_proc'::regclass and refobjid in (select oid from calling)`;
+
+const asOwner = ({ create }: Entry): string => create.replace(/^(?:RE)?SET SESSION AUTHORIZATION.*$/gm, '');
 
 /** The rows have passed the check at the source, when it may have meant something else. */
 function withoutValidation({ create }: Entry): string {

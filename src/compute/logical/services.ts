@@ -95,4 +95,4 @@ export function expressionOf(patterns: readonly string[]): string {
 }
 
 export const matches = (patterns: readonly string[], name: string): boolean =>
-  new RegExp(expressionOf(patterns), 's').test(name);
+  patterns.length > 0 && new RegExp(expressionOf(patterns), 's').test(name);

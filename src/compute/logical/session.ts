@@ -7,6 +7,8 @@ import type { ResolvedConnection } from '../../pgwire/client/options.js';
 import { cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../pgwire/frames.js';
 import { Channel, COPY_DATA } from './channel.js';
 
+const NOT_NULL_VIOLATION = '23502';
+
 export type Side = 'the source' | 'main';
 type Row = (string | null)[];
 
@@ -36,6 +38,8 @@ export const isUndefined = (err: unknown): boolean =>
 /** Why main has refused a statement. The users of masked branches see it, so it must not quote a row. */
 export function reasonOf(err: DbError): string {
   const state = sqlstate(err)!;
+  if (state === NOT_NULL_VIOLATION)
+    return "a column that is NOT NULL here has nulls. Since PostgreSQL 18 a child table cannot drop its parent's NOT NULL: drop it in the parent too, or fill those rows";
   if (!isUndefined(err) && !state.startsWith('42'))
     return `error ${state}, whose text is in "aurora logs postgresql"`;
   const text = String(err.details!['message']);

@@ -74,9 +74,10 @@ export class Stream {
         continue;
       }
       onActivity("applying the source's changes", true);
-      const isOver = await relay.pass(new Map(tables.map((oid) => [oid, byOid.get(oid)!])), {
-        ...limit,
-        lsn: until,
+      const streamed = new Map(tables.map((oid) => [oid, byOid.get(oid)!]));
+      const isOver = await relay.pass(streamed, { ...limit, lsn: until }).catch((err: unknown) => {
+        this.parts.connections.close(err); // the worker may be within a transaction, so this link must end
+        throw err;
       });
       onProgress();
       if (!keeper.state.changing)
