@@ -333,6 +333,7 @@ export const ERROR_CODES = {
     COMPUTE_AGENT_SHORT: 'Storage returned the wrong number of bytes for the requested blocks.',
     COMPUTE_ASLEEP: 'The compute is asleep, and the request does not wake it.',
     COMPUTE_BAD_PATH: 'The path is not that of a relation file or an SLRU file.',
+    COMPUTE_BLOCK_DAMAGED: "A block on the compute's disk does not match its checksum.",
     COMPUTE_CRASH_LOOP: 'PostgreSQL exited repeatedly within a short time.',
     COMPUTE_CUSTOM_RMGR: 'A preloaded library registers a custom WAL resource manager.',
     COMPUTE_DISK: 'The compute could not create its data directory.',

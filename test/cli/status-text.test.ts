@@ -131,6 +131,12 @@ describe('the text of aurora status', () => {
       compute(name, { cache: { ...cold, prewarmProgress: 0.4 } }),
     );
     assert.match(text, /^cache of compute1: warm start, 612 MB adopted$/m);
+    assert.doesNotMatch(text, /damaged/);
+    const pages = { blocksRepaired: 2, repairsFailed: 1 } as ComputeReport['pages'];
+    assert.match(
+      shown(compute('compute1', { cache: warm, pages })),
+      /^ {2}damaged blocks: 2 repaired, 1 not;/m,
+    );
     assert.match(shown(compute('compute1', { cache: { ...warm, isAdopting: true } })), / adopted so far$/m);
     assert.match(
       shown(compute('compute1', { cache: { ...warm, prewarmedBytes: 2 ** 20 } })),

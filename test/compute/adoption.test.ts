@@ -10,19 +10,33 @@ import path from 'node:path';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
+import { STAMP_FETCHED, stampAt, STAMPED_MAP_BYTES, writeStamp } from '../../src/compute/pagein/stamps.js';
+import type { PgInstall } from '../../src/compute/postgres/install.js';
 import { Adoption } from '../../src/compute/warm/adoption.js';
 import { Changes } from '../../src/compute/warm/changes.js';
 import { findCache, keepCache, keptFileOf } from '../../src/compute/warm/kept-cache.js';
 import { sampleOf, type KeptCache } from '../../src/compute/warm/rule.js';
+import { programsOf } from '../../src/compute/warm/surroundings.js';
+import { ownRelease } from '../../src/engine/package-root.js';
+import { BTREE_MAGIC } from '../../src/engine/page/btree.js';
+import { setPdSpecial } from '../../src/engine/page/header.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../src/engine/wal/types.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
+import { flipBit, overwrite } from '../helpers/damage-file.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 import { packSorted } from '../helpers/sorted-forks.js';
 
 const [KEPT, STORED] = [7, 9];
 const PLACE = { spcOid: 1663, dbOid: 5 };
+const END = 64;
+
+function keptPage(special = BLCKSZ): Buffer {
+  const page = Buffer.alloc(BLCKSZ, KEPT);
+  setPdSpecial(page, special);
+  return page;
+}
 
 describe('a kept cache', () => {
   let root: string;
@@ -54,18 +68,26 @@ describe('a kept cache', () => {
     fs.rmSync(root, { recursive: true });
   });
 
-  /** A file of the last run, with a mark for each block. */
-  function leave(name: string, marks: readonly number[]): void {
-    fs.writeFileSync(at('old/data/base/5', name), Buffer.alloc(marks.length * BLCKSZ, KEPT));
-    fs.writeFileSync(at('old/maps/base/5', name), Buffer.from(marks));
-    fs.truncateSync(at('old/maps/base/5', name), RELSEG_SIZE);
+  /** A file of the last run, with a mark for each block. By default it is a table's, written at the end of the WAL. */
+  function leave(
+    name: string,
+    marks: readonly number[],
+    { pages = [] as Buffer[], stamps = [] as number[] } = {},
+  ): void {
+    const all = marks.map((_, block) => pages[block] ?? keptPage());
+    fs.writeFileSync(at('old/data/base/5', name), Buffer.concat(all));
+    const fd = fs.openSync(at('old/maps/base/5', name), 'w');
+    fs.writeFileSync(fd, Buffer.from(marks));
+    fs.ftruncateSync(fd, STAMPED_MAP_BYTES);
+    all.forEach((page, block) => writeStamp(fd, block, page, stamps[block] ?? END));
+    fs.closeSync(fd);
   }
 
-  function keep(): void {
-    const [end, volume] = [lsn(64), { volumeId: 'v', systemId: '1', timeline: 1 }];
+  function keep(programs = 'programs'): void {
+    const [end, volume] = [lsn(END), { volumeId: 'v', systemId: '1', timeline: 1 }];
     const extent = { completeLsn: end, endLsn: end, epoch: { epoch: 1, startLsn: lsn(0) } };
     const sample = sampleOf(lsn(0), Buffer.alloc(64));
-    keepCache(at('old/data'), 'programs', { ...extent, sample, volume, isPrimary: true });
+    keepCache(at('old/data'), programs, { ...extent, sample, volume, isPrimary: true });
   }
 
   const find = (current = at('pgdata')): ReturnType<typeof findCache> => findCache(current, 'programs');
@@ -117,7 +139,8 @@ describe('a kept cache', () => {
     for (let block = 0; block < 8; block++) {
       const answer = await driver!.call(`pread ${fd} ${BLCKSZ} ${block * BLCKSZ}`);
       if (answer.trim() === '0') break;
-      found += { [`8192 ${KEPT}x8192`]: 'k', [`8192 ${STORED}x8192`]: 's' }[answer] ?? `(${answer})`;
+      if (answer.startsWith(`8192 ${KEPT}x16 `)) found += 'k';
+      else found += answer === `8192 ${STORED}x8192` ? 's' : `(${answer})`;
     }
     return found;
   }
@@ -126,7 +149,8 @@ describe('a kept cache', () => {
     leave('100', [0, 1, 2, 3, 2]);
     leave('101', [2, 2, 3, 3]);
     leave('102', [2, 2]);
-    fs.writeFileSync(at('old/maps/base/5/102'), Buffer.alloc(RELSEG_SIZE + 1024, 3)); // marks ahead, and fixups
+    overwrite(at('old/maps/base/5/102'), 0, Buffer.alloc(RELSEG_SIZE, 3)); // marks ahead
+    fs.appendFileSync(at('old/maps/base/5/102'), Buffer.alloc(1024, 3)); // fixups
     leave('103', [2, 2]);
     leave('103.1', [2, 0, 2]);
     keep();
@@ -138,20 +162,53 @@ describe('a kept cache', () => {
     assert.equal(await origins('100'), 'skkks');
     assert.equal(await origins('101'), 'kk');
     assert.equal(await origins('102'), 'kkss');
-    assert.equal(fs.statSync(at('new/maps/base/5/102')).size, RELSEG_SIZE);
+    assert.equal(fs.statSync(at('new/maps/base/5/102')).size, STAMPED_MAP_BYTES);
     assert.equal(await origins('103'), 'kkssssss');
     assert.equal(await origins('103.1'), 'kss');
-    assert.deepEqual(warnings, []);
+    assert.deepEqual([warnings, agent!.counters.blocksRepaired], [[], 0]);
+  });
+
+  it('supplies no block whose stamp is late, missing or busy, and none that is damaged', async () => {
+    const stamps = [END, END + 8, STAMP_FETCHED, 0, 2 ** 32 + 8, END, END, END + 8];
+    leave('100', [3, 3, 2, 3, 3, 3, 3, 2], { stamps });
+    flipBit(at('old/maps/base/5/100'), stampAt(5) + 12);
+    flipBit(at('old/data/base/5/100'), 6 * BLCKSZ + 100);
+    keep();
+    await start([[100, 8]]);
+    assert.equal(await origins('100'), 'ksksssss');
+    assert.equal(agent!.counters.blocksRepaired, 1);
+  });
+
+  it('supplies block 0 only of a table or a B-tree', async () => {
+    const btree = keptPage(BLCKSZ - 16);
+    btree.writeUInt32LE(BTREE_MAGIC, 24);
+    const firsts = {
+      100: btree,
+      101: keptPage(BLCKSZ - 16),
+      102: keptPage(BLCKSZ - 8),
+      '102.1': keptPage(BLCKSZ - 8),
+    };
+    for (const [name, page] of Object.entries(firsts)) leave(name, [3, 3], { pages: [page] });
+    keep();
+    await start([[100, 2], [101, 2], [102, RELSEG_SIZE + 2]]); // prettier-ignore
+    for (const [name, expected] of Object.entries({ 100: 'kk', 101: 'sk', 102: 'skssssss', '102.1': 'kk' }))
+      assert.equal(await origins(name), expected, name);
+  });
+
+  it('is not found if a build without stamps has left it, even one of the same version', async () => {
+    const install = { bindir: root, version: '18.0', runAs: null } as unknown as PgInstall;
+    keep([ownRelease(), '18.0', at('postgres'), '', '', process.getuid!()].join(' '));
+    assert.equal(await findCache(at('pgdata'), programsOf(install)), 'upgrade');
   });
 
   it('supplies no other fork, unlogged or replaced relation, sequence, or file without a whole map', async () => {
     for (const name of ['100_vm', '100_fsm', '101', '102', '103', '104', '105', '106']) leave(name, [2]);
     fs.rmSync(at('old/maps/base/5/103'));
-    fs.truncateSync(at('old/maps/base/5/104'), 1);
+    fs.truncateSync(at('old/maps/base/5/104'), RELSEG_SIZE);
     const sequence = Buffer.alloc(BLCKSZ);
     sequence.writeUInt16LE(BLCKSZ - 8, 16);
     sequence.writeUInt32LE(0x1717, BLCKSZ - 8);
-    fs.writeFileSync(at('old/data/base/5/105'), sequence);
+    leave('105', [2], { pages: [sequence] });
     fs.renameSync(at('old/data/base/5/106'), at('elsewhere'));
     fs.symlinkSync(at('elsewhere'), at('old/data/base/5/106'));
     keep();
@@ -169,15 +226,12 @@ describe('a kept cache', () => {
   it('supplies only tables, if it is not to supply indexes', async () => {
     // The first block on the disk decides: a table's, an index's, a new page, and none.
     for (const [name, special] of Object.entries({ 100: BLCKSZ, 101: BLCKSZ - 16, 102: 0 })) {
-      leave(name, [0, 3, 2]);
-      const pages = Buffer.alloc(3 * BLCKSZ, KEPT);
-      pages.writeUInt16LE(special, BLCKSZ + 16);
-      fs.writeFileSync(at('old/data/base/5', name), pages);
+      leave(name, [0, 3, 2], { pages: [keptPage(), keptPage(special)] });
     }
     leave('103', [0, 0, 0]);
     keep();
     await start([[100, 3], [101, 3], [102, 3], [103, 3]], new Changes(), false); // prettier-ignore
-    assert.match(await origins('100'), /^s\(.*\)k$/);
+    assert.equal(await origins('100'), 'skk');
     for (const name of ['101', '102', '103']) assert.equal(await origins(name), 'sss', name);
   });
 

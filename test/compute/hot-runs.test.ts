@@ -9,7 +9,6 @@ import { hotRuns, listHotBlocks, type Prewarmer } from '../../src/compute/warm/p
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 
-const SEGMENT_BLOCKS = 131_072;
 const BLOCKS = 640;
 /** As in marks.h. */
 const PRESENT = 2;
@@ -22,7 +21,7 @@ describe('the blocks that a server has in use', function () {
   /** All blocks are present, but the kernel has only the even ones in memory: the others are holes. */
   async function addPartlyCached(file: string, blocks: number): Promise<void> {
     const { dataDir, mapsDir } = prewarmer.pagein;
-    new RemoteFiles(dataDir, mapsDir).create(file, blocks, SEGMENT_BLOCKS);
+    new RemoteFiles(dataDir, mapsDir).create(file, blocks, { hasStamps: true });
     await fs.writeFile(path.join(mapsDir, file), Buffer.alloc(blocks, PRESENT));
     const data = await fs.open(path.join(dataDir, file), 'r+');
     try {

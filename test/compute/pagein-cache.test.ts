@@ -163,7 +163,7 @@ describe('disk cache', function () {
       string,
       string,
     ];
-    new RemoteFiles(dataDir, mapsDir).create(FILE, BLOCKS, 131072);
+    new RemoteFiles(dataDir, mapsDir).create(FILE, BLOCKS, { hasStamps: true });
     const head = Buffer.alloc(LOG_AT);
     head.writeUInt32LE(BLOCKS, 8);
     for (let b = 0; b < BLOCKS; b++) head.writeUInt32LE(1, 16 + 4 * b);
@@ -219,6 +219,8 @@ describe('disk cache', function () {
     try {
       await Promise.all([over, disturb(cache)]);
       const done = (await over).reduce((sum, n) => sum + n, 0);
+      const { blocksRepaired, repairsFailed } = agent.counters;
+      assert.deepEqual([blocksRepaired, repairsFailed], [0, 0], 'no race looks like damage');
       console.log(
         `      ${done} operations, ${storage.fetched} blocks fetched, ${cache.counters.blocksGivenUp} given up`,
       );

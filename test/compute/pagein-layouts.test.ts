@@ -17,7 +17,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   catalog/pg_tablespace catalog/storage commands/tablespace executor/instrument libpq/auth libpq/crypt libpq/pqcomm
   miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/lmgr storage/pmsignal
-  storage/proc storage/buf_internals storage/ipc
+  storage/proc storage/procarray storage/buf_internals storage/ipc
   executor/executor common/hmac utils/resowner utils/timestamp
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid

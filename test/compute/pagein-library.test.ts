@@ -22,6 +22,8 @@ import { DbError } from '../../src/engine/errors.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
+import { stampAt, STAMPED_MAP_BYTES } from '../../src/compute/pagein/stamps.js';
+import { flipBit, overwrite } from '../helpers/damage-file.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
@@ -58,7 +60,9 @@ describe('the page-in library', function () {
       Buffer.concat(Array.from({ length: BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
     );
     source = new FakePageSource(original);
-    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create(FILE, BLOCKS);
+    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create(FILE, BLOCKS, {
+      hasStamps: true,
+    });
     agent = await startAgent();
   });
 
@@ -96,7 +100,7 @@ describe('the page-in library', function () {
     return driver;
   }
 
-  const map = (): Buffer => readFileSync(path.join(root, 'maps', FILE));
+  const map = (): Buffer => readFileSync(path.join(root, 'maps', FILE)).subarray(0, BLOCKS);
   const dataFile = (): string => path.join(root, 'data', FILE);
 
   it('fetches what a read touches, and nothing else', async () => {
@@ -114,12 +118,12 @@ describe('the page-in library', function () {
   });
 
   it('reads, and fails a write with ENOSPC, when the maps are on a full tmpfs', async function () {
+    truncateSync(path.join(root, 'maps', FILE), 0);
     const disk = await SmallDisk.create(path.join(root, 'maps'), root, 1);
     try {
       if (!disk.isInMemory) this.skip();
-      // The copy into the new file system has filled the map's hole.
-      truncateSync(path.join(root, 'maps', FILE), 0);
-      truncateSync(path.join(root, 'maps', FILE), BLOCKS);
+      // The copy into the new file system would have filled the map's hole.
+      truncateSync(path.join(root, 'maps', FILE), STAMPED_MAP_BYTES);
       disk.fill();
       const d = drive();
       const fd = await d.call(`open ${FILE} w`);
@@ -180,7 +184,8 @@ describe('the page-in library', function () {
     assert.equal(source.asked.size, 2);
   });
 
-  it('keeps writes beyond the map local', async () => {
+  it('keeps writes beyond a map without stamps local', async () => {
+    truncateSync(path.join(root, 'maps', FILE), BLOCKS);
     const d = drive();
     const fd = await d.call(`open ${FILE} w`);
     assert.equal(await d.call(`pwrite ${fd} ${3 * BLOCK} ${(BLOCKS - 1) * BLOCK} 9`), '24576');
@@ -355,6 +360,86 @@ describe('the page-in library', function () {
     assert.equal(agent.counters.blocksFetched, 0);
   });
 
+  describe('with a damaged block', () => {
+    let d: Driver;
+    let fd: string;
+    const counts = (): number[] => [agent.counters.blocksRepaired, agent.counters.repairsFailed];
+    const FIRST_THREE = '24576 1x8192 2x8192 3x8192';
+
+    beforeEach(async () => {
+      d = drive();
+      fd = await d.call(`open ${FILE} w`);
+      assert.equal(await d.call(`pread ${fd} ${3 * BLOCK} 0`), FIRST_THREE);
+    });
+
+    it('fetches it again, once, whatever the damage is', async () => {
+      const mapFile = path.join(root, 'maps', FILE);
+      const damages = [
+        ...[0, 2048, 4097, 8191].map((at) => () => flipBit(dataFile(), BLOCK + at)),
+        () => overwrite(dataFile(), BLOCK, Buffer.alloc(BLOCK)),
+        () => overwrite(dataFile(), BLOCK, Buffer.alloc(BLOCK, 1)),
+        () => flipBit(mapFile, stampAt(1) + 2),
+        () => flipBit(mapFile, stampAt(1) + 8),
+        () => overwrite(mapFile, stampAt(1), Buffer.alloc(16)),
+      ];
+      const readOnly = await d.call(`open ${FILE} r`);
+      for (const [i, damage] of damages.entries()) {
+        damage();
+        assert.equal(await d.call(`pread ${readOnly} ${3 * BLOCK} 0`), FIRST_THREE);
+        assert.equal(await d.call(`pread ${fd} ${3 * BLOCK} 0`), FIRST_THREE);
+        assert.deepEqual(counts(), [i + 1, 0]);
+      }
+    });
+
+    it('repairs it for a read or write of a part, and beside absent blocks', async () => {
+      for (const [call, answer] of [
+        [`pread ${fd} 10 ${2 * BLOCK + 95}`, '10 3x10'],
+        [`preadv ${fd} ${2 * BLOCK} ${2 * BLOCK}`, '16384 3x8192 4x8192'],
+        [`pwrite ${fd} 10 ${2 * BLOCK} 9`, '10'],
+      ] as const) {
+        flipBit(dataFile(), 2 * BLOCK + 100);
+        assert.equal(await d.call(call), answer);
+      }
+      assert.equal(await d.call(`pread ${fd} 8192 ${2 * BLOCK}`), '8192 9x10 3x8182');
+      assert.deepEqual(counts(), [3, 0]);
+    });
+
+    it('fails while storage lacks the last write, even if only that write was lost', async () => {
+      await d.call(`pwrite ${fd} 8192 8192 9`);
+      overwrite(dataFile(), BLOCK, Buffer.alloc(BLOCK, 2));
+      assert.equal(await d.call(`pread ${fd} 8192 8192`), '-1 EIO');
+      await d.call(`pwrite ${fd} 8192 8192 10`);
+      assert.equal(await d.call(`pread ${fd} 8192 8192`), '8192 10x8192');
+      assert.deepEqual(counts(), [0, 1]);
+    });
+
+    it('restores the zeros of added blocks and of gaps, also after a truncation', async () => {
+      await d.call(`ftruncate ${fd} 0`);
+      await d.call(`fallocate ${fd} 8192 0`);
+      await d.call(`pwrite ${fd} 8192 ${2 * BLOCK} 9`);
+      for (const at of [5, BLOCK + 5]) flipBit(dataFile(), at);
+      assert.equal(await d.call(`pread ${fd} ${3 * BLOCK} 0`), '24576 0x16384 9x8192');
+      assert.deepEqual(counts(), [2, 0]);
+    });
+
+    it('does not take a write in progress for one, as a base backup meets it', async () => {
+      const writer = drive();
+      const own = await writer.call(`open ${FILE} w`);
+      const repeat = async (step: (i: number) => Promise<unknown>): Promise<void> => {
+        for (let i = 0; i < 200; i++) await step(i);
+      };
+      await Promise.all([
+        repeat((i) => writer.call(`pwrite ${own} ${128 * BLOCK} 0 ${i}`)),
+        repeat(async () => {
+          const [size, ...runs] = (await d.call(`pread ${fd} ${128 * BLOCK} 0`)).split(' ');
+          assert.equal(Number(size), 128 * BLOCK);
+          for (const run of runs) assert.equal(Number(run.split('x')[1]) % BLOCK, 0);
+        }),
+      ]);
+      assert.deepEqual(counts(), [0, 0]);
+    });
+  });
+
   describe('where random reads are dense', () => {
     const LARGE = 'base/5/200';
     const LARGE_BLOCKS = 1030;
@@ -384,7 +469,9 @@ describe('the page-in library', function () {
         Buffer.concat(Array.from({ length: LARGE_BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
       );
       // As for a main fork, the map is longer than the file.
-      new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps')).create(LARGE, LARGE_BLOCKS, 131072);
+      new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps')).create(LARGE, LARGE_BLOCKS, {
+        hasStamps: true,
+      });
       await agent.close();
       agent = new PageAgent(
         {

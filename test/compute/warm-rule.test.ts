@@ -12,7 +12,6 @@ import {
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import type { EpochHistory } from '../../src/engine/quorum/types.js';
-import { crc32c } from '../../src/engine/wal/crc32c.js';
 import { ForkNumber, Rmgr } from '../../src/engine/wal/types.js';
 import { encodeRecord, placeRecord, type RecordToWrite } from '../../src/engine/wal/writer.js';
 
@@ -193,13 +192,6 @@ describe('the rule for adopting a cache', () => {
       );
       assert.equal(isListed, !mayBeLost);
     }
-  });
-
-  it("counts every block as changed that has a marked place in the library's table", () => {
-    const changes = new Changes();
-    changes.addPlace((crc32c(Buffer.from('base/5/100.1')) + 7) % 65536);
-    assert.deepEqual(blocksOf(changes, '100.1'), [7, 65536 + 7]);
-    assert.deepEqual(changes.of('base/5/100.1', 7), []);
   });
 
   it('gives up at changes that it cannot list, and at too much WAL, but not at large messages', async () => {

@@ -192,9 +192,15 @@ describe('a warm start', function () {
   });
 
   it('follows an immediate stop, with the pages that were only in buffers', async () => {
-    await write('primary', 'update big set n = n + 1');
-    await stop('primary', 'immediate');
-    await start('primary');
+    // They are written only if all WAL is durable, and a background process may just have inserted a record.
+    await eventually('the last process writes the buffers', async () => {
+      await write('primary', 'update big set n = n + 1');
+      const list = bufferListOf(realpathSync(path.join(cluster.computeDir, 'pgdata')));
+      await stop('primary', 'immediate');
+      const hasWritten = readFileSync(list).readUInt32LE(32) === 1;
+      await start('primary');
+      return hasWritten;
+    });
     await checkWarm('primary');
   });
 

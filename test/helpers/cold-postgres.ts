@@ -235,7 +235,7 @@ async function copyCold(install: PgInstall, from: string, root: string): Promise
         const nblocks = (await fs.stat(path.join(from, name))).size / BLCKSZ;
         const contents = parseDataPath(name);
         if (contents.kind === 'relation') forks.push({ ...contents.rel, fork: contents.fork, nblocks });
-        else remote.create(name, nblocks);
+        else remote.create(name, nblocks, { hasStamps: true });
         remoteBlocks += nblocks;
       } else if (entry.name === 'pg_filenode.map' && database?.kind === 'relation')
         relmaps.push({ ...database.rel, data: await fs.readFile(path.join(from, name)) });

@@ -21,7 +21,7 @@ const REASONS: Readonly<Record<ColdReason, string>> = {
 };
 
 export function cacheLines(computes: readonly ComputeReport[]): string[] {
-  return computes.flatMap(({ name, cache }) => {
+  return computes.flatMap(({ name, cache, pages }) => {
     if (!cache) return [];
     const { coldReason, adoptedBytes, isAdopting, prewarmedBytes, prewarmProgress } = cache;
     // A compute of a later release may know other reasons.
@@ -29,12 +29,18 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
       coldReason === null
         ? `warm start, ${shortBytes(adoptedBytes)} adopted${isAdopting ? ' so far' : ''}`
         : `cold start (${REASONS[coldReason] ?? printable(coldReason)})`;
-    const start = `cache of ${name}: ${how}`;
+    const start = [`cache of ${name}: ${how}`, ...damageLines(pages)];
     const fetched = shortBytes(prewarmedBytes);
     if (prewarmProgress !== null)
-      return [start, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
-    return prewarmedBytes > 0 ? [start, `  prewarmed with ${fetched}`] : [start];
+      return [...start, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
+    return prewarmedBytes > 0 ? [...start, `  prewarmed with ${fetched}`] : start;
   });
+}
+
+function damageLines(pages: ComputeReport['pages']): string[] {
+  const { blocksRepaired = 0, repairsFailed = 0 } = pages ?? {};
+  if (blocksRepaired + repairsFailed === 0) return [];
+  return [`  damaged blocks: ${blocksRepaired} repaired, ${repairsFailed} not; check this compute's disk`];
 }
 
 /** The size is that of the fullest pool, since each host has its own. */

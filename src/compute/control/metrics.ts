@@ -206,6 +206,14 @@ const COUNTERS: Metrics = {
     help: 'Reads and commits that a trace or a cache policy was not told of, because they came too fast',
     value: (now) => pages(now).eventsLost ?? 0,
   },
+  pages_repaired_total: {
+    help: "Damaged blocks on the compute's disk that were repaired from storage",
+    value: (now) => pages(now).blocksRepaired ?? 0,
+  },
+  page_repairs_failed_total: {
+    help: "Reads that failed because a damaged block on the compute's disk could not be repaired",
+    value: (now) => pages(now).repairsFailed ?? 0,
+  },
   page_errors_total: {
     help: 'Page requests that failed or were refused',
     value: (now) => pages(now).errors ?? 0,

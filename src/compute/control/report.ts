@@ -92,6 +92,8 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       poolHits: agent?.counters.poolHits ?? 0,
       poolMisses: agent?.counters.poolMisses ?? 0,
       errors: agent?.counters.errors ?? 0,
+      blocksRepaired: agent?.counters.blocksRepaired ?? 0,
+      repairsFailed: agent?.counters.repairsFailed ?? 0,
       evictedByDefault: cache?.counters.blocksByDefault ?? 0,
     },
     cache: (parts ?? replica?.parts)?.warmer.status ?? null,

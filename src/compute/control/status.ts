@@ -48,6 +48,10 @@ export interface ComputeStatus {
     errors: number;
     /** Blocks that the default has evicted, because a user's cache policy named too few. Absent from older releases. */
     evictedByDefault?: number;
+    /** Damaged blocks on the compute's disk that this run has repaired. Absent from older releases. */
+    blocksRepaired?: number;
+    /** Reads that have failed because such a block could not be repaired. Absent from older releases. */
+    repairsFailed?: number;
   };
   /** Null unless a primary or replica runs. Absent from older releases. */
   cache?: CacheStatus | null;

@@ -20,7 +20,10 @@ export const OP = {
   missed: 9,
   check: 10,
   dropped: 11,
+  fetchAt: 12,
+  damaged: 13,
 } as const;
+const WITH_CONTENT: ReadonlySet<number> = new Set([OP.putFile, OP.slot, OP.check, OP.fetchAt, OP.damaged]);
 export const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4, named: 5 } as const;
 
 const REQUEST_MAGIC = 0x4950414f;
@@ -149,12 +152,12 @@ export class AgentConnection {
       const idBytes = bytes[at + 5] === op ? 0 : ID_BYTES;
       const nameBytes = bytes.readUInt16LE(at + 6);
       const count = bytes.readUInt32LE(at + 12);
-      const contentBytes = op === OP.putFile || op === OP.slot || op === OP.check ? count : 0;
+      const contentBytes = WITH_CONTENT.has(op) ? count : 0;
       if (
         bytes.readUInt32LE(at) !== REQUEST_MAGIC ||
         bytes[at + 4] !== VERSION ||
         op < OP.fetch ||
-        op > OP.dropped ||
+        op > OP.damaged ||
         nameBytes > NAME_BYTES_MAX ||
         contentBytes > CONTENT_BYTES_MAX
       ) {

@@ -139,7 +139,7 @@ export class DatabaseDirectories {
       if (directory !== SHARED_DIRECTORY)
         local.write(`${directory}/PG_VERSION`, `${majorOf(this.options).postgresMajor}\n`);
     }
-    await this.makeFiles(atOnce, local, new RemoteFiles(unfinished, mapsDir, owner));
+    await this.makeFiles(atOnce, new RemoteFiles(unfinished, mapsDir, owner));
     LateFiles.create(new LocalFiles(mapsDir, owner), directory, late);
     renameSync(path.join(unfinished, directory), path.join(dataDir, directory));
     this.markDone(number);
@@ -149,19 +149,15 @@ export class DatabaseDirectories {
    * Unlogged relations start empty: their main fork is a copy of the init fork, and they have no other fork.
    * PostgreSQL looks for them when it starts, so they are there with their directory.
    */
-  private async makeFiles(
-    forks: readonly RelationFork[],
-    local: LocalFiles,
-    remote: RemoteFiles,
-  ): Promise<void> {
+  private async makeFiles(forks: readonly RelationFork[], remote: RemoteFiles): Promise<void> {
     let since = performance.now();
     for (const fork of forks) {
-      if (fork.fork === ForkNumber.main) this.makeSegments(fork, remote);
+      if (fork.fork === ForkNumber.main) await this.makeSegments(fork, remote);
       else createRelation(remote, fork, this.options);
       if (fork.fork === ForkNumber.init)
-        local.write(
+        remote.createChanged(
           relationPath(fork, ForkNumber.main, this.options),
-          fork.nblocks === 0 ? '' : await this.options.readFork(fork),
+          fork.nblocks === 0 ? Buffer.alloc(0) : await this.options.readFork(fork),
         );
       if (performance.now() - since < TURN_MS) continue;
       await turn();
@@ -170,13 +166,14 @@ export class DatabaseDirectories {
   }
 
   /** Adopts or creates each segment of a main fork. */
-  private makeSegments(fork: RelationFork, remote: RemoteFiles): void {
+  private async makeSegments(fork: RelationFork, remote: RemoteFiles): Promise<void> {
     const { kept, mapsDir } = this.options;
     for (let first = 0; first < fork.nblocks; first += RELSEG_SIZE) {
       const file = segmentPath(relationPath(fork, ForkNumber.main, this.options), first / RELSEG_SIZE);
       const nblocks = Math.min(fork.nblocks - first, RELSEG_SIZE);
       if (!kept?.adopt(file, nblocks, path.join(mapsDir, UNFINISHED)))
-        remote.create(file, nblocks, RELSEG_SIZE);
+        remote.create(file, nblocks, { hasStamps: true });
+      else await turn(); // it has read 2 MiB of stamps
     }
   }
 

@@ -277,6 +277,10 @@ export class DiskCache implements PageSource {
     return Math.min(this.limit * SWEEP_SHARE, SWEEP_BYTES_MAX);
   }
 
+  fetchAt(file: string, block: number, lsn: Lsn): Promise<Buffer> | undefined {
+    return this.options.source.fetchAt?.(file, block, lsn);
+  }
+
   lsnOfFile(file: string): Lsn | null {
     return this.options.source.lsnOfFile?.(file) ?? null;
   }

@@ -11,7 +11,9 @@ import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { forkName, relationPath } from '../../engine/wal/relation-path.js';
+import { ForkNumber } from '../../engine/wal/types.js';
 import { parseDataPath } from './page-path.js';
+import { STAMP_FETCHED, STAMPED_MAP_BYTES, writeStamp } from './stamps.js';
 
 /**
  * See late.c, which reads this: magic, number of files, the files (packed-forks.ts), and a byte for the state
@@ -120,11 +122,10 @@ export class LateFiles {
   }
 }
 
-/**
- * Creates all files of a fork. Main forks get marks for a whole segment, so that their blocks can be evicted.
- */
+/** Creates all files of a fork. file_has_stamps() in the library chooses the same forks. */
 export function createRelation(files: RemoteFiles, fork: RelationFork, of: OfMajorVersion): void {
-  files.create(relationPath(fork, fork.fork, of), fork.nblocks, fork.fork === 0 ? RELSEG_SIZE : 0);
+  const hasStamps = fork.fork === ForkNumber.main || fork.fork === ForkNumber.vm;
+  files.create(relationPath(fork, fork.fork, of), fork.nblocks, { hasStamps });
 }
 
 /** Makes directories and small files for the account that PostgreSQL runs as. */
@@ -189,15 +190,31 @@ export class RemoteFiles {
   /**
    * Creates one fork of a relation, in segments of 1 GiB, or an SLRU segment. `relPath` is the first
    * segment's path in the data directory, and no segment may exist yet. A fork of zero blocks is an empty
-   * local file. Each map has space for `marks` blocks, so that blocks added later can be evicted too.
+   * local file. A map with stamps covers a whole segment, and so the blocks that are added later too.
    */
-  create(relPath: string, nblocks: number, marks = 0): void {
+  create(relPath: string, nblocks: number, { hasStamps = false } = {}): void {
     let segno = 0;
     for (let left = nblocks; segno === 0 || left > 0; left -= RELSEG_SIZE, segno++) {
       const rel = segno === 0 ? relPath : `${relPath}.${segno}`;
       const blocks = Math.min(left, RELSEG_SIZE);
       this.sparse(path.join(this.dataDir, rel), blocks * BLCKSZ);
-      if (blocks > 0 || marks > 0) this.sparse(path.join(this.mapsDir, rel), Math.max(blocks, marks));
+      const mapBytes = hasStamps ? STAMPED_MAP_BYTES : blocks;
+      if (mapBytes > 0) this.sparse(path.join(this.mapsDir, rel), mapBytes);
+    }
+  }
+
+  /** Creates a file with these pages, which storage does not have, and with their checksums. */
+  createChanged(relPath: string, pages: Buffer): void {
+    this.create(relPath, 0, { hasStamps: true });
+    if (pages.length === 0) return;
+    fs.writeFileSync(path.join(this.dataDir, relPath), pages);
+    const fd = fs.openSync(path.join(this.mapsDir, relPath), 'r+');
+    try {
+      fs.writeFileSync(fd, Buffer.alloc(pages.length / BLCKSZ, CHANGED));
+      for (let at = 0; at < pages.length; at += BLCKSZ)
+        writeStamp(fd, at / BLCKSZ, pages.subarray(at, at + BLCKSZ), STAMP_FETCHED);
+    } finally {
+      fs.closeSync(fd);
     }
   }
 
@@ -269,16 +286,10 @@ export class MapFiles implements RemoteMaps {
   }
 }
 
-const REMOTE = 0;
-const PRESENT = 2;
-
-/** Returns the first marks of an open map that no process uses yet, with the `absent` blocks marked so. */
-export function marksWithout(mapFd: number, nblocks: number, absent: readonly number[]): Buffer {
-  const marks = Buffer.alloc(nblocks, REMOTE);
-  fs.readSync(mapFd, marks, 0, nblocks, 0);
-  for (const block of absent) if (block < nblocks) marks[block] = REMOTE;
-  return marks;
-}
+/** See library/cache/marks.h. */
+export const REMOTE = 0;
+export const PRESENT = 2;
+const CHANGED = 3;
 
 export function isOnDisk(mark: number): boolean {
   return mark !== REMOTE;

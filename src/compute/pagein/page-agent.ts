@@ -17,7 +17,7 @@ import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { lsn, type Lsn } from '../../engine/lsn.js';
+import { lsn, readLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { LatencyHistogram } from '../nodes/latency-histogram.js';
 import type { ReadTiming, ReadTracer } from '../nodes/read-timing.js';
@@ -40,6 +40,8 @@ export interface PageSource {
    * fails the read. `timing`: the read is traced.
    */
   fetch(path: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer>;
+  /** One block as of an LSN that this compute has reached, to repair it. Undefined if storage lacks its changes. */
+  fetchAt?(path: string, block: number, lsn: Lsn): Promise<Buffer> | undefined;
   /** The LSN at which fetch() reads this file of a main fork now; null if it cannot. Without it, no pool is read. */
   lsnOfFile?(path: string): Lsn | null;
   /** Makes a settings file's content durable in the volume; resolves when it is. */
@@ -96,6 +98,8 @@ export interface PageAgentOptions {
   events?: { readonly lost: number; close(): void };
   /** A request that PostgreSQL waits for failed; it may be tried again. */
   onError?: (err: unknown) => void;
+  /** The library has found a damaged block. `obstacle` says why it was not repaired; null: it was. */
+  onDamaged?: (file: string, block: number, obstacle: string | null) => void;
   /** A request that no page-in library makes. */
   onRefused?: (err: DbError) => void;
 }
@@ -108,6 +112,9 @@ export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePool
   hints: number;
   filesPut: number;
   errors: number;
+  /** Damaged blocks in the compute's files that were repaired, and reads that failed because one could not be. */
+  blocksRepaired: number;
+  repairsFailed: number;
   /** Blocks that PostgreSQL has read from the pool, and those that it has looked for there in vain. */
   poolHits: number;
   poolMisses: number;
@@ -164,6 +171,8 @@ export class PageAgent {
     hints: 0,
     filesPut: 0,
     errors: 0,
+    blocksRepaired: 0,
+    repairsFailed: 0,
     serveMicros: 0,
     serveMicrosMax: 0,
   };
@@ -276,6 +285,8 @@ export class PageAgent {
         this.options.pool?.served(name, request.count);
       } else if (request.op === OP.check) parts = await this.check(request);
       else if (request.op === OP.dropped) parts = this.dropped(request);
+      else if (request.op === OP.fetchAt) parts = [await this.fetchAt(request)];
+      else if (request.op === OP.damaged) parts = this.damaged(request);
       else if (request.op === OP.directory) parts = await this.makeDirectory(request);
       else if (request.op === OP.copied) parts = this.copied(request);
       else if (request.op === OP.putFile) parts = await this.putFile(request);
@@ -283,7 +294,7 @@ export class PageAgent {
       if (this.failed?.name === name && this.failed.first === first) this.failed = null;
     } catch (err) {
       this.own.errors++;
-      const shown = fetchFailure(err);
+      const shown = isDbError(err, 'COMPUTE_BLOCK_DAMAGED') ? err : fetchFailure(err);
       // The storage nodes report what their backups lack, and know when it has arrived.
       if (isLasting(err) && !shown) this.failed = { name, first, text: err.message, atMs: performance.now() };
       if (isDbError(err) && REFUSALS.has(err.code)) this.options.onRefused?.(err);
@@ -363,6 +374,26 @@ export class PageAgent {
   private dropped({ name, first, count }: Request): Buffer[] {
     this.options.pool?.checkDropped(name, first, count === 0);
     return [];
+  }
+
+  private fetchAt({ name, first, content }: Request): Promise<Buffer> {
+    checkRange({ name, first, count: 1 });
+    const page = content.length === 8 && this.source.fetchAt?.(name, first, readLsn(content, 0));
+    if (page) return page;
+    throw new DbError('COMPUTE_AGENT_REQUEST', `storage does not have this compute's changes of "${name}"`);
+  }
+
+  /** Throws the error that the session is to see, if the block was not repaired. */
+  private damaged({ name, first, content }: Request): Buffer[] {
+    checkRange({ name, first, count: 1 });
+    const obstacle = content.length > 0 ? content.toString('utf8', 0, MESSAGE_BYTES_MAX) : null;
+    this.own[obstacle === null ? 'blocksRepaired' : 'repairsFailed']++;
+    this.options.onDamaged?.(name, first, obstacle);
+    if (obstacle === null) return [];
+    throw new DbError(
+      'COMPUTE_BLOCK_DAMAGED',
+      `block ${first} is damaged on the compute's disk, and cannot be repaired: ${obstacle} (try again, or restart the compute)`,
+    );
   }
 
   private async putFile(request: Request): Promise<Buffer[]> {

@@ -53,6 +53,15 @@ export class VolumeSource implements PageSource {
     return file.kind === 'relation' ? unmarkDeadEntries(pages) : pages;
   }
 
+  async fetchAt(path: string, block: number, lsn: Lsn): Promise<Buffer> {
+    const file = parseDataPath(path);
+    // A replica's replay begins before the LSN of its files.
+    const page = await readUnchanged(lsn > this.lsn ? lsn : this.lsn, this.position, (at) =>
+      this.read(path, file, file.firstBlock + block, 1, at),
+    );
+    return unmarkDeadEntries(page);
+  }
+
   putFile(name: string, content: Buffer): Promise<void> {
     return this.storeFile(name, content);
   }

@@ -70,7 +70,7 @@ export async function handOver(
   const append = (mainData: Buffer): Promise<void> =>
     appendRecord({ rmid: Rmgr.LogicalMessage, info: 0, xid: 0, mainData });
   for (const record of await slots.unlogged()) await append(record);
-  for await (const record of exactSequences(dirs.data, await blocks.writtenSequences()))
+  for await (const record of exactSequences(dirs, await blocks.writtenSequences(), log))
     await appendRecord(record);
   for await (const message of blocks.messages()) await append(encodeLogicalMessage(message));
   const kept = await packKeptFiles(secret, dirs.data, files.has(KEPT_FILES), (file) =>

@@ -4,13 +4,16 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
+import type { Logger } from 'pino';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { PAGE_HEADER_SIZE } from '../../engine/page/header.js';
 import { isSequencePage } from '../../engine/page/sequence.js';
 import { ForkNumber, Rmgr } from '../../engine/wal/types.js';
 import type { RecordToWrite } from '../../engine/wal/writer.js';
+import type { RunDirs } from '../dirs.js';
 import { parseDataPath } from '../pagein/page-path.js';
+import { readVerified } from '../pagein/stamps.js';
 
 /** sequence.c */
 const XLOG_SEQ_LOG = 0x00;
@@ -23,16 +26,21 @@ const LOG_COUNT_AT = 8;
  * cleanly. `files`: the sequences that it has written, relative to the data directory.
  */
 export async function* exactSequences(
-  dataDir: string,
+  dirs: Pick<RunDirs, 'data' | 'maps'>,
   files: Iterable<string>,
+  log: Pick<Logger, 'warn'>,
 ): AsyncGenerator<Omit<RecordToWrite, 'prevLsn'>> {
   for (const file of files) {
     const contents = parseDataPath(file);
-    const full = path.join(dataDir, file);
+    const full = path.join(dirs.data, file);
     // An unlogged sequence has an init fork, and no main fork in storage.
     if (contents.kind !== 'relation' || contents.firstBlock !== 0 || existsSync(`${full}_init`)) continue;
-    const tuple = await readTuple(full);
-    if (!tuple) continue;
+    // The sequence may have been dropped, and the name be another relation's by now.
+    if ((await unlessAbsent(fs.stat(full), null))?.size !== BLCKSZ) continue;
+    const page = await readFirstPage(full, path.join(dirs.maps, file));
+    if (!page) log.warn({ code: 'COMPUTE_BLOCK_DAMAGED', file }, 'a damaged sequence will skip some values');
+    if (!page || !isSequencePage(page)) continue;
+    const tuple = tupleOf(page);
     const logCountAt = tuple[HEADER_SIZE_AT]! + LOG_COUNT_AT;
     if (tuple.readBigInt64LE(logCountAt) === 0n) continue;
     tuple.writeBigInt64LE(0n, logCountAt); // so that the next nextval() logs again
@@ -49,11 +57,22 @@ export async function* exactSequences(
   }
 }
 
-/** Null: the sequence was dropped, and the name may be another relation's by now. */
-async function readTuple(file: string): Promise<Buffer | null> {
-  if ((await unlessAbsent(fs.stat(file), null))?.size !== BLCKSZ) return null;
-  const page = await fs.readFile(file);
-  if (!isSequencePage(page)) return null;
+/** Null: it is damaged. */
+async function readFirstPage(file: string, mapFile: string): Promise<Buffer | null> {
+  const data = await fs.open(file);
+  try {
+    const map = await fs.open(mapFile);
+    try {
+      return readVerified(data.fd, map.fd, 0);
+    } finally {
+      await map.close();
+    }
+  } finally {
+    await data.close();
+  }
+}
+
+function tupleOf(page: Buffer): Buffer {
   const item = page.readUInt32LE(PAGE_HEADER_SIZE);
   const offset = item & 0x7fff;
   return page.subarray(offset, offset + (item >>> 17));

@@ -86,7 +86,7 @@ export async function synthesizeDataDir(input: SynthesisInput): Promise<Database
   const writer = new DataDirFiles(dirs.data, owner);
   writeFrame(writer, input);
   const remote = new RemoteFiles(dirs.data, dirs.maps, owner);
-  for (const { path: file, pages } of slruFiles(input)) remote.create(file, pages);
+  for (const { path: file, pages } of slruFiles(input)) remote.create(file, pages, { hasStamps: true });
   const { databases, relmaps } = manifest;
   const directories = new DatabaseDirectories({
     postgresMajor,

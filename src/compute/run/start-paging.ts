@@ -3,6 +3,7 @@ import path from 'node:path';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { defaultReadAhead } from '../../engine/policies/read-ahead.js';
 import type { Lsn } from '../../engine/lsn.js';
+import { PoolCheck } from '../../engine/pages/pool/check.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { groupOf } from '../../engine/placement/striping.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
@@ -131,6 +132,13 @@ export async function startAgent(
     readAhead: {
       policy: context.policies?.policy('readAhead', readAhead) ?? readAhead,
       stripeBlocks: () => links.holders.striping?.stripeBlocks ?? Infinity,
+    },
+    onDamaged(file, block, obstacle) {
+      const fields = { code: 'COMPUTE_BLOCK_DAMAGED', file, block };
+      if (obstacle === null) log.warn(fields, "a damaged block on the compute's disk was repaired");
+      else log.error({ ...fields, obstacle }, "a damaged block on the compute's disk cannot be repaired");
+      // The checked mode must not let a repair hide a wrong checksum of our own.
+      PoolCheck.fromEnvironment()?.differs(`block ${block} of ${file} was damaged`);
     },
     onRefused: (err) => refusals.refused(dirs.agentSocket, err),
     ...(onError && { onError }),

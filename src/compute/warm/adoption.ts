@@ -12,12 +12,13 @@ import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { pdSpecial } from '../../engine/page/header.js';
-import { isSequencePage } from '../../engine/page/sequence.js';
 import { removeDirectory, type RunDirs } from '../dirs.js';
 import type { DatabaseDirectories, KeptFiles } from '../pagein/database-directories.js';
-import { isOnDisk, LateFiles, LocalFiles, marksWithout, type FileOwner } from '../pagein/files.js';
+import { isOnDisk, LateFiles, LocalFiles, PRESENT, REMOTE, type FileOwner } from '../pagein/files.js';
+import { readStamps, readVerified, stampAt, STAMPED_MAP_BYTES } from '../pagein/stamps.js';
 import type { Changes } from './changes.js';
 import { keptFileOf, type FoundCache } from './kept-cache.js';
+import { adoptsFirstPage, outlivesRun, type Extent } from './rule.js';
 
 /** In the maps directory; late.c knows the name too. */
 const KEPT = 'kept';
@@ -25,6 +26,8 @@ const DATABASE_PARENTS = ['base', 'global', 'pg_tblspc'];
 /** In the background, files are moved for this long at a time. The event loop also ships commits. */
 const SLICE_MS = 2;
 const PAUSE_MS = 8;
+/** The marks in one block of the file system. */
+const PIECE_MARKS = 4096;
 
 export interface AdoptionOptions {
   readonly dirs: Pick<RunDirs, 'data' | 'maps'>;
@@ -40,7 +43,7 @@ export interface UsableFile {
   readonly dataFd: number;
   readonly mapFd: number;
   readonly stats: fs.Stats;
-  /** Those of the blocks that both the file and storage have, after the changed ones are marked as absent. */
+  /** Those of the blocks that both the file and storage have, as the new run is to find them. */
   readonly marks: Buffer;
 }
 
@@ -57,6 +60,7 @@ export class Adoption implements KeptFiles {
   private constructor(
     private readonly options: AdoptionOptions,
     private readonly keptAtMs: number,
+    private readonly extent: Extent,
   ) {
     this.root = path.join(options.dirs.maps, KEPT);
   }
@@ -65,9 +69,9 @@ export class Adoption implements KeptFiles {
    * Takes the files from the earlier run, with a constant number of renames. Their description is removed
    * first, so after a crash at any later line no start trusts them. Throws the file system's error.
    */
-  static claim({ dataDir, keptAtMs }: FoundCache, options: AdoptionOptions): Adoption {
+  static claim({ dataDir, keptAtMs, kept }: FoundCache, options: AdoptionOptions): Adoption {
     fs.unlinkSync(keptFileOf(dataDir));
-    const adoption = new Adoption(options, keptAtMs);
+    const adoption = new Adoption(options, keptAtMs, kept);
     const local = new LocalFiles(options.dirs.maps, options.owner);
     // The library looks only for data files, and they come last.
     for (const tree of ['maps', 'data']) {
@@ -170,9 +174,14 @@ export class Adoption implements KeptFiles {
       // Without its map, a sparse file would read as zeros.
       this.withUntouched(path.join(this.root, 'maps', file), (mapFd, { size: mapBytes }) => {
         const common = Math.min(Math.floor(stats.size / BLCKSZ), nblocks);
-        if (common === 0 || mapBytes < RELSEG_SIZE || (common === 1 && holdsSequence(dataFd))) return null;
-        const marks = marksWithout(mapFd, common, changed);
-        if (!this.options.withIndexes && !holdsTable(dataFd, marks)) return null;
+        if (common <= 0 || mapBytes < STAMPED_MAP_BYTES) return null;
+        const marks = marksWithin(this.extent, mapFd, common);
+        for (const block of changed) if (block < common) marks[block] = REMOTE;
+        // A damaged page is left to the library, which repairs and counts it.
+        const first = isOnDisk(marks[0]!) && !path.extname(file) && readVerified(dataFd, mapFd, 0);
+        if (first && !adoptsFirstPage(first)) marks[0] = REMOTE;
+        if (!marks.includes(PRESENT)) return null;
+        if (!this.options.withIndexes && !holdsTable(dataFd, mapFd, marks)) return null;
         return use({ dataFd, mapFd, stats, marks });
       }),
     );
@@ -191,32 +200,42 @@ export class Adoption implements KeptFiles {
   }
 }
 
+/** The first marks of a map, for the next run. A block that outlives this one is as good as a fetched one. */
+function marksWithin(extent: Extent, mapFd: number, nblocks: number): Buffer {
+  const marks = Buffer.alloc(nblocks, REMOTE);
+  fs.readSync(mapFd, marks, 0, nblocks, 0);
+  const stampOf = readStamps(mapFd, nblocks);
+  for (let block = 0; block < nblocks; block++)
+    if (isOnDisk(marks[block]!)) marks[block] = outlivesRun(stampOf(block), extent) ? PRESENT : REMOTE;
+  return marks;
+}
+
 /** Makes a file and its map right for this start. Returns its disk space. */
 function fit({ dataFd, mapFd, stats, marks }: UsableFile, nblocks: number): number {
   // This also drops the fixups, which were for transactions of the earlier run.
-  fs.ftruncateSync(mapFd, marks.length);
-  fs.ftruncateSync(mapFd, RELSEG_SIZE);
-  fs.writeFileSync(mapFd, marks);
+  fs.ftruncateSync(mapFd, stampAt(marks.length));
+  fs.ftruncateSync(mapFd, STAMPED_MAP_BYTES);
+  replaceMarks(mapFd, marks);
   // PostgreSQL does not log the empty pages by which it extends a relation.
   if (stats.size !== nblocks * BLCKSZ) fs.ftruncateSync(dataFd, nblocks * BLCKSZ);
   return Math.min(stats.blocks * 512, nblocks * BLCKSZ);
 }
 
-/** A sequence's page counts on values that the WAL has reserved, and a clean stop gives those back. */
-function holdsSequence(fd: number): boolean {
-  return isSequencePage(readPage(fd, 0));
+/** All later blocks become absent. Only the pieces that differ are written, so the map stays sparse. */
+function replaceMarks(mapFd: number, marks: Buffer): void {
+  const [old, fresh] = [Buffer.alloc(RELSEG_SIZE), Buffer.concat([marks], RELSEG_SIZE)];
+  fs.readSync(mapFd, old, 0, RELSEG_SIZE, 0);
+  for (let at = 0; at < RELSEG_SIZE; at += PIECE_MARKS) {
+    const end = at + PIECE_MARKS;
+    if (fresh.compare(old, at, end, at, end) === 0) continue;
+    for (let from = at; from < end;) from += fs.writeSync(mapFd, fresh, from, end - from, from);
+  }
 }
 
 /** Judges by the first block on the disk: only a table's pages have no special space. A new page proves nothing. */
-function holdsTable(dataFd: number, marks: Buffer): boolean {
-  const block = marks.findIndex(isOnDisk);
-  return block >= 0 && pdSpecial(readPage(dataFd, block)) === BLCKSZ;
-}
-
-export function readPage(fd: number, block: number): Buffer {
-  const page = Buffer.alloc(BLCKSZ);
-  fs.readSync(fd, page, 0, BLCKSZ, block * BLCKSZ);
-  return page;
+function holdsTable(dataFd: number, mapFd: number, marks: Buffer): boolean {
+  const page = readVerified(dataFd, mapFd, marks.indexOf(PRESENT));
+  return page !== null && pdSpecial(page) === BLCKSZ;
 }
 
 /** Removes a file. Freeing its space may take long, so that is left to a close in another thread. */

@@ -4,7 +4,6 @@ import { RecordReader } from '../../engine/control/record-reader.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
-import { crc32c } from '../../engine/wal/crc32c.js';
 import { GLOBAL_TABLESPACE, relationPath, segmentPath } from '../../engine/wal/relation-path.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../engine/wal/types.js';
@@ -22,8 +21,6 @@ const SMGR_TRUNCATE = 0x20;
 /** heapam_xlog.h */
 const HEAP_OPMASK = 0x70;
 const HEAP_INPLACE = 0x70;
-/** See the library's early-commits.h. */
-const WRITE_PLACES = 65536;
 
 export class Changes {
   /** Block numbers within each segment file, by its path. */
@@ -31,8 +28,6 @@ export class Changes {
   /** The first segments of relations that were created or truncated. */
   private readonly replaced = new Set<string>();
   private readonly databases = new Set<number>();
-  /** A flag for each place in the library's table of writes. */
-  private places: Uint8Array | null = null;
 
   /**
    * Returns false for a record whose changes cannot be listed. A drop needs no entry: the relation is not in
@@ -59,22 +54,11 @@ export class Changes {
     this.blocks.set(file, (this.blocks.get(file) ?? new Set<number>()).add(block.blkno % RELSEG_SIZE));
   }
 
-  /** Adds all blocks that have this place in the library's table of writes. */
-  addPlace(place: number): void {
-    (this.places ??= new Uint8Array(WRITE_PLACES))[place] = 1;
-  }
-
   /** Returns the changed ones among the first blocks of a segment file; null if all of them may have changed. */
   of(file: string, nblocks = RELSEG_SIZE): number[] | null {
     const database = Number(file.split('/').at(-2));
     if (this.databases.has(database) || this.replaced.has(file.replace(/\.\d+$/, ''))) return null;
-    const changed = [...(this.blocks.get(file) ?? [])].filter((block) => block < nblocks);
-    const { places } = this;
-    if (!places) return changed;
-    const first = crc32c(Buffer.from(file));
-    for (let block = 0; block < nblocks; block++)
-      if (places[(first + block) % WRITE_PLACES]) changed.push(block);
-    return changed;
+    return [...(this.blocks.get(file) ?? [])].filter((block) => block < nblocks);
   }
 }
 

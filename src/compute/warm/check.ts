@@ -21,7 +21,8 @@ import { Rmgr } from '../../engine/wal/types.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { isOnDisk } from '../pagein/files.js';
 import { parseDataPath } from '../pagein/page-path.js';
-import { readPage, type Adoption } from './adoption.js';
+import { readVerified } from '../pagein/stamps.js';
+import type { Adoption } from './adoption.js';
 import type { StartingVolume } from './kept-cache.js';
 
 const RUN_BLOCKS = 64;
@@ -70,9 +71,9 @@ export async function checkAdoption(
     const size = await reader.read(file, (node) => node.relationSize({ ...rel, fork, lsn }));
     const nblocks = Math.min((size ?? 0) - firstBlock, RELSEG_SIZE);
     const pagesFrom = (first: number): (Buffer | null)[] | null =>
-      adoption.withUsable(file, nblocks, ({ dataFd, marks }) =>
+      adoption.withUsable(file, nblocks, ({ dataFd, mapFd, marks }) =>
         [...marks.subarray(first, first + RUN_BLOCKS)].map((mark, i) =>
-          isOnDisk(mark) ? readPage(dataFd, first + i) : null,
+          isOnDisk(mark) ? readVerified(dataFd, mapFd, first + i) : null,
         ),
       );
     for (let first = 0; first < nblocks; first += RUN_BLOCKS) {

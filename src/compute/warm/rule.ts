@@ -1,10 +1,13 @@
 /**
  * The rule for adopting the cache that an earlier run has left, as pure functions.
- * docs/architecture/compute.md has the argument, in "Warm starts".
+ * docs/architecture/compute.md has the argument, in "Warm starts", and stamps.md beside it the rule for blocks.
  */
 import { createHash } from 'node:crypto';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
+import { BTREE_MAGIC } from '../../engine/page/btree.js';
+import { PAGE_HEADER_SIZE } from '../../engine/page/header.js';
+import { kindOfPage } from '../../engine/page/kind.js';
 import type { EpochEntry, EpochHistory } from '../../engine/quorum/types.js';
 
 /**
@@ -57,7 +60,7 @@ export interface WalSample {
 export interface Extent {
   /** The files have every change before this LSN, which is a record boundary. */
   readonly completeLsn: Lsn;
-  /** They have no change after this one, and all WAL before it is committed. */
+  /** All WAL before this one is committed. A block that may depend on later WAL has a later stamp. */
   readonly endLsn: Lsn;
   /** The epoch that wrote the last byte before `endLsn`. */
   readonly epoch: EpochEntry;
@@ -127,6 +130,20 @@ export function spanToRead(
   const begin = Math.min(kept.completeLsn, start.lsn) as Lsn;
   const end = Math.max(kept.endLsn, start.lsn) as Lsn;
   return end - begin > SPAN_BYTES_MAX ? 'changed' : { begin, end };
+}
+
+/** Whether a block with this stamp depends only on WAL that the new history has. */
+export function outlivesRun(stamp: number, { endLsn }: Pick<Extent, 'endLsn'>): boolean {
+  return stamp <= endLsn;
+}
+
+/**
+ * Whether a relation's block 0 may be adopted. An index's metapage may name empty pages at the end of the file, which
+ * are not logged. A sequence's page counts on values that the WAL has reserved, and a clean stop gives those back.
+ */
+export function adoptsFirstPage(page: Buffer): boolean {
+  const kind = kindOfPage(page);
+  return kind === 'heap' || (kind === 'btree' && page.readUInt32LE(PAGE_HEADER_SIZE) === BTREE_MAGIC);
 }
 
 /**

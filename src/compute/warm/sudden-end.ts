@@ -23,7 +23,6 @@ import {
 
 const MAGIC = 0x4250414f;
 const HEAD_BYTES = 40;
-const PLACE_BYTES = 4;
 const TAG_BYTES = 20;
 /** This many blocks are listed without yielding to the event loop. */
 const TURN_BLOCKS = 4096;
@@ -47,8 +46,7 @@ export async function readSuddenEnd(dataDir: string, run: BegunRun): Promise<Sud
   if (list.length < HEAD_BYTES || list.readUInt32LE(0) !== MAGIC) return 'unreadable';
   const hasFault = list.readUInt32LE(4) !== 0;
   const [completeLsn, endLsn, flushedLsn] = [readLsn(list, 8), readLsn(list, 16), readLsn(list, 24)];
-  const tagsAt = HEAD_BYTES + PLACE_BYTES * list.readUInt32LE(32);
-  if (list.length !== tagsAt + TAG_BYTES * list.readUInt32LE(36)) return 'unreadable';
+  if (list.length !== HEAD_BYTES + TAG_BYTES * list.readUInt32LE(36)) return 'unreadable';
   // The first fault may have damaged a file, which would then cause one after the other.
   if (hasFault && run.followsFault) return 'unclean-stop';
   // A standby that was promoted from outside has changes that the volume never had.
@@ -58,8 +56,7 @@ export async function readSuddenEnd(dataDir: string, run: BegunRun): Promise<Sud
   if (flushedLsn - endLsn > SPAN_BYTES_MAX) return 'changed';
 
   const changes = new Changes();
-  for (let at = HEAD_BYTES; at < tagsAt; at += PLACE_BYTES) changes.addPlace(list.readUInt32LE(at));
-  for (let at = tagsAt, count = 1; at < list.length; at += TAG_BYTES, count++) {
+  for (let at = HEAD_BYTES, count = 1; at < list.length; at += TAG_BYTES, count++) {
     const word = (index: number): number => list.readUInt32LE(at + 4 * index);
     changes.addBlock({ spcOid: word(0), dbOid: word(1), relNumber: word(2), blkno: word(4) }, run);
     if (count % TURN_BLOCKS === 0) await turn();

@@ -9,11 +9,15 @@ import type { HostIdentity } from './rule.js';
 const IN_SYSFS = ['ext4', 'xfs', 'f2fs'];
 /** The index of starttime in /proc/PID/stat, among the fields after the program's name. */
 const START_TIME_FIELD = 19;
+/** Of the maps and the list of buffers. Builds between two releases may have the same version. */
+const CACHE_FORMAT = 2;
 
 export function programsOf({ bindir, version, runAs }: PgInstall): string {
   const program = path.join(bindir, 'postgres');
   const { size, ctimeMs } = statSync(program, { throwIfNoEntry: false }) ?? {};
-  return [ownRelease(), version, program, size, ctimeMs, runAs?.uid ?? process.getuid?.()].join(' ');
+  return [CACHE_FORMAT, ownRelease(), version, program, size, ctimeMs, runAs?.uid ?? process.getuid?.()].join(
+    ' ',
+  );
 }
 
 /** `dataDir` is a real path. It is identified by its file `witness`, whose ctime no copy can set. */

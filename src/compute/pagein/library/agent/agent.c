@@ -29,7 +29,9 @@ enum {
     OP_GROUP = 8,
     OP_MISSED = 9,
     OP_CHECK = 10,
-    OP_DROPPED = 11
+    OP_DROPPED = 11,
+    OP_FETCH_AT = 12,
+    OP_DAMAGED = 13
 };
 /* Added to the op of a request for a traced read. Its id follows the name. */
 enum { OP_TRACED = 0x80 };
@@ -54,7 +56,7 @@ struct request {
     uint8_t version, op;
     uint16_t name_size;
     uint32_t first;
-    uint32_t count; /* blocks; PUTFILE, SLOT and CHECK: bytes of content */
+    uint32_t count; /* blocks; in a request with content, its bytes */
 };
 struct reply {
     uint32_t magic;
@@ -287,7 +289,8 @@ static int attempt(struct request *req, const char *name, const char *content, i
     if (rep.status == STATUS_OK) {
         pages_keep = !(rep.flags & FLAG_PASS);
         reply_size = rep.size;
-        if (rep.size == page_bytes(req) || req->op == OP_SLOT) return 0;
+        if (rep.size == (req->op == OP_FETCH_AT ? BLOCK_SIZE : page_bytes(req)) || req->op == OP_SLOT)
+            return 0;
         errno = EPROTO;
         fail(why, why_size, "reply of a wrong size");
         return -1;
@@ -408,6 +411,23 @@ static int ask(struct request req, const char *name, const char *content, char *
 int agent_put_file(const char *name, const char *content, uint32_t size, char *why, size_t why_size)
 {
     return ask(make_request(OP_PUTFILE, name, 0, size), name, content, why, why_size);
+}
+
+int agent_fetch_at(const char *rel, uint32_t block, uint64_t lsn, char *page, char *why, size_t why_size)
+{
+    struct request req = make_request(OP_FETCH_AT, rel, block, sizeof lsn);
+    agent_lock();
+    int result = call(&req, rel, (const char *) &lsn, agent_deadline(), why, why_size);
+    if (result == 0) memcpy(page, pages, BLOCK_SIZE);
+    agent_unlock();
+    return result;
+}
+
+void agent_damaged(const char *rel, uint32_t block, const char *obstacle)
+{
+    char why[8]; /* the server log has the damage already */
+    uint32_t size = obstacle ? (uint32_t) strlen(obstacle) : 0;
+    ask(make_request(OP_DAMAGED, rel, block, size), rel, obstacle, why, sizeof why);
 }
 
 int agent_make_directory(const char *rel, char *why, size_t why_size)

@@ -63,6 +63,12 @@ void agent_hint(const char *rel, uint32_t first, uint32_t count);
 /* Makes a file's content durable in the volume. 0, or -1 with the reason in `why`. */
 int agent_put_file(const char *name, const char *content, uint32_t size, char *why, size_t why_size);
 
+/* Fetches one block as of `lsn` into `page`. 0, or -1 with the reason in `why`. */
+int agent_fetch_at(const char *rel, uint32_t block, uint64_t lsn, char *page, char *why, size_t why_size);
+
+/* Reports a damaged block. `obstacle` is NULL if it was repaired, and otherwise goes into agent_failure(). */
+void agent_damaged(const char *rel, uint32_t block, const char *obstacle);
+
 /* Creates a pending database directory (databases.h). 0, or -1 with the reason in `why`. */
 int agent_make_directory(const char *rel, char *why, size_t why_size);
 

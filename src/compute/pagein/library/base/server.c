@@ -60,6 +60,7 @@ const char *server_find_symbols(void)
     FIND(ConditionalLockRelationOid), FIND(superuser);
     FIND(BufferDescriptors), FIND(NBuffers), FIND(GetDatabasePath), FIND(on_shmem_exit);
     FIND(ExecutorStart_hook), FIND(standard_ExecutorStart), FIND(XactReadOnly);
+    FIND(XLogSetAsyncXactLSN), FIND(GetOldestActiveTransactionId), FIND(RecoveryInProgress);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
     if (missing) return missing;

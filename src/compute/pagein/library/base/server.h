@@ -67,6 +67,9 @@ struct server {
     void *(*makeString)(const char *text);
     uint64_t (*GetFlushRecPtr)(uint32_t *timeline);
     uint64_t (*GetXLogInsertRecPtr)(void);
+    void (*XLogSetAsyncXactLSN)(uint64_t lsn);
+    uint32_t (*GetOldestActiveTransactionId)(void);
+    bool (*RecoveryInProgress)(void);
     int (*smgrGetPendingDeletes)(bool at_commit, void **files);
     struct setting *(*find_option)(const char *name, bool makes_placeholder, bool skips_errors, int level);
     bool (*IsSubTransaction)(void);

@@ -12,6 +12,7 @@
 #include "../base/layouts.h"
 #include "../layers.h"
 #include "page-rule.h"
+#include "stamps.h"
 
 #pragma GCC visibility push(hidden)
 
@@ -22,11 +23,15 @@
  */
 enum { REMOTE = 0, SETTLING = 1, PRESENT = 2, CHANGED = 3 };
 
+/* The stamps follow the marks of a whole segment. A shorter map has only marks. */
+#define STAMP_AT(block) ((off_t) SEGMENT_BLOCKS + (off_t) (block) * (off_t) sizeof(struct stamp))
+#define STAMPED_MAP_BYTES STAMP_AT(SEGMENT_BLOCKS)
+
 /*
- * The fixups follow the marks, one per block. The map is sparse, and most blocks have none. The fixup of a
+ * The fixups follow the stamps, one per block. The map is sparse, and most blocks have none. The fixup of a
  * CHANGED or SETTLING block is meaningless.
  */
-#define FIXUPS_AT ((off_t) SEGMENT_BLOCKS)
+#define FIXUPS_AT STAMPED_MAP_BYTES
 
 /*
  * Read and write the fixups of a range of blocks, which the caller has locked. False, with errno, on failure.

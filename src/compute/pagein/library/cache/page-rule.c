@@ -1,9 +1,15 @@
 #define _GNU_SOURCE
 #include "page-rule.h"
 
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "../base/pages.h"
+#include "../base/paths.h"
 
 _Static_assert(sizeof(struct fixup) == 128, "fixups are addressed by block number");
 
@@ -27,6 +33,19 @@ static bool may_run(uint32_t xid, uint32_t oldest)
     return xid >= FIRST_NORMAL_XID && (int32_t) (xid - oldest) >= 0;
 }
 
+static bool may_be_inserting(const uint8_t *tuple, uint32_t oldest_xid)
+{
+    return !(u16_at(tuple + T_INFOMASK) & XMIN_ENDED) && may_run(u32_at(tuple + T_XMIN), oldest_xid);
+}
+
+static bool may_be_changing(const uint8_t *tuple, uint32_t oldest_xid)
+{
+    uint32_t mask = u16_at(tuple + T_INFOMASK);
+    /* The members of a multixact are not on the page. */
+    return !(mask & (XMAX_ENDED | HEAP_XMAX_LOCK_ONLY)) &&
+           (mask & HEAP_XMAX_IS_MULTI || may_run(u32_at(tuple + T_XMAX), oldest_xid));
+}
+
 /* Returns false if the tuple does not continue the run. */
 static bool extend_run(struct cid_run *run, uint32_t item, uint32_t cid, bool combo)
 {
@@ -45,10 +64,7 @@ static bool save_cids(const uint8_t *page, uint32_t oldest_xid, struct fixup *fi
         if (at == 0) continue;
         const uint8_t *tuple = page + at;
         uint32_t mask = u16_at(tuple + T_INFOMASK), cid = u32_at(tuple + T_CID);
-        bool inserts = !(mask & XMIN_ENDED) && may_run(u32_at(tuple + T_XMIN), oldest_xid);
-        /* The members of a multixact are not on the page. */
-        bool changes = !(mask & (XMAX_ENDED | HEAP_XMAX_LOCK_ONLY)) &&
-                       (mask & HEAP_XMAX_IS_MULTI || may_run(u32_at(tuple + T_XMAX), oldest_xid));
+        bool inserts = may_be_inserting(tuple, oldest_xid), changes = may_be_changing(tuple, oldest_xid);
         if (inserts && u16_at(tuple + T_CTID_OFFSET) == SPECULATIVE) return false;
         if (!(inserts || changes) || (cid == 0 && !(mask & HEAP_COMBOCID))) continue;
         bool combo = mask & HEAP_COMBOCID;
@@ -71,11 +87,42 @@ static bool save_fields(const uint8_t *page, uint32_t oldest_xid, struct fixup *
     return true;
 }
 
+bool page_is_replaceable(const uint8_t *page)
+{
+    struct fixup fixup = {0};
+    return page_lsn(page) >= FIRST_LSN && save_fields(page, 0, &fixup) && fixup.cycle_id == 0;
+}
+
+bool page_may_lack_cids(const uint8_t *page, uint32_t oldest_xid)
+{
+    if (oldest_xid == 0 || u16_at(page + PD_SPECIAL) != BLOCK_SIZE) return false;
+    for (uint32_t item = 1, items = item_count(page); item <= items; item++) {
+        uint32_t at = tuple_at(page, item);
+        if (at != 0 && (may_be_inserting(page + at, oldest_xid) || may_be_changing(page + at, oldest_xid)))
+            return true;
+    }
+    return false;
+}
+
+bool file_is_slru(const char *rel)
+{
+    return strncmp(rel, "pg_", 3) == 0 && strncmp(rel, "pg_tblspc/", 10) != 0;
+}
+
+/* An init fork is never created on first use, so the disk can be asked. */
+bool file_is_unlogged(const char *rel)
+{
+    char init[PATH_MAX], path[PATH_MAX];
+    const char *name = basename(rel);
+    snprintf(init, sizeof init, "%.*s_init", (int) (name + strspn(name, "0123456789") - rel), rel);
+    return data_path(path, init) < 0 || faccessat(AT_FDCWD, path, F_OK, 0) == 0 || errno != ENOENT;
+}
+
 /* 1259 and 1259.1; not 1259_vm, nor t3_1259, which is a temporary table's. */
 bool file_may_leave(const char *rel)
 {
     const char *name = strrchr(rel, '/');
-    if (strncmp(rel, "pg_", 3) == 0 && strncmp(rel, "pg_tblspc/", 10) != 0) return false;
+    if (file_is_slru(rel)) return false;
     if (!name || *++name < '1' || *name > '9') return false;
     name += strspn(name, "0123456789");
     return *name == '\0' || (*name == '.' && name[1 + strspn(name + 1, "0123456789")] == '\0');

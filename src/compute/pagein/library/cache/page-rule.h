@@ -42,7 +42,7 @@
  *     so it never reaches them.
  *   - hash: unused pages. They are initialized again before use.
  *   - BRIN_EVACUATE_PAGE. The page is pinned while it is emptied, so it is not read from the file meanwhile.
- *   - SP-GiST: last used pages. They are checked at each use.
+ *   - SP-GiST: last used pages. Their free space is checked at each use, and the file keeps its length.
  *   - free space, padding, the checksum. They are never read, as data checksums are off. Generic records and
  *     sequences mask nothing else.
  *
@@ -89,6 +89,15 @@ struct moment {
 bool page_is_sequence(const uint8_t *page);
 /* Rule 1, by the file's path below the data directory. */
 bool file_may_leave(const char *rel);
+bool file_is_slru(const char *rel);
+/* Whether the file's relation has an init fork. */
+bool file_is_unlogged(const char *rel);
+/*
+ * Rules 3 and 4 for a damaged block, which gets no fixup. The first is asked when a page is written, and the
+ * second of the page that storage has in its place.
+ */
+bool page_is_replaceable(const uint8_t *page);
+bool page_may_lack_cids(const uint8_t *page, uint32_t oldest_xid);
 /* Checks rules 3 and 4 for a page that has passed rule 2. Fills `fixup`. */
 bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct fixup *fixup);
 /* Clears the commit status bits and the hints for pruning in a logged heap page. False for any other page. */

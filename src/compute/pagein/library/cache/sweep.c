@@ -181,8 +181,11 @@ static bool block_may_leave(const struct opened *file, uint32_t block, struct mo
                             struct fixup *fixup)
 {
     static uint8_t page[BLOCK_SIZE];
+    struct stamp stamp;
+    /* A damaged page would give a wrong fixup. It stays until a reader repairs it. */
     return real.pread(file->fd, page, sizeof page, (off_t) block * BLOCK_SIZE) == sizeof page &&
-           page_may_leave(page, file->nblocks, then, fixup);
+           real.pread(file->map_fd, &stamp, sizeof stamp, STAMP_AT(block)) == sizeof stamp &&
+           stamp_matches(stamp, page, block) && page_may_leave(page, file->nblocks, then, fixup);
 }
 
 /*
@@ -193,7 +196,7 @@ static void keep_settled(const char *rel, uint32_t nblocks, struct moment then)
 {
     struct opened file;
     unsigned long present = 0;
-    if (open_named(&file, rel)) {
+    if (!file_is_unlogged(rel) && open_named(&file, rel)) {
         uint32_t end = nblocks < file.nblocks ? nblocks : file.nblocks;
         for (uint32_t first = 0; first < end; first += RUN_MAX) {
             struct range r = {first, first + RUN_MAX < end ? first + RUN_MAX : end};

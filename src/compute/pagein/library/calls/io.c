@@ -22,9 +22,9 @@
 #include "../files/copies.h"
 #include "../files/late.h"
 #include "../files/maps.h"
+#include "../files/stamped.h"
 #include "../files/written.h"
 #include "../wal/bulk-load-limit.h"
-#include "../wal/early-commits.h"
 #include "../wal/senders.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
@@ -168,10 +168,11 @@ static ssize_t read_blocks(struct tracked *t, int fd, const struct iovec *iov, i
     if (all_present(t, blocks_of(t, offset, total_size(iov, count)))) {
         ssize_t n = count == 1 ? real.pread(fd, iov->iov_base, iov->iov_len, offset)
                                : real.preadv(fd, iov, count, offset);
-        if (!swept_since(before)) return n;
+        bool is_final = n < 0 ? errno != EIO : read_is_intact(t, iov, offset, (size_t) n);
+        if (is_final && !swept_since(before)) return n;
     }
     announce_queued(t, blocks_of(t, offset, total_size(iov, count)));
-    return read_absent(t, fd, iov, count, offset);
+    return read_locked(t, fd, iov, count, offset);
 }
 
 static ssize_t read_reported(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
@@ -231,18 +232,17 @@ ssize_t write(int fd, const void *buf, size_t size)
 static ssize_t write_blocks(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     uint64_t before = sweeps();
-    if (all_changed(t, blocks_of(t, offset, total_size(iov, count)))) {
-        ssize_t n = real.pwritev(fd, iov, count, offset);
-        /* Otherwise the sweeper could mistake the old page for one that storage has. */
-        if (n < 0 || !swept_since(before)) return n;
-    }
+    size_t size = total_size(iov, count);
+    /* After a sweep it is repeated, or the sweeper could mistake the old page for one that storage has. */
+    if (all_changed(t, blocks_of(t, offset, size)) && write_unlocked(t, fd, iov, offset, size) &&
+        !swept_since(before))
+        return (ssize_t) size;
     return write_locked(t, fd, iov, count, offset);
 }
 
 static ssize_t write_reported(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     ssize_t n = write_blocks(t, fd, iov, count, offset);
-    early_commits_written(t->rel, blocks_of(t, offset, total_size(iov, count)));
     /* A write that was dropped has left its block absent. */
     if (trace_is_on() && n > 0 && all_present(t, blocks_of(t, offset, (size_t) n)))
         trace_write(t->rel, offset, n);

@@ -14,12 +14,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "../base/pages.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../files/blocks.h"
-#include "../wal/early-commits.h"
+#include "../wal/positions.h"
 #include "../wal/walgate.h"
 
 #define LIST_NAME "last-buffers"
@@ -33,7 +32,7 @@
 struct list_head {
     uint32_t magic, has_fault;
     uint64_t complete, end, flushed;
-    uint32_t places, blocks;
+    uint32_t has_written, blocks;
 };
 
 struct buffer {
@@ -43,8 +42,6 @@ struct buffer {
 };
 
 static struct {
-    /* The ends of the last record that was replayed completely, and of the last one that was begun. */
-    uint64_t replayed, replaying;
     /* A process has died of a signal that may mean damaged memory. */
     bool has_fault;
     bool is_claimed;
@@ -53,15 +50,6 @@ static struct {
 static pid_t postmaster;
 /* Each process of the server holds the writing end, until it ends or has finished with the files. */
 static int alive[2] = {-1, -1};
-static void (*real_redo[RM_LOGICALMSG + 1])(struct wal_reader *reader);
-
-/* PostgreSQL has both LSNs, but behind a spinlock that a killed process may hold. */
-static void redo_noted(struct wal_reader *reader)
-{
-    __atomic_store_n(&shared->replaying, reader->end, __ATOMIC_RELAXED);
-    real_redo[reader->record->manager](reader);
-    __atomic_store_n(&shared->replayed, reader->end, __ATOMIC_RELAXED);
-}
 
 pid_t waitpid(pid_t pid, int *status, int options)
 {
@@ -122,13 +110,13 @@ static int open_segment(const struct buffer_tag *tag)
 }
 
 /* Returns whether the file needs no entry in the list for this block. An absent block stays absent. */
-static bool write_buffer(int fd, const struct buffer *buffer, uint64_t end)
+static bool write_buffer(int fd, const struct buffer *buffer)
 {
     uint32_t block = buffer->tag.block % SEGMENT_BLOCKS;
     if (fd < 0 || buffer->id < 0 || block >= tracked(fd)->nblocks) return false;
     if (!is_present(tracked(fd), block)) return true;
     const uint8_t *page = (const uint8_t *) *server.BufferBlocks + (size_t) buffer->id * BLOCK_SIZE;
-    return page_lsn(page) <= end && pwrite(fd, page, BLOCK_SIZE, (off_t) block * BLOCK_SIZE) == BLOCK_SIZE;
+    return pwrite(fd, page, BLOCK_SIZE, (off_t) block * BLOCK_SIZE) == BLOCK_SIZE;
 }
 
 static int64_t now_ms(void)
@@ -138,9 +126,8 @@ static int64_t now_ms(void)
     return (int64_t) now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* Writes the pages that have no change after `end`. Returns the number of the others, which it moves to the
- * front. */
-static int write_buffers(struct buffer *buffers, int count, uint64_t end)
+/* Returns the number of buffers that were not written, which it moves to the front. */
+static int write_buffers(struct buffer *buffers, int count)
 {
     int64_t deadline_ms = now_ms() + WRITING_MS;
     struct buffer_tag opened = {0};
@@ -152,7 +139,7 @@ static int write_buffers(struct buffer *buffers, int count, uint64_t end)
             opened = buffers[i].tag;
             fd = open_segment(&opened);
         }
-        if (!has_time || !write_buffer(fd, &buffers[i], end)) buffers[left++] = buffers[i];
+        if (!has_time || !write_buffer(fd, &buffers[i])) buffers[left++] = buffers[i];
     }
     if (fd >= 0) close(fd);
     return left;
@@ -166,20 +153,25 @@ static bool write_list(struct list_head head, const struct buffer *buffers)
     if (map_path(path, LIST_NAME) < 0 || map_path(fresh, LIST_NAME ".new") < 0) return false;
     FILE *list = real.fopen(fresh, "we");
     if (!list) return false;
-    /* Reading the table would allocate all of it. */
-    uint32_t places = early_commits_before(head.end) ? 0 : WRITE_PLACES;
-    for (uint32_t place = 0; place < places; place++) head.places += early_commits_marked(place, head.end);
     fwrite(&head, sizeof head, 1, list);
-    for (uint32_t place = 0; place < places; place++)
-        if (early_commits_marked(place, head.end)) fwrite(&place, sizeof place, 1, list);
     for (uint32_t i = 0; i < head.blocks; i++) fwrite(&buffers[i].tag, sizeof buffers[i].tag, 1, list);
     bool is_written = !ferror(list);
     return fclose(list) == 0 && is_written && real.rename(fresh, path) == 0;
 }
 
+/*
+ * Otherwise a block that is written now would get a stamp that the next start refuses. The insert position
+ * comes last, since a killed process may hold its spinlock.
+ */
+static bool is_all_durable(const struct list_head *head)
+{
+    return !walgate_active() || (head->flushed <= head->end && position_inserted() <= head->end);
+}
+
 static void settle_buffers(void)
 {
-    struct list_head head = {LIST_MAGIC, shared->has_fault, shared->replayed, shared->replaying, 0, 0, 0};
+    struct list_head head = {LIST_MAGIC, shared->has_fault, position_replayed(), position_replaying(), 0, 0,
+                             0};
     if (walgate_active()) {
         head.complete = head.end = walgate_durable();
         head.flushed = server.GetFlushRecPtr(NULL);
@@ -190,8 +182,8 @@ static void settle_buffers(void)
         complain("could not keep the cache: %s", buffers ? "shared memory is damaged" : "out of memory");
     } else {
         qsort(buffers, (size_t) count, sizeof *buffers, by_file_and_block);
-        if (!head.has_fault && early_commits_before(head.end))
-            count = write_buffers(buffers, count, head.end);
+        head.has_written = !head.has_fault && is_all_durable(&head);
+        if (head.has_written) count = write_buffers(buffers, count);
         head.blocks = (uint32_t) count;
         /* The directory may have been removed. */
         if (!write_list(head, buffers) && errno != ENOENT)
@@ -251,16 +243,12 @@ void last_buffers_join(void)
         _exit(1);
     }
     void *mapped = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (mapped == MAP_FAILED || (walgate_active() && !early_commits_join()) || pipe2(alive, O_CLOEXEC) < 0) {
+    if (mapped == MAP_FAILED || pipe2(alive, O_CLOEXEC) < 0) {
         complain("the cache will not survive a crash: %s", strerror(errno));
         return;
     }
     shared = mapped;
     postmaster = getpid();
-    for (int manager = 0; manager <= RM_LOGICALMSG; manager++) {
-        real_redo[manager] = server.RmgrTable[manager].redo;
-        server.RmgrTable[manager].redo = redo_noted;
-    }
     server.on_shmem_exit(on_postmaster_exit, 0);
     at_quick_exit(on_child_exit);
 }

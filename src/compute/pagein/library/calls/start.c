@@ -28,6 +28,7 @@
 #include "../wal/commits.h"
 #include "../wal/flushes.h"
 #include "../wal/messages.h"
+#include "../wal/positions.h"
 #include "../wal/posting-splits.h"
 #include "../wal/sequence-locks.h"
 #include "../wal/slots.h"
@@ -127,6 +128,10 @@ static void join(void)
     if (slots_join() < 0 || flushes_join() < 0 || posting_splits_join() < 0) {
         complain("could not start: PostgreSQL's table of built-in functions cannot be changed: %s",
                  strerror(errno));
+        _exit(1);
+    }
+    if (positions_join() < 0) {
+        complain("could not start: no shared memory for the positions in the WAL: %s", strerror(errno));
         _exit(1);
     }
     server_joined = true;

@@ -17,6 +17,8 @@
 #include "../pool/pool.h"
 #include "hints.h"
 #include "neighbours.h"
+#include "repair.h"
+#include "stamped.h"
 
 /*
  * A growing file is marked ahead, up to the next multiple of this. That needs no more space in the map, and
@@ -123,20 +125,6 @@ static ssize_t unlock(int lock_fd, ssize_t result)
     return result;
 }
 
-static int write_fully(int fd, const char *from, size_t size, off_t offset)
-{
-    while (size > 0) {
-        ssize_t n = real.pwrite(fd, from, size, offset);
-        if (n < 0 && errno == EINTR) continue;
-        if (n == 0) errno = ENOSPC;
-        if (n <= 0) return -1;
-        from += n;
-        offset += n;
-        size -= (size_t) n;
-    }
-    return 0;
-}
-
 /*
  * Writes through the descriptor and not the mapping, so that a full disk is an error instead of a SIGBUS. The
  * caller holds the lock.
@@ -161,24 +149,6 @@ static int mark(const struct tracked *t, int lock_fd, struct range r, int state)
 
 /* ---- filling ---- */
 
-/* Writes fetched pages to the file. A read-only descriptor is reopened for this. */
-static int store(const struct tracked *t, int fd, const char *pages, struct range r)
-{
-    int to = fd;
-    if (!t->writable) {
-        char self[32];
-        snprintf(self, sizeof self, "/proc/self/fd/%d", fd);
-        to = real.open(self, O_WRONLY | O_CLOEXEC);
-        if (to < 0) return -1;
-    }
-    int result =
-        write_fully(to, pages, (size_t) (r.end - r.first) * BLOCK_SIZE, (off_t) r.first * BLOCK_SIZE);
-    int saved = errno;
-    if (to != fd) real.close(to);
-    errno = saved;
-    return result;
-}
-
 /*
  * Fetches one run of REMOTE blocks. The caller holds agent_lock() and the lock on the blocks. On failure logs
  * a line, and returns NULL with errno.
@@ -202,7 +172,7 @@ static const char *fetch(const struct tracked *t, int lock_fd, struct range run,
  */
 static int put(const struct tracked *t, int fd, int lock_fd, const char *pages, struct range run)
 {
-    if (store(t, fd, pages, run) == 0) return mark(t, lock_fd, run, PRESENT);
+    if (write_fetched(t, fd, pages, run) == 0) return mark(t, lock_fd, run, PRESENT);
     int err = errno == ENOSPC || errno == EDQUOT ? ENOSPC : EIO;
     complain("%s: blocks %u..%u: could not write them: %s", t->rel, run.first, run.end - 1, strerror(errno));
     errno = err;
@@ -240,11 +210,8 @@ struct read_request {
     size_t size;
 };
 
-/*
- * Copies the reader's part of the blocks `run`, either from `pages`, which start at the first of them, or
- * from the file.
- */
-static int deliver(const struct read_request *read_request, struct range run, const char *pages, int fd)
+/* Copies the reader's part of the blocks `run` from `pages`, which start at the first of them. */
+static void deliver(const struct read_request *read_request, struct range run, const char *pages)
 {
     off_t first = (off_t) run.first * BLOCK_SIZE, end = (off_t) run.end * BLOCK_SIZE,
           wish_end = read_request->offset + (off_t) read_request->size;
@@ -254,11 +221,18 @@ static int deliver(const struct read_request *read_request, struct range run, co
     for (off_t part_at = read_request->offset; part_at < to; part_at += (off_t) part++->iov_len) {
         off_t part_end = part_at + (off_t) part->iov_len;
         off_t a = part_at > from ? part_at : from, b = part_end < to ? part_end : to;
-        if (a >= b) continue;
-        char *into = (char *) part->iov_base + (a - part_at);
-        size_t size = (size_t) (b - a);
-        if (pages) memcpy(into, pages + (a - first), size);
-        else if (real.pread(fd, into, size, a) != (ssize_t) size) return io_error();
+        if (a < b) memcpy((char *) part->iov_base + (a - part_at), pages + (a - first), (size_t) (b - a));
+    }
+}
+
+/* Like deliver(), from the file. The caller holds the lock on the blocks. */
+static int deliver_present(const struct tracked *t, int fd, int lock_fd,
+                           const struct read_request *read_request, struct range run, int64_t deadline_ms)
+{
+    char page[BLOCK_SIZE] IO_ALIGNED;
+    for (uint32_t b = run.first; b < run.end; b++) {
+        if (read_verified(t, fd, lock_fd, b, page, deadline_ms) < 0) return -1;
+        deliver(read_request, (struct range){b, b + 1}, page);
     }
     return 0;
 }
@@ -269,7 +243,7 @@ static int deliver(const struct read_request *read_request, struct range run, co
  */
 static bool keep_pages(const struct tracked *t, int fd, int lock_fd, const char *pages, struct range run)
 {
-    if (store(t, fd, pages, run) == 0) return mark(t, lock_fd, run, PRESENT) == 0;
+    if (write_fetched(t, fd, pages, run) == 0) return mark(t, lock_fd, run, PRESENT) == 0;
     if (errno != ENOSPC && errno != EDQUOT)
         complain("%s: blocks %u..%u: could not keep them: %s", t->rel, run.first, run.end - 1,
                  strerror(errno));
@@ -286,7 +260,8 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
     bool keep;
     agent_lock();
     const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
-    int result = pages ? deliver(read_request, run, pages, -1) : -1, err = errno;
+    int result = pages ? 0 : -1, err = errno;
+    if (pages) deliver(read_request, run, pages);
     if (result == 0 && keep) keep_pages(t, fd, lock_fd, pages, run);
     else if (result == 0) hints_note(t, run, pages);
     agent_unlock();
@@ -308,8 +283,8 @@ static bool read_with_neighbours(const struct tracked *t, int fd, int lock_fd,
     if (r.first == r.end) return false;
     agent_lock();
     char *pages = agent_fetch_group(t->rel, r.first, r.end - r.first, deadline_ms);
-    bool is_read =
-        pages && apply_fixups(lock_fd, r, (uint8_t *) pages) && deliver(read_request, r, pages, -1) == 0;
+    bool is_read = pages && apply_fixups(lock_fd, r, (uint8_t *) pages);
+    if (is_read) deliver(read_request, r, pages);
     /* PRESENT blocks among them are left alone: they are read without the lock. */
     for (struct range run = remote_run(t, r); is_read && run.first < run.end;
          run = remote_run(t, (struct range){run.end, r.end}))
@@ -336,18 +311,19 @@ static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct r
         if (group.first < group.end) unlock_around(lock_fd, r);
     }
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
-        if (deliver(&read_request, (struct range){r.first, run.first}, NULL, fd) < 0 ||
+        if (deliver_present(t, fd, lock_fd, &read_request, (struct range){r.first, run.first}, deadline_ms) <
+                0 ||
             read_run(t, fd, lock_fd, &read_request, run, deadline_ms) < 0)
             return -1;
         r.first = run.end;
     }
     /* Past the mapped part, everything is in the file. */
-    return deliver(&read_request, (struct range){r.first, UINT32_MAX}, NULL, fd) < 0
-               ? -1
-               : (ssize_t) read_request.size;
+    r.end = (uint32_t) (((size_t) read_request.offset + read_request.size + BLOCK_SIZE - 1) / BLOCK_SIZE);
+    return deliver_present(t, fd, lock_fd, &read_request, r, deadline_ms) < 0 ? -1
+                                                                              : (ssize_t) read_request.size;
 }
 
-ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
+ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     struct read_request read_request = {iov, offset, total_size(iov, count)};
     struct range r = blocks_of(t, offset, read_request.size);
@@ -357,8 +333,7 @@ ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, in
     trace_spent(TRACE_LOCK, since);
     if (lock_fd == LOCK_DROPPED) return real.preadv(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
-    return unlock(lock_fd, all_present(t, r) ? real.preadv(fd, iov, count, offset)
-                                             : read_mixed(t, fd, lock_fd, read_request, deadline_ms));
+    return unlock(lock_fd, read_mixed(t, fd, lock_fd, read_request, deadline_ms));
 }
 
 int hold_whole(const struct tracked *t, int fd)
@@ -384,10 +359,36 @@ static struct range with_marks_ahead(const struct tracked *t, struct range r, ui
     return (struct range){r.first < length ? r.first : length, end < t->nblocks ? end : t->nblocks};
 }
 
-static int write_vectors(int fd, const struct iovec *iov, int count, off_t offset)
+/* Reads a block of which a part is about to change. The caller holds its lock. */
+static int read_for_change(const struct tracked *t, int fd, int lock_fd, uint32_t block, char *page,
+                           int64_t deadline_ms)
 {
-    for (int i = 0; i < count; offset += (off_t) iov[i].iov_len, i++)
-        if (write_fully(fd, iov[i].iov_base, iov[i].iov_len, offset) < 0) return -1;
+    memset(page, 0, BLOCK_SIZE);
+    if (block < t->nblocks && block >= length_of(t, fd)) return 0;
+    if (fill(t, fd, lock_fd, blocks_of(t, (off_t) block * BLOCK_SIZE, BLOCK_SIZE), deadline_ms) < 0)
+        return -1;
+    return read_verified(t, fd, lock_fd, block, page, deadline_ms);
+}
+
+/* The caller holds the lock on the blocks. */
+static int write_vectors(const struct tracked *t, int fd, int lock_fd, const struct iovec *iov, off_t offset,
+                         size_t size, int64_t deadline_ms)
+{
+    char page[BLOCK_SIZE] IO_ALIGNED;
+    for (size_t done = 0, step; done < size; done += step) {
+        size_t at = (size_t) offset + done, within = at % BLOCK_SIZE, left = size - done;
+        uint32_t block = (uint32_t) (at / BLOCK_SIZE),
+                 whole = within == 0 ? (uint32_t) (left / BLOCK_SIZE) : 0;
+        if (whole > 0) {
+            step = (size_t) whole * BLOCK_SIZE;
+            if (write_whole(t, fd, iov, done, (struct range){block, block + whole}) < 0) return -1;
+            continue;
+        }
+        step = left < BLOCK_SIZE - within ? left : BLOCK_SIZE - within;
+        if (read_for_change(t, fd, lock_fd, block, page, deadline_ms) < 0) return -1;
+        gather(page + within, iov, done, step);
+        if (write_part(t, fd, page, block, within + step) < 0) return -1;
+    }
     return 0;
 }
 
@@ -429,11 +430,8 @@ ssize_t write_locked(const struct tracked *t, int fd, const struct iovec *iov, i
     int lock_fd = lock_blocks(t, fd, changed);
     if (lock_fd == LOCK_DROPPED) return real.pwritev(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
-    struct range head = {r.first, offset % BLOCK_SIZE ? r.first + 1 : r.first};
-    uint64_t whole_end = ((uint64_t) offset + size) / BLOCK_SIZE;
-    struct range tail = {whole_end < r.end ? (uint32_t) whole_end : r.end, r.end};
-    bool done = fill(t, fd, lock_fd, head, deadline_ms) == 0 &&
-                fill(t, fd, lock_fd, tail, deadline_ms) == 0 && write_vectors(fd, iov, count, offset) == 0 &&
+    bool done = stamp_zeros(t, (struct range){length, r.first}) == 0 &&
+                write_vectors(t, fd, lock_fd, iov, offset, size, deadline_ms) == 0 &&
                 mark(t, lock_fd, changed, CHANGED) == 0;
     return unlock(lock_fd, done ? (ssize_t) size : -1);
 }
@@ -448,8 +446,14 @@ int truncate_locked(const struct tracked *t, int fd, off_t size)
     int lock_fd = behind.first < behind.end ? lock_blocks(t, fd, behind) : LOCK_DROPPED;
     if (lock_fd == LOCK_DROPPED) return real.ftruncate(fd, size);
     if (lock_fd < 0) return -1;
-    int result = cut < end ? fill(t, fd, lock_fd, (struct range){cut, end}, deadline_ms) : 0;
+    char page[BLOCK_SIZE] IO_ALIGNED;
+    size_t kept = (size_t) (size % BLOCK_SIZE);
+    int result = kept > 0 ? read_for_change(t, fd, lock_fd, cut, page, deadline_ms) : 0;
+    memset(page + kept, 0, BLOCK_SIZE - kept);
+    if (result == 0) result = stamp_zeros(t, (struct range){length, end});
     if (result == 0) result = real.ftruncate(fd, size);
+    if (result == 0 && kept > 0) result = write_part(t, fd, page, cut, kept);
+    if (result == 0) result = remove_stamps(t, lock_fd, (struct range){end, length});
     if (result == 0)
         result = mark(t, lock_fd, (struct range){behind.first, end < length ? length : end}, CHANGED);
     return (int) unlock(lock_fd, result);
@@ -460,6 +464,7 @@ int allocate(const struct tracked *t, int fd, off_t offset, off_t size)
     struct range r = blocks_of(t, offset, size > 0 ? (size_t) size : 0);
     uint32_t length = length_of(t, fd);
     struct range added = {length, r.end};
+    if (stamp_zeros(t, added) < 0) return errno;
     if (r.end <= length || all_changed(t, added)) return real.posix_fallocate(fd, offset, size);
     added = with_marks_ahead(t, added, length);
     int lock_fd = lock_blocks(t, fd, added);

@@ -6,7 +6,7 @@
  *  - It is an open file description lock, which the kernel releases when its holder dies. So no process
  *    waits for a dead one, and a block that a dead process left half filled is still REMOTE.
  *  - Without the lock, only present blocks are read and only CHANGED blocks are written. If the sweeper
- *    was active meanwhile, the operation is repeated with the lock.
+ *    was active meanwhile, the operation is repeated with the lock. So is a read whose checksum is wrong.
  */
 #ifndef OPENAURORA_PAGEIN_BLOCKS_H
 #define OPENAURORA_PAGEIN_BLOCKS_H
@@ -42,8 +42,8 @@ struct range blocks_of(const struct tracked *t, off_t offset, size_t size);
 struct range remote_run(const struct tracked *t, struct range r);
 size_t total_size(const struct iovec *iov, int count);
 
-/* Reads a range with absent blocks, under the lock. -1 with errno: EIO. */
-ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset);
+/* Reads a range with absent or damaged blocks, under the lock. -1 with errno: EIO. */
+ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset);
 
 /*
  * Writes under the lock. Whole blocks need not be fetched first, but partly covered ones may. After a failed

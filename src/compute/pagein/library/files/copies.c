@@ -50,7 +50,7 @@ ssize_t copy_skip(int fd, size_t size)
 {
     const struct tracked *from = tracked(fd), *to = tracked(target);
     struct stat st;
-    if (!may_skip || !to || sweeps() == 0 || !server_waits_for("CopyFileRead") ||
+    if (!may_skip || !to || !file_may_leave(to->rel) || sweeps() == 0 || !server_waits_for("CopyFileRead") ||
         strcmp(basename(from->rel), basename(to->rel)) != 0)
         return (ssize_t) size;
     if (!announced[0]) {

@@ -15,6 +15,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../cache/marks.h"
 #include "../layers.h"
 #include "databases.h"
 
@@ -204,7 +205,7 @@ static int set_done(int lock_fd, const struct late_list *list, size_t i)
 static int make_file(const struct late_file *file, const char *rel)
 {
     char data[PATH_MAX], map[PATH_MAX], fresh[PATH_MAX];
-    uint32_t marks = file->fork == 0 ? SEGMENT_BLOCKS : file->nblocks;
+    off_t map_bytes = file_has_stamps(rel) ? STAMPED_MAP_BYTES : file->nblocks;
     if (data_path(data, rel) < 0 || map_path(map, rel) < 0) return -1;
     if (snprintf(fresh, sizeof fresh, "%s.new", map) >= (int) sizeof fresh) {
         errno = ENAMETOOLONG;
@@ -213,7 +214,7 @@ static int make_file(const struct late_file *file, const char *rel)
     /* It was adopted; or another process created it, but could not mark it as done on a full disk. */
     if (faccessat(AT_FDCWD, data, F_OK, 0) == 0) return 0;
     if (real.unlink(map) < 0 && errno != ENOENT) return -1; /* an adoption that failed may have left one */
-    if (marks > 0 && make_sparse(map, marks) < 0) return -1;
+    if (map_bytes > 0 && make_sparse(map, map_bytes) < 0) return -1;
     if (make_sparse(fresh, (off_t) file->nblocks * BLOCK_SIZE) < 0) return -1;
     return real.rename(fresh, data);
 }

@@ -15,7 +15,6 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
-#include "../cache/page-rule.h"
 
 _Static_assert(sizeof(off_t) == 8, "64-bit file offsets");
 _Static_assert(SEGMENT_BLOCKS / PIECE_MARKS <= 32, "a bit for each piece");
@@ -27,8 +26,8 @@ static struct tracked *files[FD_MAX];
 int create_map(const char *rel)
 {
     char path[PATH_MAX];
-    if (!sweeps_active() || !file_may_leave(rel)) return 0;
-    return map_path(path, rel) < 0 ? -1 : make_sparse(path, SEGMENT_BLOCKS);
+    if (!sweeps_active() || !file_has_stamps(rel)) return 0;
+    return map_path(path, rel) < 0 ? -1 : make_sparse(path, STAMPED_MAP_BYTES);
 }
 
 void remove_map(const char *rel)
@@ -52,7 +51,7 @@ void forget(int fd)
     files[fd] = NULL;
     if (--t->refs > 0) return;
     int saved = errno;
-    munmap((void *) t->map, t->nblocks);
+    munmap((void *) t->map, t->stamps ? STAMPED_MAP_BYTES : t->nblocks);
     free(t);
     errno = saved;
 }
@@ -63,9 +62,9 @@ int track(int fd, const char *rel, int flags)
     struct stat st;
     forget(fd); /* left over only if the descriptor was closed without our close() */
     if (map_path(path, rel) < 0) return -1;
-    int map_fd = real.open(path, O_RDONLY | O_CLOEXEC);
+    int map_fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (map_fd < 0) {
-        if (errno != ENOENT && errno != ENOTDIR) {
+        if (errno != ENOENT && errno != ENOTDIR && errno != EISDIR) {
             complain("%s: could not open its map: %s", rel, strerror(errno));
             errno = EIO;
             return -1;
@@ -76,9 +75,9 @@ int track(int fd, const char *rel, int flags)
         return -1;
     }
     struct tracked *t = NULL;
-    const uint8_t *map = MAP_FAILED;
+    uint8_t *map = MAP_FAILED;
     int result = -1;
-    size_t marks = 0;
+    size_t size = 0;
     if (fstat(map_fd, &st) < 0) goto out;
     if (!S_ISREG(st.st_mode) || st.st_size == 0) {
         result = 0;
@@ -88,17 +87,22 @@ int track(int fd, const char *rel, int flags)
         errno = EMFILE;
         goto out;
     }
-    marks = st.st_size < SEGMENT_BLOCKS ? (size_t) st.st_size : SEGMENT_BLOCKS; /* the fixups follow */
-    map = mmap(NULL, marks, PROT_READ, MAP_SHARED, map_fd, 0);
+    bool has_stamps = st.st_size >= STAMPED_MAP_BYTES;
+    uint32_t marks = st.st_size < SEGMENT_BLOCKS ? (uint32_t) st.st_size : SEGMENT_BLOCKS;
+    size = has_stamps ? STAMPED_MAP_BYTES : marks;
+    map = mmap(NULL, size, has_stamps ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, map_fd, 0);
     if (map == MAP_FAILED || !(t = malloc(sizeof *t + strlen(rel) + 1))) goto out;
-    *t = (struct tracked){map, (uint32_t) marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
+    /* Otherwise the kernel fills its cache with the holes around each page that is used. */
+    if (has_stamps) madvise(map, size, MADV_RANDOM);
+    struct stamp *stamps = has_stamps ? (struct stamp *) (map + STAMP_AT(0)) : NULL;
+    *t = (struct tracked){map, stamps, marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
     memcpy(t->rel, rel, strlen(rel) + 1);
     files[fd] = t;
     result = 0;
 out:;
     int saved = errno;
     if (result < 0) complain("%s: could not use its map: %s", rel, strerror(saved));
-    if (!t && map != MAP_FAILED) munmap((void *) map, marks);
+    if (!t && map != MAP_FAILED) munmap(map, size);
     real.close(map_fd);
     errno = saved;
     return result;

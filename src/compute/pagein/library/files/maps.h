@@ -1,6 +1,6 @@
 /*
- * Remote maps, which show the blocks of a file that exist only in storage. A map is mapped read-only and read
- * without a lock. Only the holder of the file lock on a block's byte changes it (blocks.c, sweep.c).
+ * Remote maps, which show the blocks of a file that exist only in storage. A map is mapped, and marks are
+ * read without a lock. Only the holder of the file lock on a block's byte changes it (blocks.c, sweep.c).
  */
 #ifndef OPENAURORA_PAGEIN_MAPS_H
 #define OPENAURORA_PAGEIN_MAPS_H
@@ -20,6 +20,7 @@
 /* The state of an open file that has a map. Shared by duplicates of the descriptor. */
 struct tracked {
     const uint8_t *map;
+    struct stamp *stamps; /* in the same mapping; NULL if the map has none */
     uint32_t nblocks;
     int refs;
     bool writable;
@@ -30,7 +31,7 @@ struct tracked {
 };
 
 /*
- * Creates the map for a file that is about to be created, if its blocks can be evicted. 0, or -1 with errno.
+ * Creates the map for a file that is about to be created, if it is to have stamps. 0, or -1 with errno.
  */
 int create_map(const char *rel);
 void remove_map(const char *rel);

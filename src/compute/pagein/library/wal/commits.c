@@ -26,7 +26,6 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../base/trace.h"
-#include "early-commits.h"
 
 #define NOTHING_ASKED (-1)
 #define ADMIN_SHUTDOWN "57P01"
@@ -95,10 +94,7 @@ static void begin_commit(void)
 {
     hold_signals();
     int level = *server.synchronous_commit;
-    if (!needs_quorum(level)) {
-        if (level <= COMMIT_LOCAL_FLUSH) early_commit_begins();
-        return;
-    }
+    if (!needs_quorum(level)) return;
     /*
      * A subscription worker keeps the raised level: it finishes prepared transactions without a statement,
      * where no hook could raise it.
@@ -133,7 +129,6 @@ static void end_commit(bool has_failed)
     bool ends_statement = *server.ActivePortal == NULL;
     bool has_changed = is_forced || server.GetTopTransactionIdIfAny() != 0;
     if (ends_statement || has_failed) is_forced = false;
-    early_commit_ends();
     if (!held) return;
     if (asked != NOTHING_ASKED) commit_with(asked);
     asked = NOTHING_ASKED;

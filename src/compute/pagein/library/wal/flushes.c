@@ -7,6 +7,7 @@
 
 #include "../base/builtins.h"
 #include "../base/server.h"
+#include "positions.h"
 #include "walgate.h"
 
 #define PAUSE_US 200
@@ -16,17 +17,6 @@ static utility_hook next_utility;
 static sql_function flush_lsn, switch_wal, create_restore_point, log_standby_snapshot, emit_text, emit_bytea,
     origin_progress, session_progress;
 
-/*
- * The insert position is the start of the next record, which may follow a page header that is not written
- * yet.
- */
-static uint64_t end_of_last_record(void)
-{
-    uint64_t next = server.GetXLogInsertRecPtr();
-    if (next % walgate_segment_size() == LONG_HEADER_SIZE) return next - LONG_HEADER_SIZE;
-    return next % WAL_PAGE_SIZE == SHORT_HEADER_SIZE ? next - SHORT_HEADER_SIZE : next;
-}
-
 void flushes_complete_record(uint64_t flushed)
 {
     /*
@@ -34,7 +24,7 @@ void flushes_complete_record(uint64_t flushed)
      * writers of WAL need.
      */
     if (flushed % WAL_PAGE_SIZE == 0 && *server.InterruptHoldoffCount == 0)
-        server.XLogFlush(end_of_last_record());
+        server.XLogFlush(position_inserted());
 }
 
 void flushes_wait(uint64_t end)

@@ -25,6 +25,7 @@ static bool has_crc_instruction(void) { return getauxval(AT_HWCAP) & HWCAP_CRC32
 #endif
 
 #define CRC32C_POLYNOMIAL 0x82f63b78u
+#define QUARTER (POOL_BLOCK / 4)
 #define TRUST_MAX 8
 #define SET_BYTES (POOL_WAYS * sizeof(struct pool_entry))
 
@@ -38,6 +39,32 @@ __attribute__((target(CRC_TARGET))) static uint32_t crc_of_words(uint32_t crc, c
     }
     return crc;
 }
+
+static inline uint64_t word_at(const uint8_t *at)
+{
+    uint64_t word;
+    memcpy(&word, at, sizeof word);
+    return word;
+}
+
+__attribute__((target(CRC_TARGET))) static void crc_of_quarters(const uint8_t *at, uint32_t crcs[4])
+{
+    uint32_t a = ~0u, b = ~0u, c = ~0u, d = ~0u;
+    for (const uint8_t *end = at + QUARTER; at < end; at += 8) {
+        a = crc_of_word(a, word_at(at));
+        b = crc_of_word(b, word_at(at + QUARTER));
+        c = crc_of_word(c, word_at(at + 2 * QUARTER));
+        d = crc_of_word(d, word_at(at + 3 * QUARTER));
+    }
+    crcs[0] = ~a, crcs[1] = ~b, crcs[2] = ~c, crcs[3] = ~d;
+}
+
+static bool is_quick(void)
+{
+    static int known = -1;
+    if (known < 0) known = has_crc_instruction();
+    return known;
+}
 #endif
 
 uint32_t pool_crc(const void *bytes, size_t size)
@@ -45,9 +72,7 @@ uint32_t pool_crc(const void *bytes, size_t size)
     const uint8_t *at = bytes, *end = at + size;
     uint32_t crc = ~0u;
 #ifdef CRC_TARGET
-    static int is_quick = -1;
-    if (is_quick < 0) is_quick = has_crc_instruction();
-    if (is_quick) {
+    if (is_quick()) {
         crc = crc_of_words(crc, at, size / 8);
         at += size / 8 * 8;
     }
@@ -57,6 +82,17 @@ uint32_t pool_crc(const void *bytes, size_t size)
         for (int bit = 0; bit < 8; bit++) crc = crc >> 1 ^ (crc & 1 ? CRC32C_POLYNOMIAL : 0);
     }
     return ~crc;
+}
+
+void pool_crc_quarters(const void *page, uint32_t crcs[4])
+{
+#ifdef CRC_TARGET
+    if (is_quick()) {
+        crc_of_quarters(page, crcs);
+        return;
+    }
+#endif
+    for (int i = 0; i < 4; i++) crcs[i] = pool_crc((const uint8_t *) page + i * QUARTER, QUARTER);
 }
 
 static uint32_t set_of(struct pool_key key, uint32_t sets)

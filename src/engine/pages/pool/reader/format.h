@@ -79,6 +79,8 @@ struct pool_source {
 };
 
 uint32_t pool_crc(const void *bytes, size_t size);
+/* pool_crc() of each quarter of a page. A processor computes them side by side, in a third of the time. */
+void pool_crc_quarters(const void *page, uint32_t crcs[4]);
 
 /*
  * Looks for `count` (1..POOL_RUN) pages, with at most two calls of source->read. Sets found[i], and returns
