@@ -18,15 +18,22 @@ import { caughtUp, Computes } from '../helpers/computes.js';
 
 const SEED = Number(process.env['SEED'] ?? 1);
 const ROWS = 20_000;
+const BATCH_ROWS = 70;
 /** Few buffers, so that pages reach the files all the time. */
-const SETTINGS = { shared_buffers: '2MB', log_min_error_statement: 'panic' };
+const SETTINGS = {
+  shared_buffers: '2MB',
+  log_min_error_statement: 'panic',
+  wal_level: 'logical',
+  max_prepared_transactions: '8',
+};
 
 const SCHEMA = `create table account (id int primary key, balance int, filler char(100)) with (fillfactor = 80);
   insert into account select g, 0, '' from generate_series(1, ${ROWS}) g;
   create table event (id int, tags int[], place point, at int, note text);
   create index on event (id); create index on event using hash (id); create index on event using gin (tags);
   create index on event using gist (place); create index on event using spgist (place); create index on event using brin (at);
-  create table scratch (id int, filler char(500))`;
+  create table scratch (id int, filler char(500));
+  create table batch (id int); create publication feed for table account`;
 const ID = `\\set id random(1, ${ROWS - 1000})\n`;
 /** pgbench's scripts, with their weights. The reads set hint bits, and mark index entries as dead. */
 const SCRIPTS: Readonly<Record<string, readonly [number, string]>> = {
@@ -48,6 +55,20 @@ const SCRIPTS: Readonly<Record<string, readonly [number, string]>> = {
     1,
     `insert into scratch select g, '' from generate_series(1, 300) g;\ndelete from scratch;\nvacuum (skip_locked) scratch, event;`,
   ],
+  vacuum: [2, 'vacuum (skip_locked) account, batch;'],
+  // More subtransactions than a backend caches, and a lock that makes multixacts.
+  prepared: [
+    3,
+    `${ID}begin; select from account where id = :id for key share;
+    ${'savepoint s\\; insert into batch values (1)\\; release s\\; '.repeat(BATCH_ROWS)} prepare transaction 'p:client_id';
+    select count(*) from batch;
+    \\if :id % 2\ncommit prepared 'p:client_id';\n\\else\nrollback prepared 'p:client_id';\n\\endif`,
+  ],
+  slot: [
+    3,
+    `\\if :client_id = 0\nselect pg_log_standby_snapshot();
+    select count(*) from pg_logical_slot_get_binary_changes('feed', null, null, 'proto_version', '1', 'publication_names', 'feed');\n\\endif`,
+  ],
   create: [1, `create table t:client_id as select * from account limit 200;\ndrop table t:client_id;`],
 };
 const ANSWERS = `select sum(balance)::int as total, count(*)::int as accounts, md5(string_agg(balance::text, ',' order by id)) as digest,
@@ -56,6 +77,7 @@ const BY_INDEX = [
   'id between 0 and 299',
   "tags <> '{}' and tags <@ array(select generate_series(0, 49))",
   'at > 0',
+  "place <@ box '(0,0),(30000,30000)'",
 ];
 
 const DEATHS = ['backend', 'segfault', 'postmaster', 'daemon', 'immediate', 'failover'] as const;
@@ -65,20 +87,29 @@ interface Round {
   readonly death: (typeof DEATHS)[number];
   /** How many of the three storage nodes die first. */
   readonly lostNodes: number;
+  /** They are frozen until the compute has died, so it goes on sending. */
+  readonly frozen?: boolean;
   readonly commits: 'on' | 'off';
 }
 
 const FIXED: readonly Round[] = [
   { role: 'primary', death: 'postmaster', lostNodes: 3, commits: 'off' },
-  { role: 'primary', death: 'daemon', lostNodes: 3, commits: 'on' },
+  { role: 'primary', death: 'daemon', lostNodes: 3, frozen: true, commits: 'on' },
   { role: 'primary', death: 'failover', lostNodes: 0, commits: 'on' },
+  { role: 'primary', death: 'failover', lostNodes: 3, frozen: true, commits: 'on' },
   { role: 'replica', death: 'backend', lostNodes: 0, commits: 'on' },
 ];
 
 function randomRound(random: Random): Round {
   const role = random.chance(0.7) ? 'primary' : 'replica';
   const death = random.pick(DEATHS.filter((one) => role === 'primary' || one !== 'failover'));
-  return { role, death, lostNodes: random.pick([0, 0, 2, 3]), commits: random.pick(['on', 'off']) };
+  return {
+    role,
+    death,
+    lostNodes: random.pick([0, 0, 2, 3]),
+    frozen: random.chance(0.5),
+    commits: random.pick(['on', 'off']),
+  };
 }
 
 describe(`the cache of a compute that is killed under load (seed ${SEED})`, function () {
@@ -102,6 +133,7 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     await cluster.start();
     computes = new Computes(cluster);
     await cluster.sql(SCHEMA);
+    await cluster.sql("select pg_create_logical_replication_slot('feed', 'pgoutput')");
     await computes.add(names.replica, { settings: SETTINGS });
     for (const [name, [, sql]] of Object.entries(SCRIPTS)) writeFileSync(path.join(cluster.root, name), sql);
   });
@@ -166,7 +198,7 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     };
   }
 
-  async function play({ role, death: wanted, lostNodes, commits }: Round): Promise<void> {
+  async function play({ role, death: wanted, lostNodes, frozen, commits }: Round): Promise<void> {
     const { root } = cluster.layout;
     const name = names[role];
     const victims = await victimsOf(name);
@@ -175,10 +207,12 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     crashes.set(victims.daemon, count);
     const death = count > 4 && victims[wanted] !== victims.daemon ? 'daemon' : wanted;
     const lost = random.shuffle(cluster.storageNodes).slice(0, lostNodes);
+    const killLost = (): Promise<unknown> => Promise.all(lost.map(({ id }) => cluster.killStorage(id)));
     const endLoad = await startLoad(commits);
     try {
       await sleep(random.between(100, 800));
-      await Promise.all(lost.map(({ id }) => cluster.killStorage(id)));
+      if (frozen) for (const { id } of lost) process.kill(cluster.storagePid(id)!, 'SIGSTOP');
+      else await killLost();
       await sleep(random.between(0, 400));
       if (death === 'immediate')
         await stopComputeNamed({ root, name, mode: 'immediate', timeoutMs: PATIENCE_MS });
@@ -186,6 +220,7 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
       assert.ok(await gone(victims.postmaster, PATIENCE_MS));
     } finally {
       await endLoad();
+      if (frozen) await killLost();
     }
     await Promise.all(lost.map(({ id }) => cluster.startStorage(id)));
     if (death === 'failover')
@@ -220,6 +255,11 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     await primary.query(
       "select pg_terminate_backend(pid, 60000) from pg_stat_activity where application_name = 'pgbench'",
     );
+    for (const { gid } of (await primary.query('select gid from pg_prepared_xacts')).rows)
+      await primary.query(`commit prepared '${gid}'`);
+    assert.deepEqual(await ask(names.primary, `select count(*)::int % ${BATCH_ROWS} as rest from batch`), {
+      rest: 0,
+    });
     await primary.query('drop table if exists t0; create table t0 ()');
     await caughtUp(primary, await computes.client(names.replica));
     await computes.close();
@@ -245,6 +285,7 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     if (names.primary !== 'primary')
       await promote({ root: cluster.layout.root, name: 'primary', force: false, timeoutMs: PATIENCE_MS });
     await cluster.amcheck();
+    if (rounds.length > 0) assert.notDeepEqual(await cluster.sql('table batch limit 1'), []);
     const { adoptedBlocks } = comparedBy(differences);
     assert.ok(adoptedBlocks > (FIXED.length * ROWS) / 100, `only ${adoptedBlocks} blocks were adopted`);
     if (rounds.length > 0) console.log(`      at least ${adoptedBlocks} adopted blocks were right`);

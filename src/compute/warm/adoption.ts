@@ -60,7 +60,7 @@ export class Adoption implements KeptFiles {
   private constructor(
     private readonly options: AdoptionOptions,
     private readonly keptAtMs: number,
-    private readonly extent: Extent,
+    readonly extent: Extent,
   ) {
     this.root = path.join(options.dirs.maps, KEPT);
   }

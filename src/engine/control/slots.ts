@@ -5,7 +5,7 @@
  *
  *   pg_replslot/NAME/state (replication/slot.c), 200 bytes:
  *     0 magic u32   4 CRC-32C of the bytes from 8 on   8 version u32   12 length u32   16 name, 64 bytes
- *    80 database u32   84 persistency u32   96 restart_lsn u64   104 invalidated u32
+ *    80 database u32   84 persistency u32   92 catalog_xmin u32   96 restart_lsn u64   104 invalidated u32
  */
 import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
@@ -35,6 +35,7 @@ const AT = {
   name: 16,
   database: 80,
   persistency: 84,
+  catalogXmin: 92,
   restartLsn: 96,
   invalidated: 104,
 };
@@ -95,6 +96,11 @@ export function parseSlotState(bytes: Buffer): SlotState {
     restartLsn: isLost || typeof position === 'bigint' ? INVALID_LSN : position,
     bytes,
   };
+}
+
+/** The oldest transaction whose deleted catalog rows the slot needs. */
+export function catalogXminOf({ bytes }: SlotState): number {
+  return bytes.readUInt32LE(AT.catalogXmin);
 }
 
 /** A new physical slot that holds the WAL from `restartLsn` on. */
