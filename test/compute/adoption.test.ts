@@ -179,6 +179,14 @@ describe('a kept cache', () => {
     assert.equal(agent!.counters.blocksRepaired, 1);
   });
 
+  it('keeps the stamps of a file that has outgrown a new map', async () => {
+    leave('100', Array<number>(4100).fill(3));
+    keep();
+    await start([[100, 4101]]);
+    const fd = await driver!.call('open base/5/100 r');
+    assert.match(await driver!.call(`pread ${fd} ${2 * BLCKSZ} ${4099 * BLCKSZ}`), /^16384 7x16 .* 9x8192$/);
+  });
+
   it('supplies block 0 only of a table or a B-tree', async () => {
     const btree = keptPage(BLCKSZ - 16);
     btree.writeUInt32LE(BTREE_MAGIC, 24);

@@ -194,6 +194,17 @@ describe('the page-in library', function () {
     assert.equal(statSync(path.join(root, 'maps', FILE)).size, BLOCKS);
   });
 
+  it('extends a map for the stamps of later blocks, also for a process that has it open', async () => {
+    const [writer, reader] = [drive(), drive()];
+    const [a, b] = [await writer.call(`open ${FILE} w`), await reader.call(`open ${FILE} r`)];
+    assert.equal(await writer.call(`pwrite ${a} 8192 ${4095 * BLOCK} 8`), '8192');
+    assert.equal(statSync(path.join(root, 'maps', FILE)).size, STAMPED_MAP_BYTES);
+    assert.equal(await writer.call(`pwrite ${a} 8192 ${4096 * BLOCK} 9`), '8192');
+    assert.equal(await reader.call(`pread ${b} ${3 * BLOCK} ${4094 * BLOCK}`), '24576 0x8192 8x8192 9x8192');
+    overwrite(dataFile(), 4096 * BLOCK, Buffer.of(1));
+    assert.equal(await reader.call(`pread ${b} 8192 ${4096 * BLOCK}`), '-1 EIO');
+  });
+
   it('forgets the map with the file: a new file of the same name is local', async () => {
     const d = drive();
     const old = await d.call(`open ${FILE} w`);

@@ -13,7 +13,7 @@ import type { RelationFork } from '../../engine/pages/types.js';
 import { forkName, relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { parseDataPath } from './page-path.js';
-import { STAMP_FETCHED, STAMPED_MAP_BYTES, writeStamp } from './stamps.js';
+import { mapBytesFor, STAMP_FETCHED, writeStamp } from './stamps.js';
 
 /**
  * See late.c, which reads this: magic, number of files, the files (packed-forks.ts), and a byte for the state
@@ -198,7 +198,7 @@ export class RemoteFiles {
       const rel = segno === 0 ? relPath : `${relPath}.${segno}`;
       const blocks = Math.min(left, RELSEG_SIZE);
       this.sparse(path.join(this.dataDir, rel), blocks * BLCKSZ);
-      const mapBytes = hasStamps ? STAMPED_MAP_BYTES : blocks;
+      const mapBytes = hasStamps ? mapBytesFor(blocks) : blocks;
       if (mapBytes > 0) this.sparse(path.join(this.mapsDir, rel), mapBytes);
     }
   }

@@ -14,8 +14,13 @@ const QUARTER = BLCKSZ / 4;
 
 /** In the place of an LSN: the page is storage's. */
 export const STAMP_FETCHED = 1;
-/** The length of a map that has stamps, without its fixups. */
-export const STAMPED_MAP_BYTES = stampAt(RELSEG_SIZE);
+/** The length of a new map with stamps. The library extends it for later blocks. */
+export const STAMPED_MAP_BYTES = stampAt(4096);
+
+/** The length of a map that has this many stamps, and no fixups. */
+export function mapBytesFor(stamps: number): number {
+  return stampAt(stamps) <= STAMPED_MAP_BYTES ? STAMPED_MAP_BYTES : stampAt(RELSEG_SIZE);
+}
 
 /** The offset of a block's stamp in its map. */
 export function stampAt(block: number): number {

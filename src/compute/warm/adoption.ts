@@ -15,7 +15,7 @@ import { pdSpecial } from '../../engine/page/header.js';
 import { removeDirectory, type RunDirs } from '../dirs.js';
 import type { DatabaseDirectories, KeptFiles } from '../pagein/database-directories.js';
 import { isOnDisk, LateFiles, LocalFiles, PRESENT, REMOTE, type FileOwner } from '../pagein/files.js';
-import { readStamps, readVerified, stampAt, STAMPED_MAP_BYTES } from '../pagein/stamps.js';
+import { mapBytesFor, readStamps, readVerified, stampAt, STAMPED_MAP_BYTES } from '../pagein/stamps.js';
 import type { Changes } from './changes.js';
 import { keptFileOf, type FoundCache } from './kept-cache.js';
 import { adoptsFirstPage, outlivesRun, type Extent } from './rule.js';
@@ -214,7 +214,7 @@ function marksWithin(extent: Extent, mapFd: number, nblocks: number): Buffer {
 function fit({ dataFd, mapFd, stats, marks }: UsableFile, nblocks: number): number {
   // This also drops the fixups, which were for transactions of the earlier run.
   fs.ftruncateSync(mapFd, stampAt(marks.length));
-  fs.ftruncateSync(mapFd, STAMPED_MAP_BYTES);
+  fs.ftruncateSync(mapFd, mapBytesFor(marks.length));
   replaceMarks(mapFd, marks);
   // PostgreSQL does not log the empty pages by which it extends a relation.
   if (stats.size !== nblocks * BLCKSZ) fs.ftruncateSync(dataFd, nblocks * BLCKSZ);

@@ -21,7 +21,7 @@ bool write_fixups(int map_fd, struct range r, const struct fixup *fixups)
     if (fstat(map_fd, &st) < 0) return false;
     ssize_t size = (ssize_t) ((r.end - r.first) * sizeof *fixups);
     /* A shorter map cannot take fixups: extending it would appear to add marks. */
-    return st.st_size >= FIXUPS_AT &&
+    return st.st_size >= STAMPED_MAP_BYTES &&
            real.pwrite(map_fd, fixups, (size_t) size, FIXUPS_AT + (off_t) (r.first * sizeof *fixups)) == size;
 }
 

@@ -25,13 +25,18 @@ enum { REMOTE = 0, SETTLING = 1, PRESENT = 2, CHANGED = 3 };
 
 /* The stamps follow the marks of a whole segment. A shorter map has only marks. */
 #define STAMP_AT(block) ((off_t) SEGMENT_BLOCKS + (off_t) (block) * (off_t) sizeof(struct stamp))
-#define STAMPED_MAP_BYTES STAMP_AT(SEGMENT_BLOCKS)
+#define STAMPS_END STAMP_AT(SEGMENT_BLOCKS)
+/*
+ * A new map ends after the stamps that fill the largest memory page, since not every program that copies a
+ * directory keeps holes. It grows when the unused byte at STAMPS_END is written, which needs no lock.
+ */
+#define STAMPED_MAP_BYTES STAMP_AT(4096)
 
 /*
  * The fixups follow the stamps, one per block. The map is sparse, and most blocks have none. The fixup of a
  * CHANGED or SETTLING block is meaningless.
  */
-#define FIXUPS_AT STAMPED_MAP_BYTES
+#define FIXUPS_AT (STAMPS_END + (off_t) sizeof(struct fixup))
 
 /*
  * Read and write the fixups of a range of blocks, which the caller has locked. False, with errno, on failure.

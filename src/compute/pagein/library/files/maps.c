@@ -51,7 +51,7 @@ void forget(int fd)
     files[fd] = NULL;
     if (--t->refs > 0) return;
     int saved = errno;
-    munmap((void *) t->map, t->stamps ? STAMPED_MAP_BYTES : t->nblocks);
+    munmap((void *) t->map, t->stamps ? STAMPS_END : t->nblocks);
     free(t);
     errno = saved;
 }
@@ -89,7 +89,7 @@ int track(int fd, const char *rel, int flags)
     }
     bool has_stamps = st.st_size >= STAMPED_MAP_BYTES;
     uint32_t marks = st.st_size < SEGMENT_BLOCKS ? (uint32_t) st.st_size : SEGMENT_BLOCKS;
-    size = has_stamps ? STAMPED_MAP_BYTES : marks;
+    size = has_stamps ? STAMPS_END : marks;
     map = mmap(NULL, size, has_stamps ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, map_fd, 0);
     if (map == MAP_FAILED || !(t = malloc(sizeof *t + strlen(rel) + 1))) goto out;
     /* Otherwise the kernel fills its cache with the holes around each page that is used. */
@@ -120,6 +120,17 @@ int track_duplicate(int from, int to)
     t->refs++;
     files[to] = t;
     return 0;
+}
+
+int grow_map(const struct tracked *t)
+{
+    char path[PATH_MAX];
+    int fd = map_path(path, t->rel) == 0 ? real.open(path, O_WRONLY | O_CLOEXEC) : -1;
+    if (fd < 0) return -1;
+    int result = real.pwrite(fd, "", 1, STAMPS_END) == 1 ? 0 : -1, saved = errno;
+    real.close(fd);
+    errno = saved;
+    return result;
 }
 
 /* ---- marks ---- */

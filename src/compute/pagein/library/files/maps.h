@@ -46,6 +46,8 @@ int track(int fd, const char *rel, int flags);
 /* Lets `to` stand for the same file as `from`. -1 with errno when it cannot. */
 int track_duplicate(int from, int to);
 void forget(int fd);
+/* Makes a map with stamps long enough for all of them. 0, or -1 with errno. */
+int grow_map(const struct tracked *t);
 
 /* As state_of(), for a piece of the mapping that this process has not read yet. */
 int first_state_of(const struct tracked *t, uint32_t block);

@@ -22,19 +22,26 @@ static uint64_t present_stamp(void) { return wal_positions ? wal_positions->stam
 static bool is_stamped(const struct tracked *t, uint32_t block) { return t->stamps && block < t->nblocks; }
 
 /*
- * Lets the kernel write to each memory page of these stamps, without changing it. On a full disk that fails,
- * where our own store would raise SIGBUS.
+ * Lets the kernel write to a stamp, without changing it. That fails where our own store would raise SIGBUS:
+ * beyond the end of the map, or on a full disk.
  */
-static int reserve(const struct tracked *t, struct range r)
+static bool is_writable(struct stamp *stamp)
 {
     static uint32_t no_waiters;
-    for (uint32_t b = r.first; b < r.end && is_stamped(t, b); b += PIECE_STAMPS - b % PIECE_STAMPS)
-        if (syscall(SYS_futex, &no_waiters, FUTEX_WAKE_OP_PRIVATE, 0, NULL, &t->stamps[b].state,
-                    FUTEX_OP(FUTEX_OP_OR, 0, FUTEX_OP_CMP_EQ, 0)) < 0 &&
-            errno == EFAULT) {
-            errno = ENOSPC;
-            return -1;
-        }
+    return syscall(SYS_futex, &no_waiters, FUTEX_WAKE_OP_PRIVATE, 0, NULL, &stamp->state,
+                   FUTEX_OP(FUTEX_OP_OR, 0, FUTEX_OP_CMP_EQ, 0)) >= 0 ||
+           errno != EFAULT;
+}
+
+static int reserve(const struct tracked *t, struct range r)
+{
+    for (uint32_t b = r.first; b < r.end && is_stamped(t, b); b += PIECE_STAMPS - b % PIECE_STAMPS) {
+        if (is_writable(&t->stamps[b])) continue;
+        if (grow_map(t) < 0) return -1;
+        if (is_writable(&t->stamps[b])) continue;
+        errno = ENOSPC;
+        return -1;
+    }
     return 0;
 }
 
@@ -223,8 +230,10 @@ int remove_stamps(const struct tracked *t, int lock_fd, struct range r)
     for (uint32_t b = r.first, count; b < r.end + PIECE_STAMPS && is_stamped(t, b); b += count) {
         count = PIECE_STAMPS - b % PIECE_STAMPS;
         size_t size = count * sizeof(struct stamp);
-        if (real.pread(lock_fd, found, size, STAMP_AT(b)) < 0) return -1;
-        if (memcmp(found, none, size) != 0 && write_fully(lock_fd, none, size, STAMP_AT(b)) < 0) return -1;
+        ssize_t n = real.pread(lock_fd, found, size, STAMP_AT(b));
+        if (n <= 0) return (int) n;
+        if (memcmp(found, none, (size_t) n) != 0 && write_fully(lock_fd, none, size, STAMP_AT(b)) < 0)
+            return -1;
     }
     return 0;
 }
