@@ -11,7 +11,7 @@ export interface BankCluster {
 
 /**
  * Makes the cluster before the first test and destroys it after the last; shows its logs when a test fails.
- * `start` replaces the usual way to start it.
+ * `start` replaces the usual way to start it. Its computes start warm, as users' do.
  */
 export function bankCluster(
   replicas: Readonly<Record<string, ReplicaOptions>>,
@@ -22,6 +22,7 @@ export function bankCluster(
   let computes: Computes | undefined;
 
   before(async () => {
+    process.env['AURORA_WARM_START'] = 'on';
     cluster = await start();
     computes = new Computes(cluster);
     use({ cluster, computes, bank: await WatchedBank.create(computes, 'primary') });
@@ -29,6 +30,7 @@ export function bankCluster(
   });
 
   after(async () => {
+    process.env['AURORA_WARM_START'] = 'off';
     await computes?.close();
     await cluster?.destroy();
   });
