@@ -175,14 +175,17 @@ describe('the tables of a database that is followed by logical replication', fun
   it('are named and left out if main cannot compute them, until the hint is followed', async () => {
     await source(`create function one() returns int immutable language sql as 'select 1';
       create function two() returns int immutable language sql as 'select one() + 1';
-      create table hard (id int primary key, n int generated always as (two()) stored); insert into hard values (1)`);
+      create table hard (id int primary key, n int generated always as (two()) stored); insert into hard values (1);
+      create function far() returns int language plpgsql as $$ begin
+        if session_user = 'aurora_admin' then raise sqlstate '08001'; end if; return 1; end $$;
+      create materialized view remote as select far()`);
     await followed.caughtUp({ notFollowed: 1 });
     assert.match(
       String((await followed.follow.status()).logical!.leftOut),
-      /table public\.hard: .*SET search_path/,
+      /table public\.hard: .*SET search_path.*view public\.remote: error 08001/,
     );
     await arrives(3);
-    await source('alter function two set search_path = public');
+    await source('alter function two set search_path = public; drop materialized view remote');
     await followed.caughtUp();
     await assertSame('table hard');
   });

@@ -6,7 +6,7 @@ import type { Connections } from './connections.js';
 import { copyLargeObjects, hasLargeObjects } from './large-objects.js';
 import type { Schema, Snapshot } from './moment.js';
 import type { LinkParts } from './parts.js';
-import { isFrom, isRefusal, reasonOf, textArray, type Session } from './session.js';
+import { isFrom, isOfStatement, reasonOf, textArray, type Session } from './session.js';
 import { settingsOfView } from './settings.js';
 import { forEachTable, repairTable } from './tables.js';
 
@@ -151,7 +151,7 @@ export class Refresher {
           ),
         )
         .catch((err: unknown) => {
-          if (!isRefusal(err)) throw err;
+          if (!isOfStatement(err)) throw err;
           failures.push(`${VIEW_FAILURE}${name}: ${reasonOf(err)}`);
         });
     }

@@ -26,8 +26,13 @@ export function isFrom(side: Side, err: unknown): boolean {
 
 /** Whether a statement has failed because of what it says, and not because of the server's condition. */
 export function isRefusal(err: unknown): err is DbError {
-  return /^(?!08|40|53|55P03|57|58(?!P01)|XX)./.test(sqlstate(err) ?? '');
+  // Extensions raise XX000 for anything, and class 08 for their connections to other servers.
+  return isOfStatement(err) && /^(?!40|53|55P03|57|58(?!P01)|XX00[12])/.test(sqlstate(err)!);
 }
+
+/** Whether only a statement has failed, and its session continues. */
+export const isOfStatement = (err: unknown): err is DbError =>
+  isDbError(err, 'SQL_FAILED') && err.details?.['severity'] === 'ERROR';
 
 export const isLockTimeout = (err: unknown): boolean => sqlstate(err) === '55P03';
 
@@ -115,6 +120,7 @@ export class Session {
       side: this.side,
       sqlstate: fields.get('C'),
       message: fields.get('M'),
+      severity: fields.get('V'),
       isInFunction: fields.has('q'),
     };
     return new DbError('SQL_FAILED', `${this.side}: ${fields.get('M')}`, { details });
