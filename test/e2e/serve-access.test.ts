@@ -23,6 +23,7 @@ const RULES: Readonly<Record<string, readonly string[]>> = {
   secure: [`hostssl all ${SCRAM}`],
   plain: [`hostnossl all ${SCRAM}`],
   holder: ['hostssl all cert'],
+  named: ['host all ident'],
 };
 /** `at`: the host that has the port. */
 const WAYS = {
@@ -163,6 +164,22 @@ describe("the ways in, beside PostgreSQL's own port", function () {
       [admitted, admitted, 'refused', 'refused'],
     ]);
     await assertReported(/refused a client at .*: pg_hba.conf asks for a client certificate/);
+  });
+
+  it("do not take the owner of a connection to PostgreSQL's own port for a gateway's client", async () => {
+    // It answers as if that account had such a connection from each port, as it may from the client's.
+    const server = `require('net').createServer((socket) => socket.on('data', (ports) => {
+      const answer = /,5432\\s/.test(ports) ? 'USERID:UNIX:named' : 'ERROR:NO-USER';
+      socket.end(String(ports).trim() + ':' + answer + '\\r\\n');
+    })).listen(113, () => console.log('listening'))`;
+    writeFileSync(path.join(hosts.root, 'ident.cjs'), server);
+    await start(3, `${process.execPath} ident.cjs`, /listening/);
+    assert.deepEqual(await attempt(3, casesOf(['named'], 'off'), ['own', 'published', 'passing']), [
+      ['10.66.0.3 ident:named', 'refused', 'refused'],
+    ]);
+    await assertReported(/refused a client at .*: pg_hba.conf asks for ident/);
+    const published = 'postgresql://image@127.0.0.1:6432/postgres';
+    assert.equal(await shell(1, `psql -XAtwc 'select inet_server_port()' ${published}`), '5432');
   });
 
   it('are no more open through PgBouncer, which takes the URL of a branch', async function () {

@@ -41,6 +41,8 @@ struct exchange {
 
 static char *key;
 static enum { UNREAD, ADMITTED, REFUSED } state;
+/* The server's end of the connection, while its port number is hidden. */
+static struct socket_address local;
 
 /* The programs that the server runs have no use for the key. */
 void forwarded_join(void)
@@ -93,6 +95,22 @@ static bool is_proven(const struct exchange *exchange)
     return difference == 0;
 }
 
+/*
+ * An ident server is asked who has connected from the client's port to the server's. That is never a
+ * gateway's client, but it may be another account. Nobody connects to port 0, so the login fails.
+ */
+static void hide_local_port(struct port *port)
+{
+    _Static_assert(offsetof(struct sockaddr_in, sin_port) == offsetof(struct sockaddr_in6, sin6_port), "");
+    local = port->local;
+    memset((char *) port->local.bytes + offsetof(struct sockaddr_in, sin_port), 0, sizeof(in_port_t));
+}
+
+void forwarded_after_authentication(void)
+{
+    if (local.size != 0) (*server.MyProcPort)->local = local;
+}
+
 /* Replaces all that BackendInitialize() has noted about the peer. */
 static bool adopt(struct port *port, const struct origin *given)
 {
@@ -112,6 +130,7 @@ static bool adopt(struct port *port, const struct origin *given)
     port->remote_host = has_name ? name : origin.address;
     port->remote_hostname = has_name ? name : NULL;
     port->remote_port = origin.port;
+    hide_local_port(port);
     return true;
 }
 

@@ -16,6 +16,8 @@ void forwarded_join(void);
  * a gateway. Returns false, with errno, if the connection must not be read.
  */
 bool forwarded_admits(int fd);
+/* Call it when the method of pg_hba.conf has run. */
+void forwarded_after_authentication(void);
 
 #pragma GCC visibility pop
 #endif

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "../base/server.h"
+#include "forwarded.h"
 
 static authentication_hook next_authentication;
 static utility_hook next_utility;
@@ -49,6 +50,7 @@ static void name_database(void)
 
 static void on_authentication(void *port, int status)
 {
+    forwarded_after_authentication();
     if (next_authentication) next_authentication(port, status);
     if (transaction_timeout != 0) *server.TransactionTimeout = transaction_timeout;
     if (status == 0 && *server.am_walsender && !*server.am_db_walsender) name_database();
