@@ -234,6 +234,22 @@ describe("the ways in, beside PostgreSQL's own port", function () {
     await assertReported(/refused a client at 10.66.0.3.*: the server does not accept the client's version/);
   });
 
+  it('keep the certificate in use while PostgreSQL rejects a new one', async () => {
+    const verify = async (name: string): Promise<void> => {
+      const strict = `host=${name} hostaddr=${hosts.address(1)} sslmode=verify-full sslrootcert=${data}/${name}.crt`;
+      for (const { port } of [WAYS.own, WAYS.published])
+        await shell(
+          3,
+          `psql -Xwc select '${strict} port=${port} user=secure password=right dbname=postgres'`,
+        );
+    };
+    await shell(1, `cd ${data} && cp server.crt renewed.crt && ${newCertificate('server', 'server')}`);
+    await reload("ssl_ca_file = 'absent.crt'");
+    await verify('renewed');
+    await reload("ssl_ca_file = 'client.crt'");
+    await verify('server');
+  });
+
   it('apply the rules to the client that wakes a compute, which a health check does not', async () => {
     for (const [way, user, expected] of [
       ['own', 'near', 'refused'],
