@@ -1,7 +1,12 @@
 /** The certificate that a gateway shows its clients. It is read again when its files change. */
 import { constants, X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
-import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
+import {
+  createSecureContext,
+  DEFAULT_CIPHERS,
+  type SecureContext,
+  type SecureContextOptions,
+} from 'node:tls';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { readUserFile } from '../engine/user-file.js';
 
@@ -56,7 +61,9 @@ export class GatewayCertificate implements CertificateSource {
       const [cert, key] = [readUserFile(this.certFile), readUserFile(this.keyFile)];
       // As in PostgreSQL. A resumed session would also keep the server name of the first one.
       const secureOptions = constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION;
-      const options = { cert, key, secureOptions };
+      // The server must allow the cipher that is chosen here, and a restricted list nearly always has AES-256-GCM.
+      const ciphers = `ECDHE+AES256+AESGCM:${DEFAULT_CIPHERS}`;
+      const options = { cert, key, secureOptions, ciphers, honorCipherOrder: true };
       return { context: createSecureContext(options), options, der: new X509Certificate(cert).raw };
     } catch (cause) {
       throw new DbError(

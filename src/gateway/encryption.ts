@@ -16,6 +16,8 @@ import { isSslRequest, SSL_REQUEST_PACKET, type Opening, type Refusal } from '..
 const ALPN = 'postgresql';
 /** GSSAPI, TLS, and then the packet that counts. */
 const OPENINGS_MAX = 3;
+/** The default ciphers of TLS 1.2, for a server that has no later version. */
+const OLDER_CIPHERS = tls.DEFAULT_CIPHERS.replace(/TLS_\w+:?/g, '');
 
 /** A client whose startup packet or cancel request has arrived. */
 export interface Greeted {
@@ -102,11 +104,11 @@ export async function connectForTls(
 }
 
 /**
- * Offers the server no more than the client has, so that its ssl_min_protocol_version and ssl_ciphers decide. Its key
+ * Offers the server no more than the client has, so that its settings for versions and ciphers decide. Its key
  * may be of another type than the gateway's.
  */
 function noStrongerThan({ version, cipher }: EndedTls): tls.ConnectionOptions {
-  if (version === 'TLSv1.3') return {};
+  if (version === 'TLSv1.3') return { ciphers: `${cipher}:${OLDER_CIPHERS}` };
   const ciphers = ['-RSA-', '-ECDSA-'].map((type) => cipher.replace(/-(RSA|ECDSA)-/, type));
   return { maxVersion: version, ciphers: ciphers.join(':') };
 }

@@ -35,7 +35,7 @@ export const NO_CERTIFICATE = unmet(
 );
 export const WEAK_TLS = unmet(
   "the server does not accept the client's version of TLS, or its cipher",
-  `See ssl_min_protocol_version and ssl_ciphers. Update the client, or use ${PASS_TLS}.`,
+  `See ssl_min_protocol_version, ssl_ciphers and ssl_tls13_ciphers, which must allow AES-256-GCM. Update the client, or use ${PASS_TLS}.`,
 );
 const CLIENT_CERTIFICATE = unmet(
   "pg_hba.conf asks for a client certificate, but the client's TLS ends at the gateway",

@@ -234,6 +234,17 @@ describe("the ways in, beside PostgreSQL's own port", function () {
     await assertReported(/refused a client at 10.66.0.3.*: the server does not accept the client's version/);
   });
 
+  it('admit only clients that have one of the ciphers for TLS 1.3', async function () {
+    if ((await sql("select current_setting('ssl_tls13_ciphers', true) is null")) === 't') this.skip();
+    const [weak, strong] = ['TLS_AES_128_GCM_SHA256', 'TLS_AES_256_GCM_SHA384'];
+    await reload(`ssl_tls13_ciphers = '${strong}'`);
+    const cases: Case[] = [
+      { user: 'image', tls: 'TLSv1.3', ciphers: weak },
+      { user: 'secure', tls: 'TLSv1.3', ciphers: `${weak}:${strong}` },
+    ];
+    assert.equal(await compare(3, cases), 'secure+tls');
+  });
+
   it('keep the certificate in use while PostgreSQL rejects a new one', async () => {
     const verify = async (name: string): Promise<void> => {
       const strict = `host=${name} hostaddr=${hosts.address(1)} sslmode=verify-full sslrootcert=${data}/${name}.crt`;

@@ -18,15 +18,17 @@ export interface Login {
   readonly tls: 'off' | 'TLSv1.2' | 'TLSv1.3';
   /** A file with the client's certificate and key. */
   readonly pem?: string;
+  readonly ciphers?: string;
 }
 
 const SEEN = `select concat_ws(' ', host(inet_client_addr()), version, system_user) as seen
   from pg_stat_ssl where pid = pg_backend_pid()`;
 
-async function logIn({ by, host, port, user, password, tls, pem }: Login): Promise<string> {
+async function logIn({ by, host, port, user, password, tls, pem, ciphers }: Login): Promise<string> {
   const own = pem && { cert: readFileSync(pem), key: readFileSync(pem) };
   const ssl =
-    tls !== 'off' && ({ rejectUnauthorized: false, maxVersion: tls, ...own } satisfies ConnectionOptions);
+    tls !== 'off' &&
+    ({ rejectUnauthorized: false, maxVersion: tls, ciphers, ...own } satisfies ConnectionOptions);
   const url = `postgresql://${user}:${password}@main.localhost/postgres`;
   if (by === 'http') {
     const headers = {
