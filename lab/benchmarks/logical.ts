@@ -84,6 +84,7 @@ async function intoCluster(bench: LabBench, source: PlainPostgres): Promise<void
     found.cluster.push(await timed(() => follow.start(urlOf(source), { ...options, progress })));
     found.creation.push(createdMs);
     cluster.poll();
+    await follow.checkPromotion({ timeoutMs: TIMEOUT_MS }); // as before a real move, so that only the pause is timed
     found.promotion.push(await timed(() => follow.promote({ timeoutMs: TIMEOUT_MS })));
     await assertSameRows(source, cluster);
   } finally {
