@@ -67,6 +67,8 @@ describe('the tables of a database that is followed by logical replication', fun
     );
     await source('alter table orders set (toast.autovacuum_enabled = off)');
     await followed.caughtUp();
+    await followed.source.server.sql('revoke all on function pg_sleep_for from public', DATABASE);
+    await followed.caughtUp();
     assert.deepEqual(await oidsOf('orders', 'staging'), oids);
     await followed.assertEqual('main');
   });
