@@ -87,7 +87,7 @@ interface Round {
   readonly death: (typeof DEATHS)[number];
   /** How many of the three storage nodes die first. */
   readonly lostNodes: number;
-  /** They are frozen until the compute has died, so it goes on sending. */
+  /** They are frozen until the compute has died, so it keeps sending. */
   readonly frozen?: boolean;
   readonly commits: 'on' | 'off';
 }

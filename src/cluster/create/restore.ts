@@ -112,7 +112,7 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
   }
 }
 
-/** The cluster will have commits of its own before the fill finds that it cannot go on. Throws BACKUP_STORE_REFUSED. */
+/** The cluster will have commits of its own before the fill finds that it cannot continue. Throws BACKUP_STORE_REFUSED. */
 async function checkForFill(
   { store }: Catalog,
   { archived }: Restorable,
