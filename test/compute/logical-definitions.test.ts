@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { Entry } from '../../src/compute/logical/archive.js';
 import { adapt, creation, removal } from '../../src/compute/logical/definitions.js';
 import { visibleIn } from '../../src/compute/logical/relay.js';
-import { matches, type Service } from '../../src/compute/logical/services.js';
+import { matches, type Service } from '../../src/compute/logical/source/services.js';
 import { LOGICAL_STATE_FILE, logicalNotice, logicalStateOf } from '../../src/engine/copies/logical-state.js';
 
 const BLANK = { id: 1, oid: 0, schema: 'public', name: 't', owner: 'app', isPostData: false, drop: '' };

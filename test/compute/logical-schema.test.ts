@@ -4,11 +4,11 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
-import { Connections } from '../../src/compute/logical/connections.js';
+import { Connections } from '../../src/compute/logical/sessions/connections.js';
 import { adapt } from '../../src/compute/logical/definitions.js';
 import { dumpMain } from '../../src/compute/logical/dump.js';
 import { SchemaChange, wantedOf } from '../../src/compute/logical/schema.js';
-import { serviceOf } from '../../src/compute/logical/services.js';
+import { serviceOf } from '../../src/compute/logical/source/services.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
 const CREATED = `create role app; create role reader;

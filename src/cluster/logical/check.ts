@@ -7,19 +7,19 @@ import {
   split,
   type Relation,
   type Scope,
-} from '../../compute/logical/catalog.js';
+} from '../../compute/logical/source/catalog.js';
 import {
   CONNECTIONS_MAX,
   CONNECTIONS_MIN,
   readAllowance,
   shortageOf,
-} from '../../compute/logical/connection-limits.js';
-import { Connections } from '../../compute/logical/connections.js';
+} from '../../compute/logical/source/connection-limits.js';
+import { Connections } from '../../compute/logical/sessions/connections.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS } from '../../compute/logical/large-objects.js';
 import { readSchema } from '../../compute/logical/moment.js';
-import { createGuard, GUARD_LIMIT, UNGUARDED } from '../../compute/logical/publication.js';
-import { matches } from '../../compute/logical/services.js';
-import { identifier, isFrom, textArray, type Session } from '../../compute/logical/session.js';
+import { createGuard, GUARD_LIMIT, UNGUARDED } from '../../compute/logical/source/publication.js';
+import { matches } from '../../compute/logical/source/services.js';
+import { identifier, isFrom, textArray, type Session } from '../../compute/logical/sessions/session.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { inventoryOf, LIBC_LOCALE } from '../../compute/postgres/inventory.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';

@@ -1,9 +1,9 @@
 /** Verifies, stops and promotes a cluster that follows a database by logical replication. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FollowStatus } from '../../compute/control/status.js';
-import { Connections } from '../../compute/logical/connections.js';
+import { Connections } from '../../compute/logical/sessions/connections.js';
 import type { LogicalPromotion } from '../../compute/logical/follower.js';
-import { removalAdvice, removeAll } from '../../compute/logical/publication.js';
+import { removalAdvice, removeAll } from '../../compute/logical/source/publication.js';
 import { differing, remedyOf, type Verified } from '../../compute/logical/verify.js';
 import {
   disownLogicalSource,

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FollowStatus } from '../../compute/control/status.js';
-import { removalAdvice } from '../../compute/logical/publication.js';
+import { removalAdvice } from '../../compute/logical/source/publication.js';
 import { findPostgres, postgresOf } from '../../compute/postgres/install.js';
 import { refuseFor } from '../../compute/postgres/needs.js';
 import { readLogicalSource, writeLogicalSource } from '../../compute/replication/logical-source.js';

@@ -8,17 +8,17 @@ import {
   type TablePosition,
   type Trouble,
 } from '../../engine/copies/table-positions.js';
-import { existing, isStreamed, type Relation } from './catalog.js';
+import { existing, isStreamed, type Relation } from './source/catalog.js';
 import { hasSuspendedChecks, RESUME_CHECKS, withChecks } from './checks.js';
-import type { Connections } from './connections.js';
+import type { Connections } from './sessions/connections.js';
 import { dumpMain } from './dump.js';
-import { readFingerprint } from './fingerprint.js';
+import { readFingerprint } from './source/fingerprint.js';
 import type { Moment, Schema } from './moment.js';
 import type { LinkParts } from './parts.js';
 import type { Refresher } from './refresh.js';
 import { applyRoles, dropRoles } from './roles.js';
 import { SchemaChange } from './schema.js';
-import type { Session } from './session.js';
+import type { Session } from './sessions/session.js';
 import type { Stream } from './stream.js';
 import { subscribeTo } from './subscription.js';
 import { copyTable, forEachTable, repairTable, troubleWith, type Failure } from './tables.js';

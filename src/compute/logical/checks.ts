@@ -3,7 +3,7 @@
  * here if it is NOT VALID, or calls anything but PostgreSQL's own immutable functions. Neither COPY nor the apply worker
  * can skip it, so its stored expression gets a true condition and OR in front. That is undone in every writable copy.
  */
-import type { Session } from './session.js';
+import type { Session } from './sessions/session.js';
 
 /** PostgreSQL folds it to a constant, and then does not even plan the rest. */
 const CONDITION = "'checked by the source'::text is not null";

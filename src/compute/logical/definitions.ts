@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import pg from 'pg';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import type { Entry } from './archive.js';
-import type { Scope } from './catalog.js';
-import { matches } from './services.js';
+import type { Scope } from './source/catalog.js';
+import { matches } from './source/services.js';
 import { STORAGE_SETTINGS } from './storage-settings.js';
 
 const { escapeIdentifier: identifier } = pg;

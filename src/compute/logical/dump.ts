@@ -8,10 +8,10 @@ import { serverEnvironment } from '../../net/daemon/environment.js';
 import { connectionString } from '../../pgwire/client/connection-string.js';
 import { sessionOptions } from '../postgres/session-settings.js';
 import { readArchive, type Entry } from './archive.js';
-import type { Scope } from './catalog.js';
-import { AT_MAIN, MAIN_SESSIONS, type Connections } from './connections.js';
-import { lendToDump } from './dump-session.js';
-import { identifier, type Side } from './session.js';
+import type { Scope } from './source/catalog.js';
+import { AT_MAIN, MAIN_SESSIONS, type Connections } from './sessions/connections.js';
+import { lendToDump } from './sessions/dump-session.js';
+import { identifier, type Side } from './sessions/session.js';
 import { splitStorageSettings } from './storage-settings.js';
 
 const OPTIONS = [

@@ -1,6 +1,6 @@
 /** An enum is hashed by the oids of its labels. So rows fit their hash partitions only if main has the source's oids. */
 import type { Entry } from './archive.js';
-import { identifier, literal, type Session } from './session.js';
+import { identifier, literal, type Session } from './sessions/session.js';
 
 /** If any partition key needs that, all enums get them, so that no two labels have the same. */
 export async function withEnumOids(source: Session, entries: readonly Entry[]): Promise<Entry[]> {

@@ -1,8 +1,8 @@
 /** Copies the large objects that differ. Only a superuser may read pg_largeobject, so they are read with lo_get(). */
 import type { Trouble } from '../../engine/copies/table-positions.js';
-import { isServiceRole, type Scope } from './catalog.js';
-import type { Connections } from './connections.js';
-import { literal, type Session } from './session.js';
+import { isServiceRole, type Scope } from './source/catalog.js';
+import type { Connections } from './sessions/connections.js';
+import { literal, type Session } from './sessions/session.js';
 import { inSnapshot } from './tables.js';
 
 const PIECE_BYTES = 1024 * 1024;

@@ -4,18 +4,18 @@ import type { Trouble } from '../../engine/copies/table-positions.js';
 import { DbError, reworded } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Entry } from './archive.js';
-import { isStreamed, readingObstacles, readRelations, type Relation, type Scope } from './catalog.js';
-import type { Connections } from './connections.js';
+import { isStreamed, readingObstacles, readRelations, type Relation, type Scope } from './source/catalog.js';
+import type { Connections } from './sessions/connections.js';
 import { adapt, digestOf, type Adapted } from './definitions.js';
 import { dumpSource } from './dump.js';
 import { withEnumOids } from './enums.js';
-import { alteredSince, readFingerprint, type Altered } from './fingerprint.js';
-import { requoted } from './keywords.js';
+import { alteredSince, readFingerprint, type Altered } from './source/fingerprint.js';
+import { requoted } from './source/keywords.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
 import { readRoles, type Roles } from './roles.js';
 import { wantedOf, type Wanted } from './schema.js';
-import type { Session } from './session.js';
-import type { Settings } from './settings.js';
+import type { Session } from './sessions/session.js';
+import type { Settings } from './sessions/settings.js';
 import { inSnapshot, troubleWith } from './tables.js';
 
 /** After a wait of this length for a snapshot, and then at this interval, the stream continues. */

@@ -2,7 +2,7 @@
 import type { Lsn } from '../../engine/lsn.js';
 import type { LogicalSource } from '../replication/logical-source.js';
 import type { RunContext } from '../run/context.js';
-import type { Connections } from './connections.js';
+import type { Connections } from './sessions/connections.js';
 import type { Commit } from './relay.js';
 import type { Retries } from './retries.js';
 import type { StateKeeper } from './state-keeper.js';

@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../engine/errors.js';
-import type { Relation } from './catalog.js';
+import type { Relation } from './source/catalog.js';
 import type { Link } from './link.js';
-import { literal } from './session.js';
+import { literal } from './sessions/session.js';
 import { differing, remedyOf, verify, type Verified } from './verify.js';
 
 /** The source must not be written for this long. */

@@ -1,13 +1,13 @@
 /** Refreshes what the stream does not carry: tables that are not published, large objects and materialized views. */
 import type { LogicalState } from '../../engine/copies/logical-state.js';
 import { errorMessage } from '../../engine/errors.js';
-import { existing, isStreamed, type Relation } from './catalog.js';
-import type { Connections } from './connections.js';
+import { existing, isStreamed, type Relation } from './source/catalog.js';
+import type { Connections } from './sessions/connections.js';
 import { copyLargeObjects, hasLargeObjects } from './large-objects.js';
 import type { Schema, Snapshot } from './moment.js';
 import type { LinkParts } from './parts.js';
-import { isFrom, isOfStatement, reasonOf, textArray, type Session } from './session.js';
-import { settingsOfView } from './settings.js';
+import { isFrom, isOfStatement, reasonOf, textArray, type Session } from './sessions/session.js';
+import { settingsOfView } from './sessions/settings.js';
 import { forEachTable, repairTable } from './tables.js';
 
 /** Refreshing takes at most one part in so many of the time. */

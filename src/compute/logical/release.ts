@@ -4,8 +4,8 @@ import { firstLogicalState } from '../../engine/copies/logical-state.js';
 import { readOnlyMarker, type RunDirs } from '../dirs.js';
 import type { RunContext } from '../run/context.js';
 import { RESUME_CHECKS } from './checks.js';
-import { Connections } from './connections.js';
-import { isRefusal } from './session.js';
+import { Connections } from './sessions/connections.js';
+import { isRefusal } from './sessions/session.js';
 import type { StateKeeper } from './state-keeper.js';
 import { dropSubscription } from './subscription.js';
 

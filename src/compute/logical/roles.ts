@@ -1,7 +1,15 @@
 /** The source's roles with their memberships and settings, and the database's owner, privileges and settings. No passwords. */
-import { isServiceRole, type Scope } from './catalog.js';
-import { requoted } from './keywords.js';
-import { identifier, isRefusal, literal, reasonOf, sqlstate, textArray, type Session } from './session.js';
+import { isServiceRole, type Scope } from './source/catalog.js';
+import { requoted } from './source/keywords.js';
+import {
+  identifier,
+  isRefusal,
+  literal,
+  reasonOf,
+  sqlstate,
+  textArray,
+  type Session,
+} from './sessions/session.js';
 
 const DEPENDENT_OBJECTS = '2BP01';
 const ATTRIBUTES = {

@@ -6,9 +6,9 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError } from '../../engine/errors.js';
 import type { Entry } from './archive.js';
-import { inLanes, LANES, type Connections } from './connections.js';
+import { inLanes, LANES, type Connections } from './sessions/connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';
-import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './session.js';
+import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './sessions/session.js';
 
 const FOREIGN_KEY_VIOLATION = '23503';
 /** Main has objects or rows that it should not have. */

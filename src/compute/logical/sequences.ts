@@ -1,7 +1,7 @@
 /** Keeps main's sequences ahead of its rows. Logical replication does not carry them. */
 import type { Trouble } from '../../engine/copies/table-positions.js';
-import type { Relation } from './catalog.js';
-import { isLockTimeout, isRefusal, literal, sqlstate, type Session } from './session.js';
+import type { Relation } from './source/catalog.js';
+import { isLockTimeout, isRefusal, literal, sqlstate, type Session } from './sessions/session.js';
 
 /** Each statement holds a lock on so many. */
 const PER_STATEMENT = 100;

@@ -2,12 +2,12 @@
 import { nextRange } from '../../engine/copies/table-positions.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
-import type { Relation } from './catalog.js';
+import type { Relation } from './source/catalog.js';
 import type { LinkParts } from './parts.js';
-import * as publication from './publication.js';
+import * as publication from './source/publication.js';
 import { Relay, type Limit } from './relay.js';
-import { isRefusal, type Session } from './session.js';
-import { giveToSuperuser, type Settings } from './settings.js';
+import { isRefusal, type Session } from './sessions/session.js';
+import { giveToSuperuser, type Settings } from './sessions/settings.js';
 import * as subscription from './subscription.js';
 
 export class Stream {

@@ -13,9 +13,9 @@ import { within } from '../../net/time/waiting.js';
 import { HEAD_BYTES } from '../../pgwire/frames.js';
 import { backend, parseStandbyMessage } from '../../pgwire/replication.js';
 import { giveTo, type PgInstall } from '../postgres/install.js';
-import { acceptClient, COPY_DATA, type Channel } from './channel.js';
-import { identifier, textArray, typeOf, type Session } from './session.js';
-import { COMPUTING_SETTINGS } from './settings.js';
+import { acceptClient, COPY_DATA, type Channel } from './sessions/channel.js';
+import { identifier, textArray, typeOf, type Session } from './sessions/session.js';
+import { COMPUTING_SETTINGS } from './sessions/settings.js';
 
 const SOCKET = '.s.PGSQL.1';
 const CONNECTION = 'host=/proc/self/cwd/.. port=1 user=aurora dbname=aurora';

@@ -1,8 +1,8 @@
 /** Copies and compares the rows of tables, as of a snapshot of the source. */
 import type { Trouble } from '../../engine/copies/table-positions.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import type { Relation } from './catalog.js';
-import { inLanes, WITH_COMMON_TEXT, type Connections } from './connections.js';
+import type { Relation } from './source/catalog.js';
+import { inLanes, WITH_COMMON_TEXT, type Connections } from './sessions/connections.js';
 import {
   isFrom,
   isLockTimeout,
@@ -12,8 +12,8 @@ import {
   sqlstate,
   textArray,
   type Session,
-} from './session.js';
-import { COMPUTING_SETTINGS } from './settings.js';
+} from './sessions/session.js';
+import { COMPUTING_SETTINGS } from './sessions/settings.js';
 
 const ADMIN_SHUTDOWN = '57P01';
 

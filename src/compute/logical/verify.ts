@@ -2,7 +2,7 @@
 import { leftOutOf, someNames } from '../../engine/copies/logical-state.js';
 import type { Trouble } from '../../engine/copies/table-positions.js';
 import { formatLsn } from '../../engine/lsn.js';
-import type { Relation } from './catalog.js';
+import type { Relation } from './source/catalog.js';
 import { withChecks } from './checks.js';
 import { dumpMain } from './dump.js';
 import type { Link } from './link.js';

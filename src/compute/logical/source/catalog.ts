@@ -1,10 +1,10 @@
 /** What the source's catalogs say about its tables. The queries work from PostgreSQL 14 on. */
-import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
-import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
-import type { TableVersion } from '../../engine/copies/table-positions.js';
+import { FOLLOWER_SLOT_PREFIX } from '../../../engine/control/slots.js';
+import { someNames, type Exclusions } from '../../../engine/copies/logical-state.js';
+import type { TableVersion } from '../../../engine/copies/table-positions.js';
 import { requoted } from './keywords.js';
 import { expressionOf, serviceOf, type Service } from './services.js';
-import { identifier, literal, textArray, type Session } from './session.js';
+import { identifier, literal, textArray, type Session } from '../sessions/session.js';
 
 /** The part of the source that is followed. */
 export interface Scope {

@@ -1,10 +1,10 @@
 /** A session with the source or with main: statements, and COPY from one session into another. */
 import type net from 'node:net';
 import pg from 'pg';
-import { DbError, isDbError } from '../../engine/errors.js';
-import { connect } from '../../pgwire/client/connect.js';
-import type { ResolvedConnection } from '../../pgwire/client/options.js';
-import { cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../pgwire/frames.js';
+import { DbError, isDbError } from '../../../engine/errors.js';
+import { connect } from '../../../pgwire/client/connect.js';
+import type { ResolvedConnection } from '../../../pgwire/client/options.js';
+import { cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../../pgwire/frames.js';
 import { Channel, COPY_DATA } from './channel.js';
 
 const NOT_NULL_VIOLATION = '23502';

@@ -1,7 +1,7 @@
 /** How many connections to the source may be ours, so that its applications keep theirs. */
 import type { Scope } from './catalog.js';
-import { LANES } from './connections.js';
-import { identifier, type Session } from './session.js';
+import { LANES } from '../sessions/connections.js';
+import { identifier, type Session } from '../sessions/session.js';
 
 /** One reads the catalogs, one watches for locks, and one keeps the snapshot. Each table that is copied takes another. */
 const BESIDE_LANES = 3;

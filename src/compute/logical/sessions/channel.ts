@@ -1,9 +1,9 @@
 /** The messages of PostgreSQL's protocol on one socket, as bytes. They are read at the pace of their consumer. */
 import { once } from 'node:events';
 import type net from 'node:net';
-import type { DbError } from '../../engine/errors.js';
-import { HEAD_BYTES } from '../../pgwire/frames.js';
-import { backend, FrontendReader } from '../../pgwire/replication.js';
+import type { DbError } from '../../../engine/errors.js';
+import { HEAD_BYTES } from '../../../pgwire/frames.js';
+import { backend, FrontendReader } from '../../../pgwire/replication.js';
 
 /** The socket is paused while this much is unread. */
 const UNREAD_BYTES_MAX = 256 * 1024;

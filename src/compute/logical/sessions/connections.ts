@@ -1,13 +1,13 @@
 /** Opens sessions with the source and with main, and ends all that belong to one piece of work together. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../engine/errors.js';
-import { notWaitedFor } from '../../net/time/waiting.js';
-import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
+import { DbError } from '../../../engine/errors.js';
+import { notWaitedFor } from '../../../net/time/waiting.js';
+import { resolveConnection, type ResolvedConnection } from '../../../pgwire/client/options.js';
 import {
   OUR_SESSION_SETTINGS,
   sessionOptions,
   SUPERUSER_SESSION_SETTINGS,
-} from '../postgres/session-settings.js';
+} from '../../postgres/session-settings.js';
 import { literal, Session, type Side } from './session.js';
 import { COMPUTING_SETTINGS } from './settings.js';
 

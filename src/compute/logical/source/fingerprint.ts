@@ -3,7 +3,7 @@
  * so it needs no event trigger, and a change that was undone still shows.
  */
 import { excludedTables, like, type Scope } from './catalog.js';
-import type { Session } from './session.js';
+import type { Session } from '../sessions/session.js';
 
 /** Catalogs with the column that names their relation. */
 const OF_RELATIONS = {

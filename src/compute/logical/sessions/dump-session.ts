@@ -9,8 +9,8 @@ import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { DbError } from '../../engine/errors.js';
-import { cstring, HEAD_BYTES, message } from '../../pgwire/frames.js';
+import { DbError } from '../../../engine/errors.js';
+import { cstring, HEAD_BYTES, message } from '../../../pgwire/frames.js';
 import { acceptClient, type Channel } from './channel.js';
 import { typeOf, type Session } from './session.js';
 

@@ -4,7 +4,14 @@
  * their tables shared one. The publication with the slot's own name stays empty, and identifies the stream.
  */
 import { CAN_STREAM, readRelations, type Relation, type Scope } from './catalog.js';
-import { identifier, isLockTimeout, isRefusal, literal, sqlstate, type Session } from './session.js';
+import {
+  identifier,
+  isLockTimeout,
+  isRefusal,
+  literal,
+  sqlstate,
+  type Session,
+} from '../sessions/session.js';
 
 const INSUFFICIENT_PRIVILEGE = '42501';
 

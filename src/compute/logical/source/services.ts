@@ -1,5 +1,5 @@
 /** What differs between managed services: the names of their own objects, and the words in which their users change things. */
-import { identifier, type Session } from './session.js';
+import { identifier, type Session } from '../sessions/session.js';
 
 export interface Service {
   readonly name: string;
