@@ -21,6 +21,7 @@ export function untilStopped<T>(work: Promise<T>, signal: AbortSignal | undefine
  * Like untilStopped(), but throws the signal's own reason, also when `work` is done and it has fired before.
  */
 export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  work.catch(() => undefined); // once the signal has fired, nobody else sees its failure
   signal?.throwIfAborted();
   return signal ? raceSignal(work, signal, () => signal.reason as Error) : work;
 }
