@@ -147,7 +147,7 @@ export const LONG_TIER = {
   hosts: { program: 'test/hosts/run.ts' },
   rolling: { program: 'test/hosts/rolling.ts' },
   forming: tests({ KILLS: '50' }, 'e2e/serve-kills.test'),
-  'rolling-update': { env: { EARLIER: '7648d646' }, program: 'test/hosts/rolling.ts' },
+  'rolling-update': { env: { EARLIER: 'ed8e0d01' }, program: 'test/hosts/rolling.ts' },
   regions: { program: 'test/hosts/regions.ts' },
   'logical-versions': { program: 'test/logical/versions.ts' },
   'logical-applications': { program: 'test/logical/applications/run.ts' },

@@ -10,7 +10,7 @@ import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 
 /** The last release that users have. It moves with each release: see docs/DEVELOPING.md. */
-const PREVIOUS_RELEASE = { version: '0.7.0', commit: '7648d646' };
+const PREVIOUS_RELEASE = { version: '0.10.2', commit: 'ed8e0d01' };
 const ROWS = 2000;
 
 interface Daemon {
