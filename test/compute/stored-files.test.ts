@@ -58,7 +58,9 @@ describe('changes to settings files', function () {
       await files.alter(ALTERED, Buffer.from(next));
       await files.sync(); // the old file is still there
       assert.equal(warnings.rewritten.get(ALTERED)?.toString(), next);
-      await fs.writeFile(file, next);
+      // As ALTER SYSTEM does. The periodic check would take a file that is empty for a moment for an edit.
+      await fs.writeFile(`${file}.tmp`, next);
+      await fs.rename(`${file}.tmp`, file);
       await files.sync();
     }
     assert.equal(warnings.text, 'shared_buffers', 'the next start tries again what this one went without');
