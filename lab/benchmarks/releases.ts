@@ -2,7 +2,7 @@
  * npm run bench -- releases: a short check that this code is no worse than an earlier one at commits, replication,
  * failover, starts and memory. Both run, and take turns. EARLIER (a directory with a build, or a commit; without
  * it this code is measured alone), SCALE (10), SECONDS_EACH (4), CLIENTS ("1,8"), BULK_ROWS (700000), ROUNDS (3;
- * the median counts), ROWS (200000; of sysbench's table), STEPS
+ * the median counts), ROWS (200000; of sysbench's table), BUFFERS_MB (512), STEPS
  * ("tpcb,sysbench,load,scan,beside,memory,lag,failover,start,crash,wake,branch"). Prints Markdown.
  */
 import type { LabBench } from '../servers/bench.js';
@@ -51,7 +51,11 @@ const RATE = 400;
 const FIRST_QUERY = 'select abalance from pgbench_accounts where aid = 1';
 const SCAN = 'select sum(abalance) from pgbench_accounts;';
 /** Autovacuum would run at an arbitrary time, also during the other cluster's turn. */
-const SETTINGS = { ...SHARED_SETTINGS, autovacuum: 'off' };
+const SETTINGS = {
+  ...SHARED_SETTINGS,
+  autovacuum: 'off',
+  shared_buffers: `${numberSetting('BUFFERS_MB', 512)}MB`,
+};
 
 /** The median of a field of /proc/PID/status over the nodes. */
 function nodeMib({ nodePids }: BuildCluster, field: 'VmRSS' | 'VmHWM'): number {
@@ -102,15 +106,18 @@ const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildClu
   },
   load: { measure: async (cluster) => ({ 'pgbench -i, ms': await timed(() => bench.fill(cluster, scale)) }) },
   scan: {
-    rounds: 10 * rounds,
+    rounds: 50 * rounds,
+    isReadOnly: true,
     // A scan of a large table leaves none of it in the shared buffers.
     prepare: (cluster) => cluster.stopPrimary().then(() => cluster.startPrimary()),
     async measure(cluster) {
-      await sql(cluster, SCAN);
-      return { "three scans from the compute's files, ms": await timed(() => sql(cluster, SCAN.repeat(3))) };
+      const session = await cluster.client();
+      const ms = await timed(() => session.query(SCAN));
+      await session.end();
+      return { "a scan from the compute's files, ms": ms };
     },
   },
-  beside: besideBulkLoad(bench, { bulkRows, seconds }),
+beside: besideBulkLoad(bench, { bulkRows, seconds }),
   memory: {
     rounds: 1,
     measure: (cluster) =>

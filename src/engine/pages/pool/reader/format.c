@@ -6,7 +6,7 @@
 #include <cpuid.h>
 #include <nmmintrin.h>
 #define CRC_TARGET "sse4.2"
-#define crc_of_word(crc, word) ((uint32_t) _mm_crc32_u64(crc, word))
+#define crc_of_word(crc, word) _mm_crc32_u64(crc, word)
 static bool has_crc_instruction(void)
 {
     unsigned a, b, c, d;
@@ -17,7 +17,7 @@ static bool has_crc_instruction(void)
 #define CRC_TARGET "+crc"
 #define crc_of_word(crc, word)                                                                               \
     ({                                                                                                       \
-        uint32_t next;                                                                                       \
+        uint64_t next;                                                                                       \
         __asm__("crc32cx %w0, %w1, %x2" : "=r"(next) : "r"(crc), "r"(word));                                 \
         next;                                                                                                \
     })
@@ -35,7 +35,7 @@ __attribute__((target(CRC_TARGET))) static uint32_t crc_of_words(uint32_t crc, c
 {
     for (uint64_t word; words > 0; words--, at += sizeof word) {
         memcpy(&word, at, sizeof word);
-        crc = crc_of_word(crc, word);
+        crc = (uint32_t) crc_of_word(crc, word);
     }
     return crc;
 }
@@ -49,14 +49,15 @@ static inline uint64_t word_at(const uint8_t *at)
 
 __attribute__((target(CRC_TARGET))) static void crc_of_quarters(const uint8_t *at, uint32_t crcs[4])
 {
-    uint32_t a = ~0u, b = ~0u, c = ~0u, d = ~0u;
+    /* With 32 bits, each step would need a second instruction that clears the upper half. */
+    uint64_t a = ~0u, b = ~0u, c = ~0u, d = ~0u;
     for (const uint8_t *end = at + QUARTER; at < end; at += 8) {
         a = crc_of_word(a, word_at(at));
         b = crc_of_word(b, word_at(at + QUARTER));
         c = crc_of_word(c, word_at(at + 2 * QUARTER));
         d = crc_of_word(d, word_at(at + 3 * QUARTER));
     }
-    crcs[0] = ~a, crcs[1] = ~b, crcs[2] = ~c, crcs[3] = ~d;
+    crcs[0] = (uint32_t) ~a, crcs[1] = (uint32_t) ~b, crcs[2] = (uint32_t) ~c, crcs[3] = (uint32_t) ~d;
 }
 
 static bool is_quick(void)
