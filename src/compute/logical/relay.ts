@@ -9,10 +9,10 @@ import { retrying } from '../../net/time/waiting.js';
 import { HEAD_BYTES, int32, message } from '../../pgwire/frames.js';
 import { PG_EPOCH_MS } from '../../pgwire/replication.js';
 import type { Relation } from './source/catalog.js';
-import { COPY_DATA } from './sessions/channel.js';
+import { typeOf, COPY_DATA } from '../../pgwire/channel.js';
 import type { Connections } from './sessions/connections.js';
 import { publicationOf } from './source/publication.js';
-import { isUndefined, sqlstate, typeOf, type Session } from './sessions/session.js';
+import { isUndefined, sqlstate, type Session } from './sessions/session.js';
 import type { Worker } from './subscription.js';
 
 /** The longest that pass() goes on beginning further transactions. */

@@ -13,8 +13,8 @@ import { within } from '../../net/time/waiting.js';
 import { HEAD_BYTES } from '../../pgwire/frames.js';
 import { backend, parseStandbyMessage } from '../../pgwire/replication.js';
 import { giveTo, type PgInstall } from '../postgres/install.js';
-import { acceptClient, COPY_DATA, type Channel } from './sessions/channel.js';
-import { identifier, textArray, typeOf, type Session } from './sessions/session.js';
+import { typeOf, acceptClient, COPY_DATA, type Channel } from '../../pgwire/channel.js';
+import { identifier, textArray, type Session } from './sessions/session.js';
 import { COMPUTING_SETTINGS } from './sessions/settings.js';
 
 const SOCKET = '.s.PGSQL.1';

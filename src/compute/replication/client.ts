@@ -10,14 +10,8 @@ import net from 'node:net';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
 import { writeNow } from '../../net/write-now.js';
-import {
-  dataRow,
-  cstring,
-  errorFields,
-  frameAt,
-  message as frameOf,
-  startupMessage,
-} from '../../pgwire/frames.js';
+import { Channel, typeOf, type Row } from '../../pgwire/channel.js';
+import { cstring, errorFields, HEAD_BYTES, message as frameOf, startupMessage } from '../../pgwire/frames.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../postgres/session-settings.js';
 import { encodeFeedback, PG_EPOCH_MS, type HotStandbyFeedback } from '../../pgwire/replication.js';
 
@@ -55,24 +49,13 @@ const LSN_HIGH_MAX = 0x1f_ffff;
 const ANSWER_MS = 60_000;
 const READ_BYTES = 256 * 1024;
 const TWO_32 = 2 ** 32;
-const NOTHING = Buffer.alloc(0);
-
-interface Waiter {
-  resolve(rows: (string | null)[][]): void;
-  reject(err: Error): void;
-  rows: (string | null)[][];
-  untilCopy: boolean;
-  /** An ErrorResponse came; the answer is complete only with ReadyForQuery (or the connection's end). */
-  error: DbError | null;
-}
 
 export class ReplicationClient {
   /** The WAL sender's process. */
   serverPid: number | null = null;
-  private pending: Buffer = NOTHING;
-  private waiter: Waiter | null = null;
+  private readonly channel: Channel;
+  private isBusy = false;
   private handlers: StreamHandlers | null = null;
-  private failure: DbError | null = null;
   private readonly status = Buffer.alloc(5 + STATUS_BYTES);
 
   private constructor(
@@ -82,25 +65,14 @@ export class ReplicationClient {
     this.status[0] = 0x64; // 'd' CopyData
     this.status.writeInt32BE(4 + STATUS_BYTES, 1);
     this.status[5] = 0x72; // 'r'
-    socket.on('error', (cause) =>
-      this.fail(
-        cause instanceof DbError
-          ? cause
-          : new DbError('NET_PG_LOST', `replication connection to PostgreSQL failed: ${cause.message}`, {
-              cause,
-            }),
-      ),
-    );
-    socket.on('close', () =>
-      this.fail(new DbError('NET_PG_LOST', 'PostgreSQL closed the replication connection')),
-    );
+    const lost = (why: string): DbError =>
+      new DbError('NET_PG_LOST', `replication connection to PostgreSQL failed: ${why}`);
+    this.channel = new Channel(socket, lost, MAX_MESSAGE);
   }
 
   /** Takes over a socket on which another client has logged in, and whose server is ready for a command. */
   static over(socket: net.Socket, answerMs: number): ReplicationClient {
-    const client = new ReplicationClient(socket, answerMs);
-    socket.removeAllListeners('data').on('data', (chunk: Buffer) => client.receive(chunk));
-    return client;
+    return new ReplicationClient(socket, answerMs);
   }
 
   /** Connects over a unix socket, and authenticates. Throws NET_PG_LOST, NET_PG_REFUSED, NET_PG_PROTOCOL, NET_PG_TIMEOUT. */
@@ -109,7 +81,7 @@ export class ReplicationClient {
     // Node.js would allocate 64 KiB for each read. PostgreSQL says nothing before it is spoken to.
     const inbox = Buffer.allocUnsafeSlow(READ_BYTES);
     const callback = (length: number): boolean => {
-      client.receive(inbox.subarray(0, length));
+      client.channel.receive(Buffer.from(inbox.subarray(0, length)));
       return true;
     };
     const socket = net.connect({ path, onread: { buffer: inbox, callback } });
@@ -134,7 +106,7 @@ export class ReplicationClient {
       options: sessionOptions(SUPERUSER_SESSION_SETTINGS),
     });
     try {
-      await client.request(startup, false);
+      await client.request(startup, 'Z');
     } catch (err) {
       client.destroy();
       throw err;
@@ -146,8 +118,8 @@ export class ReplicationClient {
    * Runs one replication command; rows of text columns. Throws NET_PG_REFUSED with the server's words and
    * SQLSTATE.
    */
-  async query(text: string): Promise<(string | null)[][]> {
-    return this.request(queryMessage(text), false);
+  async query(text: string): Promise<Row[]> {
+    return this.request(queryMessage(text), 'Z');
   }
 
   async identifySystem(): Promise<{ systemId: bigint; timeline: number; flushLsn: Lsn }> {
@@ -177,13 +149,14 @@ export class ReplicationClient {
     const using = slot === null ? '' : `SLOT "${slot}" `;
     await this.request(
       queryMessage(`START_REPLICATION ${using}PHYSICAL ${formatLsn(begin)} TIMELINE ${timeline}`),
-      true,
+      'W',
     );
+    this.channel.listen(() => this.consume());
   }
 
   /** Reports the durable LSN to the server, which lets COMMIT return. `ask`: a keepalive shall answer it. */
   sendStatus(durable: Lsn, ask = false): void {
-    if (this.failure || this.socket.destroyed) return;
+    if (this.socket.destroyed) return;
     const message = this.status;
     writeLsnBE(message, durable, 6);
     writeLsnBE(message, durable, 14);
@@ -197,7 +170,7 @@ export class ReplicationClient {
 
   /** Tells a primary which transactions its standbys' queries still need; it keeps them in the slot. */
   sendFeedback(feedback: HotStandbyFeedback): void {
-    if (this.failure || this.socket.destroyed) return;
+    if (this.socket.destroyed) return;
     this.socket.write(encodeFeedback(feedback));
   }
 
@@ -212,89 +185,50 @@ export class ReplicationClient {
   /** Ends the connection at once. Safe to repeat. */
   destroy(): void {
     this.handlers = null;
-    this.fail(new DbError('NET_PG_LOST', 'replication connection closed by us'));
-    this.socket.destroy();
+    this.channel.close(new DbError('NET_PG_LOST', 'replication connection closed by us'));
   }
 
-  private async request(message: Buffer, untilCopy: boolean): Promise<(string | null)[][]> {
-    if (this.failure) throw this.failure;
-    if (this.waiter) throw new DbError('BUG_REPLICATION_BUSY', 'one replication command at a time');
+  private async request(message: Buffer, last: 'Z' | 'W'): Promise<Row[]> {
+    const { channel, answerMs } = this;
+    if (channel.failure) throw channel.failure;
+    if (this.isBusy) throw new DbError('BUG_REPLICATION_BUSY', 'one replication command at a time');
     const late = setTimeout(
-      () =>
-        this.socket.destroy(
-          new DbError('NET_PG_TIMEOUT', `PostgreSQL did not answer within ${this.answerMs} ms`),
-        ),
-      this.answerMs,
+      () => channel.close(new DbError('NET_PG_TIMEOUT', `PostgreSQL did not answer within ${answerMs} ms`)),
+      answerMs,
     );
+    this.isBusy = true;
     try {
-      return await new Promise((resolve, reject) => {
-        this.waiter = { resolve, reject, rows: [], untilCopy, error: null };
-        this.socket.write(message);
-      });
+      channel.post(message);
+      return await channel.answer(last, serverError, (type, body) => this.startup(type, body));
     } finally {
+      this.isBusy = false;
       clearTimeout(late);
     }
   }
 
-  /** `chunk` is valid during the call only. */
-  private receive(chunk: Buffer): void {
-    const { pending } = this;
-    const buf = Buffer.allocUnsafe(pending.length + chunk.length);
-    if (pending.length > 0) buf.set(pending);
-    buf.set(chunk, pending.length);
-    const { handlers } = this;
-    let at = 0;
-    for (let frame; !this.failure && (frame = frameAt(buf, at, MAX_MESSAGE));)
-      if (frame === 'bad') this.garbled(`a message of impossible length ${buf.readInt32BE(at + 1)}`);
-      else {
-        at = frame.end;
-        this.message(frame.type, frame.body);
-      }
-    this.pending = at === buf.length ? NOTHING : buf.subarray(at);
-    handlers?.onRead?.();
+  private startup(type: string, body: Buffer): void {
+    if (type === 'K' && body.length >= 4) this.serverPid = body.readInt32BE(0);
+    if (type !== 'R') return;
+    if (body.length < 4) throw this.channel.garbled('an authentication message that is cut short');
+    if (body.readInt32BE(0) !== 0)
+      throw new DbError('NET_PG_REFUSED', 'PostgreSQL asks the compute daemon for a password', {
+        hint: 'The daemon relies on its own peer rule in the managed pg_hba file.',
+      });
   }
 
-  private message(type: string, body: Buffer): void {
-    switch (type) {
-      case 'd':
-        return this.copyData(body);
-      case 'R':
-        if (body.length < 4) this.garbled('an authentication message that is cut short');
-        else if (body.readInt32BE(0) !== 0)
-          // No answer will do: PostgreSQL now waits for a password, so this connection is over.
-          this.socket.destroy(
-            new DbError('NET_PG_REFUSED', 'PostgreSQL asks the compute daemon for a password', {
-              hint: 'The daemon relies on its own peer rule in the managed pg_hba file.',
-            }),
-          );
-        return;
-      case 'D': {
-        const row = dataRow(body);
-        if (row) this.waiter?.rows.push(row);
-        else this.garbled('a row that is cut short');
-        return;
-      }
-      case 'E':
-        return this.refuse(serverError(body));
-      case 'K': // BackendKeyData
-        if (body.length >= 4) this.serverPid = body.readInt32BE(0);
-        return;
-      case 'W': // CopyBothResponse
-        if (this.waiter?.untilCopy) this.finish();
-        return;
-      case 'Z': // ReadyForQuery
-        if (this.waiter && (this.waiter.error || !this.waiter.untilCopy)) this.finish();
-        return;
-      case 'c': // CopyDone: the server has sent all it will ever send
-        this.socket.write(frameOf('c'));
-        this.end(null);
-        return;
-      case 'C': // CommandComplete. Within a stream: the server shuts down, and all its WAL is confirmed
-        if (!this.waiter) this.end(null);
-        return;
-      default:
-        return; // ParameterStatus, NoticeResponse, RowDescription
+  /** Passes on the stream's messages in the turn in which they were read, because commits wait for them. */
+  private consume(): void {
+    const { channel, handlers } = this;
+    if (channel.failure) return this.end(channel.failure);
+    for (let frame; !channel.failure && (frame = channel.take());) {
+      const type = typeOf(frame);
+      if (type === 'd') this.copyData(frame.subarray(HEAD_BYTES));
+      else if (type === 'E') this.end(serverError(frame));
+      else if (type === 'c') channel.post(frameOf('c'));
+      // CopyDone: the server has sent all it will ever send. CommandComplete: it shuts down, and all its WAL is confirmed.
+      if (type === 'c' || type === 'C') this.end(null);
     }
+    handlers?.onRead?.();
   }
 
   private copyData(body: Buffer): void {
@@ -302,33 +236,13 @@ export class ReplicationClient {
     if (!handlers) return;
     const isWal = body[0] === 0x77;
     if (isWal ? body.length < WAL_HEADER : body[0] === 0x6b && body.length < KEEPALIVE_BYTES)
-      return this.garbled(`a streaming message of ${body.length} bytes`);
+      return void this.channel.garbled(`a streaming message of ${body.length} bytes`);
     if (isWal) {
       if (body.readUInt32BE(1) > LSN_HIGH_MAX || body.readUInt32BE(9) > LSN_HIGH_MAX)
-        return this.garbled('an impossible WAL position');
+        return void this.channel.garbled('an impossible WAL position');
       if (body.length > WAL_HEADER)
         handlers.onWal(readLsnBE(body, 1), body.subarray(WAL_HEADER), readLsnBE(body, 9));
     } else if (body[0] === 0x6b) handlers.onKeepalive(body[KEEPALIVE_BYTES - 1] !== 0);
-  }
-
-  /**
-   * Fails the connection for bytes that are not PostgreSQL's protocol: nothing after them can be understood.
-   */
-  private garbled(what: string): void {
-    this.fail(new DbError('NET_PG_PROTOCOL', `PostgreSQL sent ${what}`));
-    this.socket.destroy();
-  }
-
-  private finish(): void {
-    const waiter = this.waiter!;
-    this.waiter = null;
-    if (waiter.error) waiter.reject(waiter.error);
-    else waiter.resolve(waiter.rows);
-  }
-
-  private refuse(err: DbError): void {
-    if (this.waiter) this.waiter.error ??= err;
-    else this.end(err);
   }
 
   private end(reason: DbError | null): void {
@@ -338,19 +252,12 @@ export class ReplicationClient {
     if (handlers && reason) this.socket.destroy();
     handlers?.onEnd(reason);
   }
-
-  private fail(err: DbError): void {
-    if (this.failure) return;
-    this.failure = err;
-    this.refuse(err);
-    if (this.waiter) this.finish();
-  }
 }
 
 const queryMessage = (text: string): Buffer => frameOf('Q', cstring(text));
 
-function serverError(body: Buffer): DbError {
-  const fields = errorFields(body);
+function serverError(response: Buffer): DbError {
+  const fields = errorFields(response.subarray(HEAD_BYTES));
   return new DbError('NET_PG_REFUSED', `PostgreSQL: ${fields.get('M') ?? 'unknown error'}`, {
     ...(fields.has('H') ? { hint: fields.get('H')! } : {}),
     details: { sqlstate: fields.get('C') },

@@ -11,8 +11,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { DbError } from '../../../engine/errors.js';
 import { cstring, HEAD_BYTES, message } from '../../../pgwire/frames.js';
-import { acceptClient, type Channel } from './channel.js';
-import { typeOf, type Session } from './session.js';
+import { typeOf, acceptClient, type Channel } from '../../../pgwire/channel.js';
+import { type Session } from './session.js';
 
 /** pg_dump turns the timeout off, but printing a view or a default waits for a table that is locked exclusively. */
 const AFTER_SNAPSHOT = "set lock_timeout = '3s'; savepoint unlocked";

@@ -4,13 +4,12 @@ import pg from 'pg';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import { connect } from '../../../pgwire/client/connect.js';
 import type { ResolvedConnection } from '../../../pgwire/client/options.js';
-import { dataRow, cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../../pgwire/frames.js';
-import { Channel, COPY_DATA } from './channel.js';
+import { cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../../pgwire/frames.js';
+import { Channel, COPY_DATA, typeOf, type Row } from '../../../pgwire/channel.js';
 
 const NOT_NULL_VIOLATION = '23502';
 
 export type Side = 'the source' | 'main';
-type Row = (string | null)[];
 
 export const { escapeIdentifier: identifier, escapeLiteral: literal } = pg;
 export const textArray = (texts: readonly string[]): string => `array[${texts.map(literal).join()}]::text[]`;
@@ -137,28 +136,13 @@ export class Session {
     this.channel.post(message('Q', cstring(text)));
   }
 
-  /** Reads up to a message of this type, or to the end of a statement that fails. */
-  private async answer(last: string): Promise<Row[]> {
-    const rows: Row[] = [];
-    let failure: DbError | null = null;
-    for (;;) {
-      const frame: Buffer =
-        this.channel.take() ??
-        (await this.channel.next().catch((err: unknown) => Promise.reject(failure ?? (err as Error))));
-      const type = typeOf(frame);
-      if (type === 'D') rows.push(rowOf(frame));
-      else if (type === 'E') failure ??= this.failure(frame);
-      else if (type === 'Z') this.isBusy = false;
-      if (type === 'Z' && failure) throw failure;
-      if (type === last) return rows;
-    }
+  private answer(last: string): Promise<Row[]> {
+    return this.channel.answer(
+      last,
+      (response) => this.failure(response),
+      (type) => {
+        if (type === 'Z') this.isBusy = false;
+      },
+    );
   }
-}
-
-export const typeOf = (frame: Buffer): string => String.fromCharCode(frame[0]!);
-
-function rowOf(frame: Buffer): Row {
-  const row = dataRow(frame.subarray(HEAD_BYTES));
-  if (!row) throw new DbError('NET_PG_PROTOCOL', 'PostgreSQL sent a row that is cut short');
-  return row;
 }
