@@ -1,5 +1,6 @@
 /** Connections to storage nodes that reconnect when they break. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '../engine/backoff.js';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { StorageClient, type Endpoint, type StorageClientOptions } from './storage-client.js';
 
@@ -73,11 +74,11 @@ export class ConnectionKeeper {
         const error = isDbError(err) ? err : new DbError('NET_FAILED', errorMessage(err), { cause: err });
         this.lastError = error;
         failures += 1;
-        ceiling = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures, 16));
+        ceiling = backoffMs(failures, backoffMsMin, backoffMsMax);
         if (error.reaction === 'usage') {
           // A new member does not know of a branch before it has opened it, which takes it a moment.
           const opensSoon = error.code === 'NET_WRONG_VOLUME';
-          ceiling = opensSoon ? Math.min(refusedMs, backoffMsMin * 2 ** Math.min(failures, 16)) : refusedMs;
+          ceiling = opensSoon ? backoffMs(failures, backoffMsMin, refusedMs) : refusedMs;
           if (refusal !== error.message) this.callbacks.onRefused?.(error);
           refusal = error.message;
         }

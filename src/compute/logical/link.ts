@@ -3,6 +3,7 @@
  * schema, and synchronize() brings main to one moment of the source, whatever has changed.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { backoffMs } from '../../engine/backoff.js';
 import { continuing, mayCopyAt, type Trouble } from '../../engine/copies/table-positions.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
@@ -97,14 +98,14 @@ export class Link {
   /** Tries until main is consistent. With `inspect`, everything is refreshed first; it returns null to be called again. */
   async synchronize<T = true>(inspect?: Inspection<T | null>): Promise<T> {
     this.tryingSinceMs = performance.now();
-    for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+    for (let failures = 0; ; failures++) {
       if (inspect) this.refresher.hurry();
       const result = await this.givingWay(async (connections, shortage) => {
         const reached = await this.reachMoment(connections, shortage);
         return reached && (inspect ? inspect(connections, reached, this.schema!) : (true as T));
       });
       if (result !== null) return result;
-      await this.parts.connections.pause(pauseMs);
+      await this.parts.connections.pause(backoffMs(failures, RETRY_MS_MIN, RETRY_MS_MAX));
     }
   }
 

@@ -1,4 +1,5 @@
 /** Counts the attempts that have had trouble, and says when a table that was left out is tried again. */
+import { backoffMs } from '../../engine/backoff.js';
 import { mayLeaveOut, type Trouble } from '../../engine/copies/table-positions.js';
 
 /** Copies that fail take at most one part in so many of the time, since the stream waits for them. */
@@ -20,7 +21,7 @@ export class Retries {
     const now = performance.now();
     this.count = troubles.length > 0 ? this.count + 1 : 0;
     this.sinceMs ??= now;
-    this.dueMs = this.count > 0 ? now + Math.min(PAUSE_MS_MIN * 2 ** this.count, PAUSE_MS_MAX) : Infinity;
+    this.dueMs = this.count > 0 ? now + backoffMs(this.count, PAUSE_MS_MIN, PAUSE_MS_MAX) : Infinity;
     if (!mayLeaveOut(troubles, { count: this.count, elapsedMs: now - this.sinceMs, named })) return false;
     this.sinceMs = null;
     return true;

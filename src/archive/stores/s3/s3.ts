@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import type { Agent } from 'node:https';
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { AwsV4Signer } from 'aws4fetch';
+import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import { unlessAborted } from '../../../net/time/waiting.js';
 import { HostKeys, type EndingKeys, type Environment, type S3Access } from './credentials.js';
@@ -299,7 +300,7 @@ async function attempt<T>(
     } catch (err) {
       const mayHelp = isDbError(err) && err.reaction === 'retry';
       if (!mayHelp || tried >= attempts || signal?.aborted) throw err;
-      const ceiling = Math.min(longestMs, firstMs * 2 ** (tried - 1));
+      const ceiling = backoffMs(tried - 1, firstMs, longestMs);
       await sleep(ceiling / 2 + (Math.random() * ceiling) / 2, undefined, { signal }).catch(() => undefined);
       if (signal?.aborted) throw err;
     }

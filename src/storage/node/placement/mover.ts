@@ -7,6 +7,7 @@
  * when the placement changes and after each round of gossip, which also tells it what the other nodes hold.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '../../../engine/backoff.js';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
 import { groupsIn, type GroupMask } from '../../../engine/placement/group-mask.js';
 import { both, either, without } from '../../../engine/placement/mask-algebra.js';
@@ -280,8 +281,8 @@ export class Mover {
       return true;
     }
     const attempts = (last?.attempts ?? 0) + 1;
-    const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(attempts - 1, 10));
-    this.backoffs.set(key, { attempts, notBeforeMs: performance.now() + backoffMs, waitingFor, error });
+    const pauseMs = backoffMs(attempts - 1, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.backoffs.set(key, { attempts, notBeforeMs: performance.now() + pauseMs, waitingFor, error });
     return false;
   }
 

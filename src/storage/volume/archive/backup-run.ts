@@ -16,6 +16,7 @@ import { openStore } from '../../../archive/stores/open.js';
 import type { ObjectStore } from '../../../archive/stores/object-store.js';
 import { shortfall, surveyBackups } from '../../../archive/survey.js';
 import { readableFacts, recoverVolumeFacts, volumeGone } from '../../../archive/volumes.js';
+import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
@@ -291,7 +292,7 @@ export class BackupRun {
       this.problem = null;
     } catch (err) {
       if (this.stopping.signal.aborted) return;
-      this.pausedUntilMs = performance.now() + Math.min(AGAIN_MS * 2 ** this.inVain, REVIEW_MS);
+      this.pausedUntilMs = performance.now() + backoffMs(this.inVain, AGAIN_MS, REVIEW_MS);
       this.failedBases++;
       this.problem = `the last ${what} failed: ${errorMessage(err)}`;
       this.logger.error({ err }, `backup: ${this.problem}`);

@@ -1,6 +1,7 @@
 /** The volume's configuration on one storage node: the members, and whether this node is one of them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
+import { backoffMs } from '../../../engine/backoff.js';
 import { errorMessage } from '../../../engine/errors.js';
 import {
   parseConfiguration,
@@ -146,7 +147,7 @@ export class MembershipService {
         );
       }
       if (this.configuration !== null) return;
-      const pauseMs = Math.min(JOIN_MS_MAX, JOIN_MS_MIN * 2 ** Math.min(failures, 10));
+      const pauseMs = backoffMs(failures, JOIN_MS_MIN, JOIN_MS_MAX);
       await sleep(pauseMs, undefined, { signal }).catch(() => undefined);
     }
   }

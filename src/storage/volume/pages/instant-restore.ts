@@ -9,6 +9,7 @@ import type { Logger } from 'pino';
 import { BaseParts } from '../../../archive/base/base-parts.js';
 import { isLoss, type VolumeStore } from '../../../archive/format/volume.js';
 import { writePin } from '../../../archive/pins.js';
+import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { guard } from '../../../engine/guards.js';
 import { pageText, type BackupPart, type Fetcher } from '../../../engine/pages/rows/unfetched.js';
@@ -213,7 +214,7 @@ export class InstantRestore implements Fetcher {
         this.failed(err);
       }
       if (this.parts.pages.parts.unfetched.pagesDone > pagesDone) failures = 0;
-      ms = Math.min(500 * 2 ** failures++, AGAIN_MS_MAX);
+      ms = backoffMs(failures++, 500, AGAIN_MS_MAX);
     }
   }
 

@@ -5,6 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
+import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
@@ -104,7 +105,7 @@ export class CatchUp {
         this.status.lastError = errorMessage(err);
         this.status.state = 'waiting';
         this.logger.warn({ err, failures }, `catch-up: ${errorMessage(err)}`);
-        const ceiling = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(failures, 10));
+        const ceiling = backoffMs(failures, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
         await sleep(ceiling / 2 + (random() * ceiling) / 2, undefined, { signal }).catch(() => undefined);
         if (failures >= 8) break; // until the next round of gossip wakes us
       }

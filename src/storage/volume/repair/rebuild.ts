@@ -28,6 +28,7 @@
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
+import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { ControlState } from '../../../engine/control/index.js';
 import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
@@ -354,7 +355,7 @@ export class Rebuild {
         await this.fallBack(err, failures).catch((again: unknown) =>
           this.logger.error({ err: again }, `rebuild: ${errorMessage(again)}`),
         );
-        const ceiling = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(failures, 10));
+        const ceiling = backoffMs(failures, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
         await sleep(ceiling, undefined, { signal }).catch(() => undefined);
       }
     }
