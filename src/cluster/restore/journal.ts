@@ -8,6 +8,7 @@ import path from 'node:path';
 import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { replaceFile } from '../../engine/replace-file.js';
+import { parseStored, TEXT, TEXTS, withFields } from '../../engine/stored-json.js';
 import { syncPath } from '../../engine/sync-path.js';
 import { BranchRegistry, MAIN } from '../branches/registry/registry.js';
 import { clusterLayout } from '../directory/layout.js';
@@ -33,6 +34,8 @@ export interface Replacement {
   /** An upgrade's result, for a repeated command. */
   readonly upgraded?: unknown;
 }
+
+const REPLACEMENT = withFields({ identity: TEXT, running: TEXTS });
 
 const directoryOf = (home: string): string => path.join(home, 'replacements');
 const fileOf = (home: string, id: string): string => path.join(directoryOf(home), `${id}.json`);
@@ -66,7 +69,7 @@ export class Journal {
     const left = idsIn(home).filter((id) => !isHeld(lockOf(home, id)));
     // Read after the check of the lock, because a command removes its file before it releases that.
     const journals = left.flatMap((id) => {
-      const entry = read<Replacement>(fileOf(home, id));
+      const entry = read<Replacement>(fileOf(home, id), REPLACEMENT);
       return entry ? new Journal(fileOf(home, id), entry, [lockOf(home, id)]) : [];
     });
     const files = earlierFiles(home).filter((file) => existsSync(file));
@@ -100,7 +103,7 @@ export function isInterrupted(home: string): boolean {
 /** Whether a command is changing main, or was interrupted at it. */
 export function isChangingMain(home: string): boolean {
   return (
-    idsIn(home).some((id) => read<Replacement>(fileOf(home, id))?.identity === MAIN) ||
+    idsIn(home).some((id) => read<Replacement>(fileOf(home, id), REPLACEMENT)?.identity === MAIN) ||
     earlierFiles(home).some((file) => existsSync(file)) ||
     BranchRegistry.use(home, ({ settingsSource }) => settingsSource !== null)
   );
@@ -114,21 +117,24 @@ function idsIn(home: string): string[] {
 const lockOf = (home: string, id: string): string => replacementLock(clusterLayout(home), id);
 
 /** Throws CLUSTER_MANIFEST. */
-function read<T>(file: string): T | null {
+function read<T>(file: string, schema = withFields({})): T | null {
   const text = readIfThere(file);
-  try {
-    return JSON.parse(text ?? 'null') as T | null;
-  } catch (cause) {
-    throw new DbError('CLUSTER_MANIFEST', `could not read ${file}: it is damaged`, {
-      hint: 'Remove it, and check "aurora branch list" for a branch that is stopped or left over.',
-      cause,
-    });
-  }
+  if (text === null) return null;
+  return parseStored(
+    text,
+    schema,
+    () =>
+      new DbError('CLUSTER_MANIFEST', `could not read ${file}: it is damaged`, {
+        hint: 'Remove it, and check "aurora branch list" for a branch that is stopped or left over.',
+      }),
+  );
 }
 
 /** An upgrade's file has `branch` for `temporary`, and outlasts the other one. */
 function earlierEntry(home: string): Replacement {
-  const [upgrade, change] = earlierFiles(home).map(read<Replacement & { branch?: string; mainId?: string }>);
+  const [upgrade, change] = earlierFiles(home).map((file) =>
+    read<Replacement & { branch?: string; mainId?: string }>(file),
+  );
   const nextId = BranchRegistry.use(home, ({ main }) => main.volumeId);
   const { branch, mainId: formerId = nextId } = upgrade ?? {};
   const exchange =

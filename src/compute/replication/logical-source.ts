@@ -5,6 +5,7 @@ import { unlessAbsent } from '../../engine/absent-files.js';
 import type { Exclusions } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../engine/errors.js';
 import { replaceFile } from '../../engine/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../engine/stored-json.js';
 import { syncPath } from '../../engine/sync-path.js';
 import { makePrivate } from './source.js';
 
@@ -28,14 +29,21 @@ const fileIn = (directory: string): string => path.join(directory, 'logical.json
 /** Null if this host has none. `directory`: ClusterLayout.follow. Throws USAGE_CONFIG. */
 export async function readLogicalSource(directory: string | null): Promise<LogicalSource | null> {
   const text = directory === null ? null : await unlessAbsent(fs.readFile(fileIn(directory), 'utf8'), null);
-  try {
-    return text === null ? null : (JSON.parse(text) as LogicalSource);
-  } catch {
-    // The parser's message would quote the password.
-    throw new DbError('USAGE_CONFIG', `"${fileIn(directory!)}" is damaged`, {
-      hint: 'Remove it, start the cluster, and give the source again: aurora follow start --logical URL',
-    });
-  }
+  if (text === null) return null;
+  const schema = withFields({
+    volumeId: TEXT,
+    connection: { type: ['string', 'null'] },
+    database: TEXT,
+    slot: TEXT,
+  });
+  return parseStored(
+    text,
+    schema,
+    () =>
+      new DbError('USAGE_CONFIG', `"${fileIn(directory!)}" is damaged`, {
+        hint: 'Remove it, start the cluster, and give the source again: aurora follow start --logical URL',
+      }),
+  );
 }
 
 /** Durably stores the source, or forgets it. */

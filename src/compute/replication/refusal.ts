@@ -8,6 +8,7 @@ import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { replaceFile } from '../../engine/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../engine/stored-json.js';
 import { makePrivate } from './source.js';
 
 export interface Refusal {
@@ -29,11 +30,13 @@ export async function readRefusal(
   if (directory === null) return undefined;
   const file = path.join(directory, nameOf(volumeId));
   const text = await unlessAbsent(fs.readFile(file, 'utf8'), null);
-  try {
-    return text === null ? undefined : (JSON.parse(text) as Refusal | null);
-  } catch (cause) {
-    throw new DbError('USAGE_CONFIG', `"${file}" is damaged`, { hint: 'Remove it.', cause });
-  }
+  if (text === null) return undefined;
+  const schema = { anyOf: [{ type: 'null' }, withFields({ lsn: { type: 'integer' }, message: TEXT })] };
+  return parseStored(
+    text,
+    schema,
+    () => new DbError('USAGE_CONFIG', `"${file}" is damaged`, { hint: 'Remove it.' }),
+  );
 }
 
 export async function writeRefusal(

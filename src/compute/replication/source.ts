@@ -12,6 +12,7 @@ import { parseAncestors, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { replaceFile } from '../../engine/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../engine/stored-json.js';
 import { syncPath } from '../../engine/sync-path.js';
 import { addressText } from '../../net/routes.js';
 import { connect } from '../../pgwire/client/connect.js';
@@ -49,14 +50,15 @@ type Address = Pick<Source, 'connection'>;
 export async function readSource(directory: string | null): Promise<Source | null> {
   const text =
     directory === null ? null : await unlessAbsent(fs.readFile(sourceFileIn(directory), 'utf8'), null);
-  try {
-    return text === null ? null : (JSON.parse(text) as Source);
-  } catch {
-    // The parser's message would quote the password.
-    throw new DbError('USAGE_CONFIG', `"${sourceFileIn(directory!)}" is damaged`, {
-      hint: 'Remove it, and give the source again: aurora follow start URL',
-    });
-  }
+  if (text === null) return null;
+  return parseStored(
+    text,
+    withFields({ connection: TEXT, slot: TEXT }),
+    () =>
+      new DbError('USAGE_CONFIG', `"${sourceFileIn(directory!)}" is damaged`, {
+        hint: 'Remove it, and give the source again: aurora follow start URL',
+      }),
+  );
 }
 
 /** Durably creates the directory of these files, unless it exists. */

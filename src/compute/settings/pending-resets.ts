@@ -5,8 +5,9 @@
 import { promises as fs, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
+import { parseStored, TEXTS } from '../../engine/stored-json.js';
 import { confEntries } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';
@@ -16,17 +17,16 @@ import { ALTERED_FILE } from '../files/volume-files.js';
 export function readResets(file: string): string[] {
   const text = unlessAbsentNow(() => readFileSync(file, 'utf8'), null);
   if (text === null) return [];
-  try {
-    const names: unknown = JSON.parse(text);
-    if (Array.isArray(names) && names.every((name) => typeof name === 'string')) return names;
-    throw new Error('not a list of names');
-  } catch (cause) {
-    throw new DbError('COMPUTE_RESETS', `could not read "${file}": ${errorMessage(cause)}`, {
-      reaction: 'usage',
-      hint: 'It lists settings that "aurora config reset" reset while nothing was running. Remove it, and reset them again.',
-      cause,
-    });
-  }
+
+  return parseStored(
+    text,
+    TEXTS,
+    () =>
+      new DbError('COMPUTE_RESETS', `could not read "${file}": it is damaged`, {
+        reaction: 'usage',
+        hint: 'It lists settings that "aurora config reset" reset while nothing was running. Remove it, and reset them again.',
+      }),
+  );
 }
 
 /** Durably adds names to the file. Throws COMPUTE_RESETS. */

@@ -14,6 +14,7 @@ import type { HostPart } from '../../cluster/hosts/join/token.js';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
+import { parseStored, withFields } from '../../engine/stored-json.js';
 import { removeScratch } from '../first-start/scratch-directory.js';
 
 const OWN_DIRECTORY = 'serve';
@@ -33,11 +34,12 @@ const fileOf = (root: string): string => path.join(ownDirectory(root), 'progress
 /** Null: the directory is empty, or another command has made it. */
 export function readProgress(root: string): Progress | null {
   const text = readIfThere(fileOf(root));
-  try {
-    return text === null ? null : (JSON.parse(text) as Progress);
-  } catch (cause) {
-    throw new DbError('CLUSTER_MANIFEST', `could not read ${fileOf(root)}: it is damaged`, { cause });
-  }
+  if (text === null) return null;
+  return parseStored(
+    text,
+    withFields({ step: { enum: ['building', 'joining', 'member'] } }),
+    () => new DbError('CLUSTER_MANIFEST', `could not read ${fileOf(root)}: it is damaged`),
+  );
 }
 
 export function recordProgress(root: string, progress: Progress): void {

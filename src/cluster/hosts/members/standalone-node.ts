@@ -9,6 +9,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import { replaceFileNow } from '../../../engine/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../../engine/stored-json.js';
 import { signalTo } from '../../../net/daemon/pid-file.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { loadSecret } from '../../../net/security/secret.js';
@@ -59,7 +60,8 @@ export function isLoneNode(dir: string): boolean {
 /** Throws CLUSTER_NODE when it cannot be read. */
 export function readLoneNode(dir: string): LoneNode {
   try {
-    return JSON.parse(readFileSync(fileOf(dir), 'utf8')) as LoneNode;
+    const schema = withFields({ volumeId: TEXT, nodeId: TEXT, port: { type: 'integer' }, secretFile: TEXT });
+    return parseStored(readFileSync(fileOf(dir), 'utf8'), schema, () => new Error('it is damaged'));
   } catch (cause) {
     throw new DbError('CLUSTER_NODE', `could not read ${fileOf(dir)}: ${errorMessage(cause)}`, { cause });
   }
