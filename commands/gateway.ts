@@ -14,7 +14,7 @@ import { givenTls } from '../src/cli/flags/new-cluster-flags.js';
 import { volumeFlags } from '../src/cli/flags/storage-flags.js';
 import { loadPolicy } from '../src/engine/lab/own-policy.js';
 import { GatewayCertificate } from '../src/gateway/certificate.js';
-import type { BalancingPolicy } from '../src/gateway/routing.js';
+import { guardedBalance } from '../src/gateway/routing.js';
 import { runGateway } from '../src/gateway/run.js';
 import { GatewayRecord } from '../src/gateway/record.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
@@ -230,7 +230,10 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
       lagMsMax: flags['max-lag'] * 1000,
       connectionsMax: flags['max-connections'],
       drainMs: flags.drain * 1000,
-      balance: flags.balance === undefined ? undefined : (loadPolicy(flags.balance) as BalancingPolicy),
+      balance:
+        flags.balance === undefined
+          ? undefined
+          : guardedBalance(loadPolicy(flags.balance), flags.balance, say),
       say,
     });
   }

@@ -11,7 +11,7 @@ import {
   type NodeReport,
 } from '../engine/computes/policy.js';
 import { followedBy, type KnownCompute } from '../engine/computes/types.js';
-import { DbError } from '../engine/errors.js';
+import { PolicyGuard } from '../engine/policies/guard.js';
 
 /** A compute as a server for clients. */
 export interface Target {
@@ -168,7 +168,21 @@ export const fewestSessions: BalancingPolicy = (readers, random) => {
   return idle[Math.floor(random() * idle.length)]!.name;
 };
 
-/** The reader that the policy chooses, null when there is none. Throws USAGE_POLICY when it names another. */
+/** A user's policy from the module `source`. If it fails, that is reported, and the default takes its place. */
+export function guardedBalance(
+  choose: unknown,
+  source: string,
+  say: (line: string) => void,
+): BalancingPolicy {
+  const guard = new PolicyGuard({ balance: { choose } }, ['balance'], {
+    source,
+    onError: (err) => say(err.message),
+  });
+  const policy = guard.policy('balance', { choose: fewestSessions });
+  return (readers, random) => policy.choose(readers, random);
+}
+
+/** The reader that the policy chooses, null when there is none. */
 export function pickReader<T extends { readonly name: string; readonly lagMs: number }>(
   readers: readonly T[],
   sessions: (name: string) => number,
@@ -178,12 +192,5 @@ export function pickReader<T extends { readonly name: string; readonly lagMs: nu
   if (readers.length === 0) return null;
   const loads = readers.map(({ name, lagMs }) => ({ name, lagMs, sessions: sessions(name) }));
   const chosen = policy(loads, random);
-  const reader = readers.find(({ name }) => name === chosen);
-  if (reader) return reader;
-  const names = readers.map(({ name }) => name).join(', ');
-  throw new DbError(
-    'USAGE_POLICY',
-    `the balancing policy chose "${String(chosen)}", which is not one of ${names}`,
-    { hint: 'The policy must return the name of one of the readers that it is given.' },
-  );
+  return readers.find(({ name }) => name === chosen)!;
 }

@@ -2,9 +2,15 @@
 import assert from 'node:assert/strict';
 import { DEFAULT_FAILOVER_TIMES, type NodeReport } from '../../src/engine/computes/policy.js';
 import type { KnownCompute } from '../../src/engine/computes/types.js';
-import { isDbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
-import { endOf, NOWHERE, pickReader, routingOf, type Routing } from '../../src/gateway/routing.js';
+import {
+  endOf,
+  guardedBalance,
+  NOWHERE,
+  pickReader,
+  routingOf,
+  type Routing,
+} from '../../src/gateway/routing.js';
 import { knownCompute } from '../helpers/known-compute.js';
 
 const RULES = { readQuorum: 2, lagMsMax: 10_000, times: DEFAULT_FAILOVER_TIMES };
@@ -157,7 +163,7 @@ describe("a gateway's routing", () => {
     );
   });
 
-  it("asks a user's own policy, and fails when that names no reader", () => {
+  it("asks a user's own policy, and the default once that names no reader", () => {
     const { readers } = routingOf(
       all(primary('p'), knownCompute('a', { lagMs: 40 }), knownCompute('b', { lagMs: 7 })),
       RULES,
@@ -177,14 +183,17 @@ describe("a gateway's routing", () => {
       { name: 'a', lagMs: 40, sessions: 0 },
       { name: 'b', lagMs: 7, sessions: 9 },
     ]);
-    assert.throws(
-      () =>
-        pickReader(
-          readers,
-          () => 0,
-          () => 'c',
-        ),
-      (err) => isDbError(err, 'USAGE_POLICY') && err.message.includes('"c"'),
+    const said: string[] = [];
+    const answers = ['b', 'c', 'b'];
+    const policy = guardedBalance(
+      () => answers.shift(),
+      'own.mjs',
+      (line) => said.push(line),
     );
+    const pick = (): unknown => pickReader(readers, (name) => (name === 'a' ? 0 : 9), policy)?.name;
+    assert.deepEqual([pick(), pick(), pick()], ['b', 'a', 'a']);
+    assert.deepEqual(said, [
+      `policy balance of own.mjs was replaced by the default: choose() answered 'c'; it must answer "a" or "b"`,
+    ]);
   });
 });

@@ -5,6 +5,12 @@ import type { NodeView, Policies, Prefetch, Victim } from './types.js';
 /** Returns a copy of the answer that the policy cannot change any more, or else describes a valid one. */
 export type Check = (answer: unknown, given: readonly unknown[]) => { value: unknown } | { wanted: string };
 
+/** Those of a module of policies, and the gateway's, which has a module of its own. */
+export interface GuardedPolicies extends Policies {
+  readonly balance?: { choose(readers: readonly Named[], random: () => number): string };
+}
+type Named = { readonly name: string };
+
 interface Method {
   readonly check: Check;
   readonly isRequired?: true;
@@ -60,10 +66,11 @@ const oneOf =
     allowed.includes(value) ? { value } : { wanted: allowed.map((one) => JSON.stringify(one)).join(' or ') };
 
 const node: Check = (answer, [nodes]) => oneOf((nodes as NodeView[]).map(({ id }) => id))(answer, []);
+const reader: Check = (answer, [readers]) => oneOf((readers as Named[]).map(({ name }) => name))(answer, []);
 const imageTime = oneOf(['now', 'idle', 'later']);
 const EVENT: Method = { check: () => ({ value: undefined }) };
 
-export const ANSWERS: Readonly<Record<keyof Policies, Readonly<Record<string, Method>>>> = {
+export const ANSWERS: Readonly<Record<keyof GuardedPolicies, Readonly<Record<string, Method>>>> = {
   readAhead: {
     onRead: { check: prefetch, isRequired: true },
     onHint: { check: prefetch, absent: [] },
@@ -86,4 +93,5 @@ export const ANSWERS: Readonly<Record<keyof Policies, Readonly<Record<string, Me
     onRead: { check: imageTime, absent: 'later' },
     onHeavy: { check: imageTime, absent: 'later' },
   },
+  balance: { choose: { check: reader, isRequired: true } },
 };

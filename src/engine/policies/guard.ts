@@ -4,9 +4,8 @@
  */
 import { inspect } from 'node:util';
 import { DbError, errorMessage } from '../errors.js';
-import { ANSWERS, type Check } from './answers.js';
+import { ANSWERS, type Check, type GuardedPolicies as Policies } from './answers.js';
 import { MemoryLimit } from './memory-limit.js';
-import type { Policies } from './types.js';
 
 type Kind = keyof Policies;
 type Methods = Readonly<Record<string, ((...given: unknown[]) => unknown) | undefined>>;
@@ -33,7 +32,10 @@ export class PolicyGuard {
     kinds: readonly Kind[],
     private readonly options: GuardOptions,
   ) {
-    const flaw = flawOf(policies);
+    const flaw = flawOf(
+      policies,
+      Object.keys(ANSWERS).filter((kind) => kind !== 'balance' || kinds.includes(kind)),
+    );
     if (flaw !== null)
       throw new DbError('USAGE_POLICY', `cannot use the policies of ${options.source}: ${flaw}`, {
         hint: 'docs/research/POLICIES.md lists the policies and their methods.',
@@ -128,13 +130,13 @@ function thrown(err: unknown): string {
 }
 
 /** Says what is wrong with the shape of a user's policies; null: nothing is. */
-function flawOf(policies: unknown): string | null {
-  const kinds = Object.keys(ANSWERS).join(', ');
+function flawOf(policies: unknown, allowed: readonly string[]): string | null {
+  const kinds = allowed.join(', ');
   if (policies instanceof Promise) return 'its function must not be async';
   if (typeof policies !== 'object' || policies === null)
     return `its function must return an object with any of ${kinds}, not ${shown(policies)}`;
   for (const [kind, policy] of Object.entries(policies) as [string, unknown][]) {
-    if (!Object.hasOwn(ANSWERS, kind)) return `there is no policy "${kind}"; there are ${kinds}`;
+    if (!allowed.includes(kind)) return `there is no policy "${kind}"; there are ${kinds}`;
     if (policy === undefined) continue;
     if (typeof policy !== 'object' || policy === null) return `${kind} must be an object with methods`;
     const known = ANSWERS[kind as Kind];
