@@ -136,6 +136,16 @@ describe('branches', function () {
     assert.equal(await sql('rescue', 'select count(*) from item'), '501', 'psql starts its server');
     assert.equal(await sql('dev', 'select count(*) from item'), '0');
     await fails(/shares pages with branches made from it: rescue/, 'branch', 'delete', 'dev');
+    const { createdAt } = (await list()).find(({ name }) => name === 'dev')!;
+    const then = await run(
+      'psql',
+      '--branch=dev',
+      `--as-of=${createdAt}`,
+      '-XAtc',
+      'select count(*) from item',
+      'postgres',
+    );
+    assert.equal(then, '2000');
   });
 
   it('show how their schemas differ', async () => {

@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { reachableBy } from '../../compute/postgres/account.js';
-import { inHistory } from '../branches/create/former.js';
+import { creationAsLsn, inHistory } from '../branches/create/former.js';
 import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data-dir.js';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
@@ -72,7 +72,12 @@ export interface Exported {
 export function exportCluster(options: ExportOptions): Promise<Exported> {
   const { root, moment, warn } = options;
   if (moment === null) return exportFrom(root, options);
-  return inHistory(root, moment, (directory) => exportFrom(directory, options), warn);
+  return inHistory(
+    root,
+    moment,
+    (directory) => exportFrom(directory, { ...options, moment: creationAsLsn(directory, moment) }),
+    warn,
+  );
 }
 
 async function exportFrom(root: string, options: ExportOptions): Promise<Exported> {

@@ -12,7 +12,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { formatMicros, microsOfIso, parseMoment, type Moment } from '../../engine/moment.js';
 import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
 import { parseCommandLine } from '../../psql/options.js';
-import { assertNoFormer, inHistory, withFormerHint } from '../branches/create/former.js';
+import { creationAsLsn, assertNoFormer, inHistory, withFormerHint } from '../branches/create/former.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
 import { computeConfig } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';
@@ -98,7 +98,12 @@ export async function startNamedPointInTime(
       const dir = path.join(computesDirectory(cluster.manifest.volume, cluster.manifest.computes), name);
       await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
       await fs.mkdir(dir, { mode: 0o711 });
-      return start(cluster, { name, port, dir, moment }, { scratch, session: false }, options);
+      return start(
+        cluster,
+        { name, port, dir, moment: creationAsLsn(options.root, moment) },
+        { scratch, session: false },
+        options,
+      );
     }),
   ).catch((err: unknown) => {
     // The compute would belong to the other branch, for listing and stopping, so the user has to name that
@@ -118,7 +123,7 @@ export function startSessionPointInTime(options: PointInTimeOptions): Promise<St
     // A kept state may not have been started since the cluster was moved, and then has no directory for sockets.
     if (root !== options.root)
       await whileStartingHere(clusterLayout(root), { timeoutMs: options.timeoutMs }, () => Promise.resolve());
-    return startSession(root, moment, options);
+    return startSession(root, creationAsLsn(root, moment), options);
   };
   return inHistory(options.root, moment, startIn, options.warn).catch((err: unknown) => {
     if (!isDbError(err, 'MOMENT_TOO_OLD')) throw err;

@@ -27,7 +27,7 @@ import {
 import { discardBranch, removeExpired, removeRemains } from '../delete/delete.js';
 import { lastConsistent } from './consistent.js';
 import { firstVoters, moveVotes } from './first-voters.js';
-import { inHistory } from './former.js';
+import { creationAsLsn, inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
 import { ParentPrimary } from './parent-primary.js';
 import { changeBranches, syncBranches } from '../registry/hosts.js';
@@ -116,7 +116,7 @@ export async function makeFrom(
     const lease = `branch ${volumeId}`;
     const { lsn, committedAt, clockWarning, sourceNotice } = await lastConsistent(
       { home, nodes, warn: options.progress },
-      await momentOf(nodes, from.moment, lease),
+      await momentOf(nodes, from.moment && creationAsLsn(parent, from.moment), lease),
       (at) => momentOf(nodes, { kind: 'lsn', lsn: at }, lease),
     );
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);

@@ -54,6 +54,15 @@ export async function inHistory<T>(
   }
 }
 
+/** A branch's creation is recorded before its storage exists, whose times begin later. So that time means its first LSN. */
+export function creationAsLsn(root: string, moment: Moment): Moment {
+  const name = nameOfRoot(root);
+  if (moment.kind !== 'time' || name === MAIN) return moment;
+  const branch = BranchRegistry.use(homeOf(root), ({ volumes }) => volumes.find((one) => one.name === name));
+  const isCreation = branch?.parentId && moment.micros === microsOf(new Date(branch.createdAt));
+  return isCreation ? { kind: 'lsn', lsn: parseLsn(branch.lsn) } : moment;
+}
+
 const UNRECORDED =
   'warning: an earlier release has not recorded which volume was main at that moment, so this may be another; "aurora restore" lists the kept states';
 
