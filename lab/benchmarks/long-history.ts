@@ -40,7 +40,7 @@ export async function longHistory(bench: LabBench, [build]: readonly Build[]): P
   };
   return runSteps(
     { 'a day': day, 'ten seconds': short },
-    [{ prepare: measure, measure }],
+    [{ prepare: measure, measure, skipsRests: true }],
     numberSetting('ROUNDS', 5),
   );
 }

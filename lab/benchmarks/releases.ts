@@ -107,7 +107,7 @@ const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildClu
   load: { measure: async (cluster) => ({ 'pgbench -i, ms': await timed(() => bench.fill(cluster, scale)) }) },
   scan: {
     rounds: 50 * rounds,
-    isReadOnly: true,
+    skipsRests: true,
     // A scan of a large table leaves none of it in the shared buffers.
     prepare: (cluster) => cluster.stopPrimary().then(() => cluster.startPrimary()),
     async measure(cluster) {
@@ -117,7 +117,7 @@ const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildClu
       return { "a scan from the compute's files, ms": ms };
     },
   },
-beside: besideBulkLoad(bench, { bulkRows, seconds }),
+  beside: besideBulkLoad(bench, { bulkRows, seconds }),
   memory: {
     rounds: 1,
     measure: (cluster) =>

@@ -12,8 +12,8 @@ export interface System {
 export interface Step<S> {
   /** Default: those of the benchmark. */
   readonly rounds?: number;
-  /** It causes no background work, so the turns follow each other at once. */
-  readonly isReadOnly?: boolean;
+  /** The turns follow each other at once: the step causes no background work, or that never ends. */
+  readonly skipsRests?: boolean;
   /** Runs once on each system, before the rounds. */
   prepare?(system: S): Promise<unknown>;
   /** Returns figures by their titles. */
@@ -36,7 +36,7 @@ export async function runSteps<S extends System>(
       const figures = await step.measure(system);
       say(`[${process.uptime().toFixed(0)} s] round ${round + 1}, ${name}: ${figuresText(figures)}`);
       for (const [title, value] of Object.entries(figures)) found.add(name, title, value);
- if (!step.isReadOnly) await system.rest();
+      if (!step.skipsRests) await system.rest();
     });
   }
   return found;

@@ -27,8 +27,11 @@ export async function wholeHistory(
   if (!oldest) return null;
   const start = historyStart(statuses);
   if (start <= oldest.lsn) return reportOf(kept.find(({ since }) => since > 0) ?? oldest);
-  const bytes = Math.max(0, oldest.bytes - (start - oldest.lsn));
-  return reportOf({ lsn: lsn(start), since: await commitTimeAt(nodes, statuses, start), bytes });
+  const since = await commitTimeAt(nodes, statuses, start);
+  // The limit in bytes puts a node's horizon inside a record, where it finds no moment.
+  const own = statuses.find(({ gcLsn }) => gcLsn === start)?.vacuum.history;
+  if (since === 0 && own) return reportOf(own);
+  return reportOf({ lsn: lsn(start), since, bytes: Math.max(0, oldest.bytes - (start - oldest.lsn)) });
 }
 
 /** The time of the last commit up to an LSN, in microseconds since 1970; 0 if none of these nodes can tell. */

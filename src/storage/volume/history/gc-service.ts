@@ -223,11 +223,15 @@ export class GcService {
     const { pages, now } = this.parts;
     if (pages.appliedLsn === 0) return; // a learner without pages
     this.time.observe(now());
+    this.beginTimes();
+    await this.measure();
+    if (this.config.enabled) await this.collect();
+  }
+
+  private beginTimes(): void {
     this.updatingTimes ??= this.watched('times', () => this.updateTimes()).finally(
       () => (this.updatingTimes = null),
     );
-    await this.measure();
-    if (this.config.enabled) await this.collect();
   }
 
   private async collect(): Promise<void> {
@@ -236,6 +240,7 @@ export class GcService {
     pages.raiseHorizon(this.target());
     this.starts.raise(this.target(true));
     this.parts.times.trim(this.starts.lsn);
+    this.beginTimes();
     if (this.errors.pass !== null || this.isDue())
       this.passing ??= this.watched('pass', () => this.pass()).finally(() => (this.passing = null));
     await this.logRetention.drop();
