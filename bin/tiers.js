@@ -53,7 +53,7 @@ const LONG = [
   'e2e/two-hosts', // e2e/serve-record, cluster/document, sim/register
   'e2e/upgrade-keeps', // e2e/upgrade
   'e2e/upgrade-mishaps', // e2e/upgrade
-  'e2e/warm-crashes', // e2e/warm-start
+
   'engine/pages/gc-recorded', // engine/pages/gc, storage/gc
   'engine/pages/holdings-model', // engine/pages/holdings, engine/pages/share-model
   'engine/pages/replayed-log', // engine/redo/replay

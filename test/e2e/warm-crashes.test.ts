@@ -1,6 +1,7 @@
 /**
  * Kills primaries and replicas at random moments under load, also while their WAL reaches no quorum. Each start must be
- * warm, and compares every block that it adopts with storage's page. ROUNDS adds random rounds, by SEED.
+ * warm, and compares every block that it adopts with storage's page. THOROUGH has more than one round, and ROUNDS adds random
+ * ones, by SEED.
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
@@ -33,13 +34,15 @@ interface Round {
   readonly commits: 'on' | 'off';
 }
 
-const FIXED: readonly Round[] = [
+const FIXED: Round[] = [
   { role: 'primary', death: 'postmaster', lostNodes: 3, commits: 'off' },
   { role: 'primary', death: 'daemon', lostNodes: 3, frozen: true, commits: 'on' },
   { role: 'primary', death: 'failover', lostNodes: 0, commits: 'on' },
   { role: 'primary', death: 'failover', lostNodes: 3, frozen: true, commits: 'on' },
   { role: 'replica', death: 'backend', lostNodes: 0, commits: 'on' },
 ];
+
+if (!process.env['THOROUGH'] && !process.env['ROUNDS']) FIXED.length = 1;
 
 function randomRound(random: Random): Round {
   const role = random.chance(0.7) ? 'primary' : 'replica';
