@@ -207,7 +207,7 @@ async function verifyVolume(
   const chosen = ids.map((id) => requireBase(survey, id));
   const newest = chosen.at(-1);
   if (!newest)
-    throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', {
+    throw new DbError('BACKUP_NONE', 'no base backup is complete yet', {
       hint: 'List the base backups with: aurora backup list',
     });
   if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);

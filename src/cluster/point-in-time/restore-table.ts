@@ -250,7 +250,10 @@ const SERIAL: Readonly<Record<string, string>> = {
 async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
   const [found] = await sql(wire, `select pg_catalog.to_regclass(${literal(table)})::pg_catalog.oid`);
   const oid = found?.[0];
-  if (!oid) throw new DbError('CLUSTER_NO_TABLE', `there was no table "${table}" at that moment`);
+  if (!oid)
+    throw new DbError('CLUSTER_NO_TABLE', `there was no table "${table}" at that moment`, {
+      hint: 'Check the database and the schema. If the table had been dropped by then, choose an earlier time.',
+    });
   // Without a search path all names come with their schema.
   const [row] = await sql(wire, `set search_path to ''; ${definitionOf(oid)}`);
   const definition = JSON.parse(row![0]!) as TableDefinition;

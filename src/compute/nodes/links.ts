@@ -117,7 +117,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
           this.emit('up', client);
         },
         onClose: (reason) => {
-          log.warn({ node: node.id, reason: reason?.message }, 'storage node lost');
+          if (this.isOpen) log.warn({ node: node.id, reason: reason?.message }, 'storage node lost');
           if (this.clients.get(node.id) === current) this.clients.delete(node.id);
           this.pace.markActive();
           if (!current) return;

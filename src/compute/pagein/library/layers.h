@@ -16,9 +16,10 @@
  *   wal/     PostgreSQL's WAL, commits and replication slots. No commit is acknowledged, and no WAL or change
  *            leaves the server, before a write quorum has it. The WAL that storage lacks is bounded.
  *   files/   Files, their remote maps, and block I/O. A read returns the bytes last written, or else
- *            storage's page or a lender's copy of it, and never damaged ones. Reading a present block costs a
- * checksum, but no lock and no extra system call. cache/   The marks in a map, and the sweeper, which evicts
- * blocks. A block leaves the disk only if the same page will come back, and page-rule.h alone decides that.
+ *            storage's page or a lender's copy of it, and never damaged ones. Reading a present block costs
+ *            a checksum, but no lock and no extra system call.
+ *   cache/   The marks in a map, and the sweeper, which evicts blocks. A block leaves the disk only if the
+ *            same page will come back, and page-rule.h alone decides that.
  *   pool/    The reader of the page pool. A hit is the page that the agent would have sent; anything else,
  *            whatever the pool holds, is a miss.
  *   agent/   The client of the page agent. A request is retried until its deadline or the postmaster's death,
