@@ -1,7 +1,7 @@
 /**
  * npm run bench -- borrowing: the first seconds of a new branch, beside PostgreSQL. Each parent takes 100 updates a
  * second, as does PostgreSQL. GIGABYTES (0.3), SECONDS_EACH (10), ROUNDS (3; the median counts), EARLIER (none; a
- * directory with a build, or a commit), STEPS ("reads,scan,preview,updates,ten,cold,pool"). Prints Markdown.
+ * directory with a build, or a commit), STEPS ("reads,scan,parent,preview,ten,updates,cold,pool"). Prints Markdown.
  */
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -12,7 +12,6 @@ import type { Figures } from '../../src/experiment/index.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { DEFAULT_SETTINGS, diskBytes } from '../servers/postgres-instance.js';
 import { firstQuery, Sessions, sql } from '../servers/sessions.js';
-import { median } from '../statistics.js';
 import type { PgbenchTarget } from '../workloads/pgbench.js';
 import { describeMachine, namesSetting, numberSetting, onBench, print, say, timed } from './benchmark.js';
 import { buildsToCompare } from './builds.js';
@@ -27,7 +26,16 @@ const size = {
   clients: 4,
   parentRate: 100,
 };
-const chosen = namesSetting('STEPS', ['reads', 'scan', 'preview', 'updates', 'ten', 'cold', 'pool']);
+const chosen = namesSetting('STEPS', [
+  'reads',
+  'scan',
+  'parent',
+  'preview',
+  'ten',
+  'updates',
+  'cold',
+  'pool',
+]);
 const SETTINGS = { ...DEFAULT_SETTINGS, max_wal_size: '4GB' };
 const [READS, PREVIEW, FIRST_SCAN] = [
   'random reads a second',
@@ -38,6 +46,7 @@ const [READS, PREVIEW, FIRST_SCAN] = [
 /** The measurements of one build. */
 class Branches {
   private count = 0;
+  private readonly idle: (PgbenchTarget & { name: string })[] = [];
 
   /** An earlier build does not borrow, and is measured only where it is the baseline. */
   constructor(
@@ -54,20 +63,25 @@ class Branches {
   }
 
   async updates(): Promise<Figures> {
-    if (this.isEarlier) return {};
     const rate = await this.inBranch([], (branch) => this.rate(branch, update));
     return { "random updates, to the parent's": rate / (await this.rate(this.cluster, update)) };
   }
 
   async scan(): Promise<Figures> {
-    return this.isEarlier
-      ? {}
-      : { [FIRST_SCAN]: await this.inBranch([], (branch) => secondsOf(branch, SCAN)) };
+    await this.prune();
+    return { [FIRST_SCAN]: await this.inBranch([], (branch) => secondsOf(branch, SCAN)) };
+  }
+
+  /** The best that a branch could do, since the parent's updates keep storage busy on the same processors. */
+  parent(): Promise<Figures> {
+    return this.table.whileWritten(this.cluster, async () => ({
+      "the parent's own random reads a second": await this.rate(this.cluster, read),
+      'its own scan, s': await secondsOf(this.cluster, SCAN),
+    }));
   }
 
   /** The masking changes a hundredth of the table. */
   async preview(): Promise<Figures> {
-    if (this.isEarlier) return {};
     const script = `${this.cluster.root}.sql`;
     writeFileSync(script, `update item set c = 'masked' where id <= ${Math.floor(size.rows / 100)}`);
     const masked = await this.create([`--init-sql=${script}`]);
@@ -76,16 +90,22 @@ class Branches {
     return { [PREVIEW]: rate };
   }
 
-  /** It makes the branches once, and has its rounds beside them. */
+  /** The first round makes the branches, and they stay until end(). */
   async ten(): Promise<Figures> {
-    const { cluster, isEarlier } = this;
-    const branches: (PgbenchTarget & { name: string })[] = [];
+    const disks = this.idle.length === 0 ? await this.makeTen() : {};
+    return { ...disks, "the parent's updates a second beside them": await this.rate(this.cluster, update) };
+  }
+
+  async end(): Promise<void> {
+    for (const { name } of this.idle.splice(0)) await this.cluster.aurora('branch', 'delete', name);
+  }
+
+  private async makeTen(): Promise<Figures> {
+    const { cluster, isEarlier, idle: branches } = this;
+    await this.prune();
     await this.table.whileWritten(cluster, async () => {
-      while (branches.length < 10) {
-        const branch = await this.create([]);
-        branches.push(branch);
-        await firstQuery(branch, isEarlier ? read(1) : `${SCAN}; checkpoint`);
-      }
+      while (branches.length < 10) branches.push(await this.create([]));
+      for (const branch of branches) await firstQuery(branch, isEarlier ? read(1) : `${SCAN}; checkpoint`);
     });
     let bytes = 0;
     for (const branch of branches) {
@@ -93,20 +113,16 @@ class Branches {
       const [row] = await sql<{ data_directory: string }>({ client }, 'show data_directory');
       bytes += await diskBytes(`${row!.data_directory}/base`);
     }
-    await cluster.catchUp();
-    const rates: number[] = [];
-    while (rates.length < rounds) rates.push(await this.rate(cluster, update));
-    for (const { name } of branches) await cluster.aurora('branch', 'delete', name);
-    return {
-      ...(!isEarlier && {
-        "blocks on the disks of ten branches after a scan each, to the table's": bytes / (gigabytes * 1e9),
-      }),
-      "the parent's updates a second beside them": median(rates),
-    };
+    await cluster.rest();
+    await this.table.warm(cluster);
+    await this.rate(cluster, update); // warms up
+    const title = "blocks on the disks of ten branches after a scan each, to the table's";
+    return isEarlier ? {} : { [title]: bytes / (gigabytes * 1e9) };
   }
 
   /** As on another host, which has no pool either. */
   async cold(): Promise<Figures> {
+    await this.prune();
     const scan = (branch: PgbenchTarget): Promise<number> => {
       const evict = ['dd', 'if={}', 'iflag=nocache', 'count=0', 'status=none'];
       execFileSync('find', [
@@ -124,12 +140,17 @@ class Branches {
   }
 
   async pool(): Promise<Figures> {
-    if (this.isEarlier) return {};
     const rate = (poolSize: string): Promise<number> =>
       this.withoutLoans(poolSize, (branch) => this.rate(branch, read));
     return {
       'random reads without borrowing: with the pool, to without': (await rate('auto')) / (await rate('0')),
     };
+  }
+
+  /** A scan prunes updated pages. PostgreSQL does that once, while each new branch would do it for all earlier rounds. */
+  private async prune(): Promise<void> {
+    await sql(this.cluster, SCAN);
+    await this.cluster.rest();
   }
 
   private async withoutLoans(
@@ -178,8 +199,8 @@ const found = new Comparison([...builds.map(({ name }) => name), 'PostgreSQL']);
 
 function add(system: string, figures: Figures): void {
   for (const [title, value] of Object.entries(figures)) found.add(system, title, value);
-  if (Object.keys(figures).length > 0)
-    say(`[${process.uptime().toFixed(0)} s] ${system}: ${figuresText(figures)}`);
+
+  say(`[${process.uptime().toFixed(0)} s] ${system}: ${figuresText(figures)}`);
 }
 
 await onBench(async (bench) => {
@@ -195,18 +216,24 @@ await onBench(async (bench) => {
   const onPostgres: Partial<Record<(typeof chosen)[number], () => Promise<Figures>>> = {
     reads: () => reads(READS),
     preview: () => reads(PREVIEW),
-    scan: async () => ({ [FIRST_SCAN]: await secondsOf(postgres, SCAN) }),
+    async scan() {
+      await sql(postgres, SCAN); // see prune()
+      return { [FIRST_SCAN]: await secondsOf(postgres, SCAN) };
+    },
   };
-  for (const step of chosen)
-    for (let round = 0; round < (step === 'ten' ? 1 : rounds); round++) {
+  for (const step of chosen) {
+    for (let round = 0; round < rounds; round++) {
       const baseline = onPostgres[step];
       if (baseline) await table.warm(postgres);
       if (baseline) add('PostgreSQL', await table.whileWritten(postgres, baseline));
       for (const [i, branches] of all.entries()) {
+        if (i > 0 && !['reads', 'ten', 'cold'].includes(step)) continue;
         await table.warm(clusters[i]!);
         add(builds[i]!.name, await branches[step]());
-        await clusters[i]!.catchUp();
+        await clusters[i]!.rest();
       }
     }
+    for (const branches of all) await branches.end();
+  }
 });
 print(`Machine: ${machine}`, found.table(`A new branch of ${gigabytes} GB`));

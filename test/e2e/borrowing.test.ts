@@ -2,6 +2,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import type { Offer } from '../../src/compute/borrowing/lender.js';
+import { controlSocketPath } from '../../src/compute/control/status.js';
+import { askDaemon } from '../../src/net/control-socket.js';
 import { Family, NOW, QUIET, sum, table } from '../borrowing/family.js';
 
 describe('e2e: a branch that borrows blocks', function () {
@@ -48,6 +51,29 @@ describe('e2e: a branch that borrows blocks', function () {
       select pg_buffercache_evict(bufferid) from pg_buffercache where relfilenode = pg_relation_filenode('item') and relblocknumber = 0`,
     );
     assert.equal(await family.borrowed('second', sum('item')), 1);
+  });
+
+  it('gets the offer that was prepared for its LSN, and a later branch does not', async () => {
+    const { host, name } = family.addressOf('main');
+    const { volumeId } = family.cluster.withManifest(({ volume }) => volume);
+    const lend = async (query: string): Promise<Offer> =>
+      askDaemon<Offer>(
+        controlSocketPath(host, name),
+        'POST',
+        `/lend?volume=${volumeId}&point=${query}`,
+        10_000,
+      );
+    const excluded = async (at: unknown): Promise<number> =>
+      readFileSync((await lend(String(at))).buffersFile!).length;
+    const earlier = await family.value('main', NOW);
+    await family.value('main', 'checkpoint');
+    const point = await family.value('main', NOW);
+    await lend(`${String(point)}&prepare`);
+    await excluded(earlier); // searches take turns, so the prepared one has ended
+    await family.value('main', table('dirtied'));
+    const ofLater = await excluded(await family.value('main', NOW));
+    const prepared = await excluded(point);
+    assert.ok(prepared < ofLater / 2, `${prepared} bytes of ranges, and ${ofLater} later`);
   });
 
   it('borrows again after a restart of either, also from a parent that sleeps, but not what it has changed', async () => {

@@ -13,7 +13,9 @@ import { staleDatabasesOf } from '../warm/sudden-end.js';
 /** CREATE DATABASE and DROP DATABASE wait 5 s for a session to end, and then fail. */
 export const ORDER_MS = 2000;
 /** A borrower has read its list by then, or given up. */
-const LIST_MS = 10_000;
+const LIST_MS = 20_000;
+/** A prepared offer waits this long for its borrower. */
+const PREPARED_MS = LIST_MS / 2;
 const QUERY_CANCELED = '57014';
 
 /** The answer to a borrower. */
@@ -38,6 +40,8 @@ export class Lender {
   /** The search that has not begun yet. It serves all who ask meanwhile, so they take one session between them. */
   private next: { readonly dirs: RunDirs; point: Lsn; offer: Promise<Offer> } | null = null;
 
+  private prepared: { dirs: RunDirs; point: Lsn; offer: Promise<Offer>; untilMs: number } | null = null;
+
   constructor(
     private readonly server: SessionServer,
     private readonly run: () => LendingRun | null,
@@ -48,6 +52,16 @@ export class Lender {
     if (this.run()) await this.order('aurora write buffers', ms);
   }
 
+  /**
+   * Begins the offer for a branch whose compute is about to start. Each buffer that becomes dirty before the search
+   * is excluded, although its file has the right page. Throws COMPUTE_NOT_READY.
+   */
+  prepare(volumeId: string, point: Lsn): void {
+    this.prepared = null;
+    const offer = this.offer(volumeId, point); // its borrower reports a failure
+    this.prepared = { dirs: this.run()!.dirs, point, offer, untilMs: performance.now() + PREPARED_MS };
+  }
+
   /** Throws COMPUTE_NOT_READY, and PostgreSQL's error. */
   offer(volumeId: string, point: Lsn): Promise<Offer> {
     const run = this.run();
@@ -56,6 +70,11 @@ export class Lender {
         'COMPUTE_NOT_READY',
         run ? 'it serves another volume now' : 'it is starting or stopping',
       );
+    const { prepared } = this;
+    if (prepared?.dirs === run.dirs && prepared.point === point && performance.now() < prepared.untilMs) {
+      this.prepared = null;
+      return prepared.offer;
+    }
     if (this.next?.dirs !== run.dirs) {
       const next = {
         dirs: run.dirs,

@@ -43,7 +43,7 @@ export interface Controlled {
   /** Lists the blocks that a primary has in use, for `ms` at most. Absent from point-in-time computes. */
   hotBlocks?(ms: number): Promise<BlockRun[]>;
   /** Absent from point-in-time computes. */
-  readonly lender?: Pick<Lender, 'offer' | 'writeBuffers'>;
+  readonly lender?: Pick<Lender, 'prepare' | 'offer' | 'writeBuffers'>;
   /** Describes this host's programs of a major version. Absent from point-in-time computes. */
   inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
   /** Loads the code of traces, and is called once. */
@@ -90,7 +90,7 @@ const CONNECTIONS_MAX = 64;
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /source, /unlogged?limit=&ms=, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
- * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN, /forget?name=, /source/restart, /source/forget,
+ * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN&prepare, /forget?name=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/compare?ms=, /logical/promote?ms=&force, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
@@ -242,10 +242,10 @@ export class ControlServer {
     }
     if (control && route === 'POST /lend' && this.daemon.lender) {
       const asked = new URLSearchParams(query);
-      return json(
-        200,
-        await this.daemon.lender.offer(asked.get('volume') ?? '', parseLsn(asked.get('point') ?? '')),
-      );
+      const [volumeId, point] = [asked.get('volume') ?? '', parseLsn(asked.get('point') ?? '')];
+      if (!asked.has('prepare')) return json(200, await this.daemon.lender.offer(volumeId, point));
+      this.daemon.lender.prepare(volumeId, point);
+      return json(200, {});
     }
     if (control && route === 'GET /inventory' && this.daemon.inventory) {
       const asked = new URLSearchParams(query);

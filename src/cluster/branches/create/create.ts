@@ -135,6 +135,7 @@ export async function makeFrom(
       state: 'creating',
       ...options.lasting,
     };
+    if (isAwaited) await primary?.prepareLoan(branch);
     await changeBranches(home, (registry) => registry.add(branch));
     try {
       const root = BranchRegistry.use(home, (registry) => registry.directory(branch));

@@ -6,7 +6,7 @@ import type { NodeClients } from '../../status/node-clients.js';
 
 /** The primary gives up after these times. */
 const LOG_MS = 3000;
-const WRITE_MS = 250;
+const WRITE_MS = 1000;
 const ANSWER_MS = 1000;
 /** A sleeping primary has logged the sequences at its stop and has no buffers, and one of an earlier release cannot answer. */
 const NEEDLESS = ['COMPUTE_ASLEEP', 'USAGE_NO_ROUTE'];
@@ -35,19 +35,24 @@ export class ParentPrimary {
    * repeats none.
    */
   async logSequences(): Promise<void> {
-    await this.ask('/sequences', LOG_MS, "the branch's sequences may skip up to 32 values");
+    await this.ask(`/sequences?ms=${LOG_MS}`, LOG_MS, "the branch's sequences may skip up to 32 values");
   }
 
   /** The branch can borrow only blocks that were written before its LSN. Never rejects. */
   async writeBuffers(): Promise<void> {
-    if (this.compute.isHere) await this.ask('/write-buffers', WRITE_MS, null);
+    if (this.compute.isHere) await this.ask(`/write-buffers?ms=${WRITE_MS}`, WRITE_MS, null);
+  }
+
+  /** See Lender.prepare(). Never rejects. */
+  async prepareLoan({ parentId, lsn }: { parentId: string; lsn: string }): Promise<void> {
+    if (this.compute.isHere) await this.ask(`/lend?volume=${parentId}&point=${lsn}&prepare`, 0, null);
   }
 
   /** `loss`: the warning after a failure. Null: some more blocks come from storage, as when the time has not sufficed. */
   private async ask(path: string, ms: number, loss: string | null): Promise<void> {
     try {
       await Cluster.use(this.parent, (cluster) =>
-        new Computes(cluster, this.nodes).ask(this.compute, 'POST', `${path}?ms=${ms}`, ms + ANSWER_MS),
+        new Computes(cluster, this.nodes).ask(this.compute, 'POST', path, ms + ANSWER_MS),
       );
     } catch (err) {
       if (loss !== null && !NEEDLESS.some((code) => isDbError(err, code)))
