@@ -46,6 +46,7 @@ const [READS, PREVIEW, FIRST_SCAN] = [
 /** The measurements of one build. */
 class Branches {
   private count = 0;
+  private readonly poolSizes = ['0', 'auto'];
   private readonly idle: (PgbenchTarget & { name: string })[] = [];
 
   /** An earlier build does not borrow, and is measured only where it is the baseline. */
@@ -142,8 +143,11 @@ class Branches {
   async pool(): Promise<Figures> {
     const rate = (poolSize: string): Promise<number> =>
       this.withoutLoans(poolSize, (branch) => this.rate(branch, read));
+    // The second one finds more in the kernel's cache.
+    const rates = new Map<string, number>();
+    for (const poolSize of this.poolSizes.reverse()) rates.set(poolSize, await rate(poolSize));
     return {
-      'random reads without borrowing: with the pool, to without': (await rate('auto')) / (await rate('0')),
+      'random reads without borrowing: with the pool, to without': rates.get('auto')! / rates.get('0')!,
     };
   }
 

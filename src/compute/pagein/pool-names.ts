@@ -35,6 +35,8 @@ const GAP_MAX = 256;
 const DENSE_SHARE = 0.75;
 /** With this share in the pool, the next region's names are worth waiting for. */
 const WARM_SHARE = 0.25;
+/** With less of a whole region in the pool, its names cost a node more than they save random reads. */
+const USEFUL_SHARE = 1 / 16;
 /** After an answer that is of no use, no other region is asked for until so many blocks have been missed. */
 const QUIET_BLOCKS = 128;
 /** That number doubles with each further such answer, up to this many times. */
@@ -306,8 +308,10 @@ export class PoolNames {
     // A small relation says little about the others.
     const quiet =
       answer.blocks < REGION_BLOCKS ? Math.min(QUIET_BLOCKS, answer.blocks) : QUIET_BLOCKS << doublings;
-    this.quiet = isUseless ? quiet : 0;
-    this.uselessInRow = isUseless ? this.uselessInRow + 1 : 0;
+    const isAlmostEmpty = answer.blocks === REGION_BLOCKS && answer.pooled < REGION_BLOCKS * USEFUL_SHARE;
+    const pauses = isUseless || (isAlmostEmpty && !isScan && source === 0);
+    this.quiet = pauses ? quiet : 0;
+    this.uselessInRow = pauses ? this.uselessInRow + 1 : 0;
     this.isWarm = answer.pooled > 0 && (isScan ? !isSparse : answer.pooled >= answer.blocks * WARM_SHARE);
     if (isUseless || (isScan && isSparse)) return false;
     // The volume's own pages also go to the disk, which a warm start keeps.
