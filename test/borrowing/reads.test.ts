@@ -13,6 +13,7 @@ import { readStamps, STAMP_FETCHED, writeStamp } from '../../src/compute/pagein/
 import { lsn } from '../../src/engine/lsn.js';
 import { BT_SPECIAL, BTP_LEAF } from '../../src/engine/page/btree.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../src/engine/page/constants.js';
+import { setPdPruneXid } from '../../src/engine/page/header.js';
 import { LP_DEAD, LP_NORMAL, setItemId } from '../../src/engine/page/itemid.js';
 import { pageInit } from '../../src/engine/page/items.js';
 import { BlockList } from '../../src/engine/pages/block-list.js';
@@ -42,6 +43,15 @@ function leaf(flags: number, tupleBytes = 16): Buffer {
   ])
     page.writeUInt16LE(value!, offset);
   setItemId(page, 1, at, flags, 16);
+  return page;
+}
+
+function deleted(xmax: number, pruneXid: number, specialBytes = 0): Buffer {
+  const [page, at] = [pageWith(specialBytes), 8000];
+  page.writeUInt16LE(28, 12);
+  setItemId(page, 1, at, LP_NORMAL, 32);
+  page.writeUInt32LE(xmax, at + 4);
+  setPdPruneXid(page, pruneXid);
   return page;
 }
 
@@ -149,6 +159,24 @@ describe("a read of a lender's files", () => {
     );
     const fds = `/proc/${driver.child.pid}/fd`;
     assert.ok(!fs.readdirSync(fds).some((fd) => fs.readlinkSync(`${fds}/${fd}`).includes('lender/data')));
+  });
+
+  it('keeps a block that a scan cannot borrow only at the second scan', async () => {
+    for (const block of [8, 9, 10, 12, 13, 14, 15]) lend(block);
+    for (const mark of [REMOTE, PRESENT]) {
+      assertSame(
+        (await read(8, { count: 8 })).subarray(3 * BLCKSZ, 5 * BLCKSZ),
+        Buffer.concat([STORED, HEAP]),
+      );
+      assert.equal(fs.readFileSync(at('own/maps', FILE))[11], mark);
+    }
+  });
+
+  it("clears the hint for pruning only for a scan, and only in a heap's page", async () => {
+    const others = [deleted(700, 701), deleted(700, 700, 8), HEAP, HEAP, HEAP, HEAP, HEAP];
+    for (const [block, page] of [deleted(700, 700), ...others].entries()) lend(block, { page });
+    assertSame(await read(0, { count: 8 }), Buffer.concat([deleted(700, 0), ...others]));
+    assertSame(await read(0), deleted(700, 700));
   });
 
   const MISSES: Record<string, () => unknown> = {

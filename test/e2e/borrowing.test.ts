@@ -87,6 +87,22 @@ describe('e2e: a branch that borrows blocks', function () {
     assert.equal(await family.borrowed('first', sum('later')), 0);
   });
 
+  it("leaves the pruning of its parent's updates to VACUUM, unlike its parent", async () => {
+    const walOf = async (branch: string): Promise<number> => {
+      const plans = await family.value(branch, `explain (analyze, wal, format json) ${sum('aged')}`);
+      return (plans as { Plan: { 'WAL Records': number } }[])[0]!.Plan['WAL Records'];
+    };
+    await family.value('main', `create extension pgstattuple; ${table('aged', 10_000)}`);
+    await family.value('main', 'update aged set n = 1 where id % 20 = 0; checkpoint');
+    await family.run('branch create reader', { prewarmBytes: 0 });
+    await family.untilLent('reader');
+    const [ofBranch, ofParent] = [await walOf('reader'), await walOf('main')];
+    assert.ok(ofBranch < ofParent / 10, `${ofBranch} records, and ${ofParent} in the parent`);
+    await family.value('reader', 'vacuum aged');
+    assert.equal(await family.value('reader', "select dead_tuple_count::int from pgstattuple('aged')"), 0);
+    assert.equal(await family.value('reader', sum('aged')), 500);
+  });
+
   it('borrows from main as a preview, but no block that was masked', async () => {
     const script = path.join(family.cluster.root, 'mask.sql');
     writeFileSync(script, 'update person set n = 1 where id <= 300');

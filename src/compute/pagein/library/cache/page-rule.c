@@ -157,6 +157,17 @@ bool clear_heap_hints(uint8_t *page)
     return true;
 }
 
+void defer_pruning(uint8_t *page)
+{
+    uint32_t xid = u32_at(page + PD_PRUNE_XID);
+    if (xid == 0 || u16_at(page + PD_SPECIAL) != BLOCK_SIZE) return;
+    /* Another access method may keep data in that field. In a heap it repeats a tuple's xmax. */
+    for (uint32_t item = 1, items = item_count(page); item <= items; item++) {
+        uint32_t at = tuple_at(page, item);
+        if (at != 0 && u32_at(page + at + T_XMAX) == xid) memset(page + PD_PRUNE_XID, 0, sizeof xid);
+    }
+}
+
 bool page_may_get_hints(const uint8_t *page)
 {
     if (u16_at(page + PD_SPECIAL) != BLOCK_SIZE) return false;

@@ -12,8 +12,6 @@
 #include "../files/borrowed.h"
 #include "../pool/pool.h"
 
-/* Reads of this length are most likely a sequential scan's, which the agent is far ahead of. */
-#define SCAN_BLOCKS 8
 #define REMEMBERED_HANDLES 1024
 
 static const struct aio_control **aio;
@@ -59,6 +57,7 @@ void announce_queued(const struct tracked *t, struct range own)
     if (!seen || *server.MyBackendType != B_IO_WORKER) return;
     const struct aio_control *control = *aio;
     struct block_range file;
+    /* The agent is far ahead of a sequential scan. */
     if (own.end - own.first >= SCAN_BLOCKS || !parse_main_fork(t->rel, &file)) return;
     /* Each process has the same number of handles. PostgreSQL leaves its own count of processes at 0. */
     uint32_t each = control->backends[1].first_handle;

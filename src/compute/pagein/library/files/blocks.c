@@ -209,6 +209,8 @@ struct read_request {
     const struct iovec *iov;
     off_t offset;
     size_t size;
+    /* Fetched blocks go only to the reader. */
+    bool keeps_none;
 };
 
 /* Copies the reader's part of the blocks `run` from `pages`, which start at the first of them. */
@@ -263,8 +265,8 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
     const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
     int result = pages ? 0 : -1, err = errno;
     if (pages) deliver(read_request, run, pages);
-    if (result == 0 && keep) keep_pages(t, fd, lock_fd, pages, run);
-    else if (result == 0) hints_note(t, run, pages);
+    if (pages && keep && !read_request->keeps_none) keep_pages(t, fd, lock_fd, pages, run);
+    else if (pages && (read_request->keeps_none || pool_is_in_use())) hints_note(t, run, pages);
     agent_unlock();
     errno = err;
     return result;
@@ -304,7 +306,8 @@ static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct r
     if (read_request.size > (size_t) (st.st_size - read_request.offset))
         read_request.size = (size_t) (st.st_size - read_request.offset);
     struct range r = blocks_of(t, read_request.offset, read_request.size);
-    if (read_request.size == BLOCK_SIZE && read_request.offset % BLOCK_SIZE == 0 && !all_present(t, r)) {
+    bool is_one_block = read_request.size == BLOCK_SIZE && read_request.offset % BLOCK_SIZE == 0;
+    if (is_one_block && !read_request.keeps_none && !all_present(t, r)) {
         struct range group = group_of(t, r.first, blocks_of(t, 0, (size_t) st.st_size).end);
         if (read_with_neighbours(t, fd, lock_fd, &read_request, r.first, group, deadline_ms))
             return BLOCK_SIZE;
@@ -324,9 +327,10 @@ static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct r
                                                                               : (ssize_t) read_request.size;
 }
 
-ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
+static ssize_t lock_and_read(const struct tracked *t, int fd, const struct iovec *iov, int count,
+                             off_t offset, bool keeps_none)
 {
-    struct read_request read_request = {iov, offset, total_size(iov, count)};
+    struct read_request read_request = {iov, offset, total_size(iov, count), keeps_none};
     struct range r = blocks_of(t, offset, read_request.size);
     int64_t deadline_ms = agent_deadline();
     int64_t since = trace_clock();
@@ -335,6 +339,11 @@ ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, in
     if (lock_fd == LOCK_DROPPED) return real.preadv(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
     return unlock(lock_fd, read_mixed(t, fd, lock_fd, read_request, deadline_ms));
+}
+
+ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
+{
+    return lock_and_read(t, fd, iov, count, offset, false);
 }
 
 /* Finds the place of each page. False unless the read is of at most RUN_MAX whole pages. */
@@ -359,14 +368,20 @@ ssize_t read_borrowing(const struct tracked *t, int fd, const struct iovec *iov,
     if (!may_borrow(t) || offset % BLOCK_SIZE != 0 || !find_pages(iov, count, pages)) return 0;
     if (((size_t) offset + size) / BLOCK_SIZE > length_of(t, fd)) return 0;
     if (borrow(t, r, pages, is_borrowed) == 0 || !borrowed_accept(t, r, pages, is_borrowed)) return 0;
+    bool is_scan = r.end - r.first >= SCAN_BLOCKS;
     for (uint32_t i = 0, end; i < r.end - r.first; i = end + 1) {
         for (end = i; end < r.end - r.first && !is_borrowed[end]; end++)
             rest[end] = (struct iovec){pages[end], BLOCK_SIZE};
         if (end < r.end - r.first) hints_note_borrowed(t, r.first + end, pages[end]);
         if (end == i) continue;
-        ssize_t n = read_locked(t, fd, rest + i, (int) (end - i), offset + (off_t) i * BLOCK_SIZE);
+        bool keeps_none = is_scan && is_first_miss(t, r.first + i);
+        ssize_t n =
+            lock_and_read(t, fd, rest + i, (int) (end - i), offset + (off_t) i * BLOCK_SIZE, keeps_none);
         if (n < (ssize_t) (end - i) * BLOCK_SIZE) return n < 0 ? n : (ssize_t) i * BLOCK_SIZE + n;
     }
+    /* Otherwise each branch would log, and then keep, every page that its parent has lately updated. */
+    for (uint32_t b = r.first; is_scan && b < r.end; b++)
+        if (state_of(t, b) == REMOTE) defer_pruning((uint8_t *) pages[b - r.first]);
     return (ssize_t) size;
 }
 

@@ -15,6 +15,9 @@
 
 #include "maps.h"
 
+/* Reads of this length are most likely a sequential scan's. */
+#define SCAN_BLOCKS 8
+
 #pragma GCC visibility push(hidden)
 
 /* Whether the page is in the file itself. */

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "../../../../engine/pages/pool/reader/format.h"
 #include "../agent/agent.h"
 #include "../base/paths.h"
 #include "../base/real.h"
@@ -16,6 +17,8 @@
 
 /* Databases that share a place only lose hits. */
 #define COPY_PLACES 65521
+/* Blocks that share a place are only kept sooner. */
+#define MISS_PLACES (1u << 20)
 
 /* MAPS/borrowed; NULL unless this compute borrows. */
 static struct {
@@ -23,7 +26,9 @@ static struct {
     bool is_checked;
 } *report;
 /* Shared by the server's processes. */
-static bool *is_copy;
+static struct {
+    bool is_copy[COPY_PLACES], was_missed[MISS_PLACES];
+} *shared;
 
 bool borrowing_configure(void)
 {
@@ -32,8 +37,8 @@ bool borrowing_configure(void)
     if (fd < 0) return false;
     void *mapped = mmap(NULL, sizeof *report, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     real.close(fd);
-    is_copy = mmap(NULL, COPY_PLACES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (mapped != MAP_FAILED && is_copy != MAP_FAILED) report = mapped;
+    shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (mapped != MAP_FAILED && shared != MAP_FAILED) report = mapped;
     else complain("no blocks will be borrowed: out of memory");
     return report != NULL;
 }
@@ -45,14 +50,20 @@ bool may_borrow(const struct tracked *t)
     struct block_range file;
     if (!report || !t->stamps || !parse_main_fork(t->rel, &file)) return false;
     if (file.relation < FIRST_USER_OID) return false;
-    return !__atomic_load_n(&is_copy[file.database % COPY_PLACES], __ATOMIC_ACQUIRE);
+    return !__atomic_load_n(&shared->is_copy[file.database % COPY_PLACES], __ATOMIC_ACQUIRE);
+}
+
+bool is_first_miss(const struct tracked *t, uint32_t block)
+{
+    bool *place = &shared->was_missed[(pool_crc(t->rel, strlen(t->rel)) + block) % MISS_PLACES];
+    return !__atomic_exchange_n(place, true, __ATOMIC_RELAXED);
 }
 
 void borrowing_exclude_database(const char *rel)
 {
     struct block_range file;
     if (report && parse_main_fork(rel, &file))
-        __atomic_store_n(&is_copy[file.database % COPY_PLACES], true, __ATOMIC_SEQ_CST);
+        __atomic_store_n(&shared->is_copy[file.database % COPY_PLACES], true, __ATOMIC_SEQ_CST);
 }
 
 /* An evicted block keeps its stamp. The mapping cannot be asked, since the map may end before that. */

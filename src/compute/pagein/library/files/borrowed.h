@@ -23,6 +23,9 @@ uint32_t borrow(const struct tracked *t, struct range r, char *const *pages, boo
 /* Counts borrowed pages that a reader gets. False if the checked mode has refused one. */
 bool borrowed_accept(const struct tracked *t, struct range r, char *const *pages, const bool *is_borrowed);
 
+/* Records that a scan could not borrow this block, and returns whether that is the first time. */
+bool is_first_miss(const struct tracked *t, uint32_t block);
+
 /* Call it before a new file gets absent blocks. They are not those of a lender's file of that name. */
 void borrowing_exclude_database(const char *rel);
 

@@ -52,7 +52,7 @@ static void add_note(uint32_t file, uint32_t block, const char *page, uint64_t f
 
 void hints_note(const struct tracked *t, struct range run, const char *pages)
 {
-    if (!notes || !file_may_leave(t->rel) || !pool_is_in_use()) return;
+    if (!notes || !file_may_leave(t->rel)) return;
     uint32_t file = file_of(t);
     for (uint32_t block = run.first; block < run.end; block++, pages += BLOCK_SIZE)
         add_note(file, block, pages, 0);
