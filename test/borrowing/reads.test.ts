@@ -23,6 +23,7 @@ import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 const REL = { spcOid: 1663, dbOid: 5, relNumber: 20_000 };
 const FILE = 'base/5/20000';
 const BLOCKS = 5000;
+const XMAX_IS_MULTI = 0x1000;
 const POINT = lsn(0x300_0000);
 const STORED = Buffer.alloc(BLCKSZ, 7);
 
@@ -46,11 +47,12 @@ function leaf(flags: number, tupleBytes = 16): Buffer {
   return page;
 }
 
-function deleted(xmax: number, pruneXid: number, specialBytes = 0): Buffer {
+function deleted(xmax: number, pruneXid: number, { specialBytes = 0, infomask = 0 } = {}): Buffer {
   const [page, at] = [pageWith(specialBytes), 8000];
   page.writeUInt16LE(28, 12);
   setItemId(page, 1, at, LP_NORMAL, 32);
   page.writeUInt32LE(xmax, at + 4);
+  page.writeUInt16LE(infomask, at + 20);
   setPdPruneXid(page, pruneXid);
   return page;
 }
@@ -173,9 +175,14 @@ describe("a read of a lender's files", () => {
   });
 
   it("clears the hint for pruning only for a scan, and only in a heap's page", async () => {
-    const others = [deleted(700, 701), deleted(700, 700, 8), HEAP, HEAP, HEAP, HEAP, HEAP];
-    for (const [block, page] of [deleted(700, 700), ...others].entries()) lend(block, { page });
-    assertSame(await read(0, { count: 8 }), Buffer.concat([deleted(700, 0), ...others]));
+    const others = [deleted(700, 701), deleted(700, 700, { specialBytes: 8 }), HEAP, HEAP, HEAP, HEAP];
+    const pages = (hint: number): Buffer[] => [
+      deleted(700, hint),
+      deleted(3, hint, { infomask: XMAX_IS_MULTI }),
+      ...others,
+    ];
+    for (const [block, page] of pages(700).entries()) lend(block, { page });
+    assertSame(await read(0, { count: 8 }), Buffer.concat(pages(0)));
     assertSame(await read(0), deleted(700, 700));
   });
 

@@ -161,10 +161,12 @@ void defer_pruning(uint8_t *page)
 {
     uint32_t xid = u32_at(page + PD_PRUNE_XID);
     if (xid == 0 || u16_at(page + PD_SPECIAL) != BLOCK_SIZE) return;
-    /* Another access method may keep data in that field. In a heap it repeats a tuple's xmax. */
+    /* Another access method may keep data in that field. In a heap it is an xmax, or a member of one. */
     for (uint32_t item = 1, items = item_count(page); item <= items; item++) {
         uint32_t at = tuple_at(page, item);
-        if (at != 0 && u32_at(page + at + T_XMAX) == xid) memset(page + PD_PRUNE_XID, 0, sizeof xid);
+        if (at == 0) continue;
+        if (u32_at(page + at + T_XMAX) == xid || u16_at(page + at + T_INFOMASK) & HEAP_XMAX_IS_MULTI)
+            memset(page + PD_PRUNE_XID, 0, sizeof xid);
     }
 }
 
