@@ -6,7 +6,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { LoanFiles, type Loan } from '../../src/compute/borrowing/loan-files.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
-import { PRESENT, REMOTE, RemoteFiles } from '../../src/compute/pagein/files.js';
+import { MapFiles, PRESENT, REMOTE, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { ReadLsn } from '../../src/compute/pagein/read-lsn.js';
 import { readStamps, STAMP_FETCHED, writeStamp } from '../../src/compute/pagein/stamps.js';
@@ -89,7 +89,7 @@ describe("a read of a lender's files", () => {
       Promise.resolve(Buffer.alloc(count * BLCKSZ, STORED));
     agent = new PageAgent(
       { fetch, putFile: () => Promise.reject(new Error('not expected')) },
-      { socketPath: at('agent') },
+      { socketPath: at('agent'), maps: new MapFiles(at('own/maps')) },
     );
     await agent.start();
     loans = new LoanFiles(at('own/maps'), null, false);
@@ -184,6 +184,15 @@ describe("a read of a lender's files", () => {
     for (const [block, page] of pages(700).entries()) lend(block, { page });
     assertSame(await read(0, { count: 8 }), Buffer.concat(pages(0)));
     assertSame(await read(0), deleted(700, 700));
+  });
+
+  it('fetches the neighbours of a block only where it cannot borrow most of them', async () => {
+    for (const first of [0, 32]) await read(first, { count: 32 });
+    for (let block = 128; block < 150; block++) lend(block);
+    await read(155);
+    assert.equal(agent.counters.blocksServed, 64 + 1);
+    await read(200);
+    assert.equal(agent.counters.blocksServed, 64 + 1 + 32);
   });
 
   const MISSES: Record<string, () => unknown> = {

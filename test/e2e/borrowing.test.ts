@@ -74,6 +74,7 @@ describe('e2e: a branch that borrows blocks', function () {
     const ofLater = await excluded(await family.value('main', NOW));
     const prepared = await excluded(point);
     assert.ok(prepared < ofLater / 2, `${prepared} bytes of ranges, and ${ofLater} later`);
+    assert.equal(await excluded(point), prepared, 'a second borrower');
   });
 
   it('borrows again after a restart of either, also from a parent that sleeps, but not what it has changed', async () => {

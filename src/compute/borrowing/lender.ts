@@ -12,10 +12,10 @@ import { staleDatabasesOf } from '../warm/sudden-end.js';
 
 /** CREATE DATABASE and DROP DATABASE wait 5 s for a session to end, and then fail. */
 export const ORDER_MS = 2000;
-/** A borrower has read its list by then, or given up. */
-const LIST_MS = 20_000;
-/** A prepared offer waits this long for its borrower. */
-const PREPARED_MS = LIST_MS / 2;
+/** A prepared offer serves this long. Later a checkpoint has written many of the blocks that it saves. */
+const PREPARED_MS = 120_000;
+/** The last borrower has read a list by then, or given up. */
+const LIST_MS = PREPARED_MS + 20_000;
 const QUERY_CANCELED = '57014';
 
 /** The answer to a borrower. */
@@ -36,6 +36,7 @@ export interface LendingRun {
 }
 
 export class Lender {
+  private searches = 0;
   private last: Promise<unknown> = Promise.resolve();
   /** The search that has not begun yet. It serves all who ask meanwhile, so they take one session between them. */
   private next: { readonly dirs: RunDirs; point: Lsn; offer: Promise<Offer> } | null = null;
@@ -53,12 +54,16 @@ export class Lender {
   }
 
   /**
-   * Begins the offer for a branch whose compute is about to start. Each buffer that becomes dirty before the search
+   * Begins the offer for a new branch, for its init SQL and for its previews. Each buffer that becomes dirty before the search
    * is excluded, although its file has the right page. Throws COMPUTE_NOT_READY.
    */
   prepare(volumeId: string, point: Lsn): void {
     this.prepared = null;
-    const offer = this.offer(volumeId, point); // its borrower reports a failure
+    const offer = this.offer(volumeId, point);
+    // A borrower then has the search repeated, and reports its failure.
+    offer.catch(() => {
+      if (this.prepared?.offer === offer) this.prepared = null;
+    });
     this.prepared = { dirs: this.run()!.dirs, point, offer, untilMs: performance.now() + PREPARED_MS };
   }
 
@@ -71,10 +76,8 @@ export class Lender {
         run ? 'it serves another volume now' : 'it is starting or stopping',
       );
     const { prepared } = this;
-    if (prepared?.dirs === run.dirs && prepared.point === point && performance.now() < prepared.untilMs) {
-      this.prepared = null;
+    if (prepared?.dirs === run.dirs && prepared.point === point && performance.now() < prepared.untilMs)
       return prepared.offer;
-    }
     if (this.next?.dirs !== run.dirs) {
       const next = {
         dirs: run.dirs,
@@ -92,7 +95,14 @@ export class Lender {
   }
 
   private async search({ dirs, postgres, isPrimary }: LendingRun, point: Lsn): Promise<Offer> {
-    const buffersFile = path.join(dirs.maps, `lent-buffers.${await this.order('aurora lend', point)}`);
+    const written = path.join(dirs.maps, `lent-buffers.${await this.order('aurora lend', point)}`);
+    // Otherwise the session may have been with the next run.
+    if (!postgres.running) throw new DbError('COMPUTE_NOT_READY', 'it has just stopped');
+    const runDir = path.dirname(realpathSync(dirs.data));
+    const staleDatabases = staleDatabasesOf(dirs.data);
+    // A later session with the same process id must not overwrite it while a borrower reads.
+    const buffersFile = `${written}.${++this.searches}`;
+    await fs.rename(written, buffersFile);
     const remove = (): void =>
       void fs
         .rm(buffersFile, { force: true })
@@ -100,10 +110,7 @@ export class Lender {
           this.server.log.warn({ err: errorMessage(err) }, 'could not remove a list of buffers'),
         );
     setTimeout(remove, LIST_MS).unref();
-    // Otherwise the session may have been with the next run.
-    if (!postgres.running) throw new DbError('COMPUTE_NOT_READY', 'it has just stopped');
-    const runDir = path.dirname(realpathSync(dirs.data));
-    return { runDir, isPrimary, buffersFile, staleDatabases: staleDatabasesOf(dirs.data) };
+    return { runDir, isPrimary, buffersFile, staleDatabases };
   }
 
   /** See pagein/library/buffers/lending.h. Returns the process id of the session. */

@@ -18,17 +18,11 @@ static const struct aio_control **aio;
 /* Shared by all workers. NULL if there can be none. */
 static uint64_t *seen;
 
-static bool is_lent(const struct tracked *t, struct range run)
-{
-    bool is_borrowed[RUN_MAX];
-    return may_borrow(t) && borrow(t, run, NULL, is_borrowed) > 0;
-}
-
 void announce(const struct tracked *t, struct range r)
 {
     if (r.end - r.first > RUN_MAX) r.end = r.first + RUN_MAX;
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
-        if (!is_lent(t, run) && !pool_has(t->rel, run.first, run.end - run.first))
+        if (count_lent(t, run) == 0 && !pool_has(t->rel, run.first, run.end - run.first))
             agent_hint(t->rel, run.first, run.end - run.first);
         r.first = run.end;
     }

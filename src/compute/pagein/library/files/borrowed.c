@@ -94,6 +94,12 @@ uint32_t borrow(const struct tracked *t, struct range r, char *const *pages, boo
     return found;
 }
 
+uint32_t count_lent(const struct tracked *t, struct range r)
+{
+    bool is_lent[RUN_MAX];
+    return may_borrow(t) ? borrow(t, r, NULL, is_lent) : 0;
+}
+
 bool borrowed_accept(const struct tracked *t, struct range r, char *const *pages, const bool *is_borrowed)
 {
     char why[512];

@@ -19,6 +19,8 @@ bool may_borrow(const struct tracked *t);
  * number. With `pages` NULL it reads none, as loans_read().
  */
 uint32_t borrow(const struct tracked *t, struct range r, char *const *pages, bool *is_borrowed);
+/* How many of these blocks, at most RUN_MAX, a lender seems to have. */
+uint32_t count_lent(const struct tracked *t, struct range r);
 
 /* Counts borrowed pages that a reader gets. False if the checked mode has refused one. */
 bool borrowed_accept(const struct tracked *t, struct range r, char *const *pages, const bool *is_borrowed);

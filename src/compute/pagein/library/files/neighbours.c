@@ -2,6 +2,7 @@
 #include "neighbours.h"
 
 #include "../cache/page-rule.h"
+#include "borrowed.h"
 
 #define GROUP_BLOCKS 32
 /* Large enough that sparse reads of a big table do not fill an eighth of a region by chance. */
@@ -29,7 +30,9 @@ struct range group_of(const struct tracked *t, uint32_t block, uint32_t length)
     if (region > length - REGION_BLOCKS) region = length - REGION_BLOCKS;
     uint32_t present = REGION_BLOCKS - count_remote(t, (struct range){region, region + REGION_BLOCKS});
     if (present < DENSE_BLOCKS || !file_may_leave(t->rel)) return none;
-    return (struct range){first, first + GROUP_BLOCKS < length ? first + GROUP_BLOCKS : length};
+    struct range group = {first, first + GROUP_BLOCKS < length ? first + GROUP_BLOCKS : length};
+    /* Blocks that can be borrowed are not worth fetching. */
+    return 2 * count_lent(t, group) > count_remote(t, group) ? none : group;
 }
 
 /* Storage may not have a changed block as of the LSN at which absent ones are read. */
