@@ -69,7 +69,6 @@ class Branches {
   }
 
   async scan(): Promise<Figures> {
-    await this.prune();
     return { [FIRST_SCAN]: await this.inBranch([], (branch) => secondsOf(branch, SCAN)) };
   }
 
@@ -103,7 +102,6 @@ class Branches {
 
   private async makeTen(): Promise<Figures> {
     const { cluster, isEarlier, idle: branches } = this;
-    await this.prune();
     await this.table.whileWritten(cluster, async () => {
       while (branches.length < 10) branches.push(await this.create([]));
       for (const branch of branches) await firstQuery(branch, isEarlier ? read(1) : `${SCAN}; checkpoint`);
@@ -151,7 +149,7 @@ class Branches {
     };
   }
 
-  /** A scan prunes updated pages. PostgreSQL does that once, while each new branch would do it for all earlier rounds. */
+  /** A scan prunes updated pages. PostgreSQL does that once, while each branch without loans would do it for all earlier rounds. */
   private async prune(): Promise<void> {
     await sql(this.cluster, SCAN);
     await this.cluster.rest();
