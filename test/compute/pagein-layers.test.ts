@@ -13,6 +13,7 @@ const POOL_READER = '../../../engine/pages/pool/reader';
 const LAYERS = [
   'activator',
   'calls',
+  'clients',
   'sleep',
   'buffers',
   'wal',

@@ -14,9 +14,9 @@
 #include "../wal/bulk-load-limit.h"
 #include "../wal/commits.h"
 #include "../wal/senders.h"
-#include "certificate.h"
-#include "forwarded.h"
-#include "logins.h"
+#include "../clients/certificate.h"
+#include "../clients/forwarded.h"
+#include "../clients/logins.h"
 
 ssize_t send(int fd, const void *bytes, size_t size, int flags)
 {
