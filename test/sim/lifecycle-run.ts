@@ -61,6 +61,8 @@ class DaemonModel {
   private ending: 'stop' | 'sleep' | 'main-changed' | null = null;
   /** Its host was leaving before it was told to end, and it has not been told to sleep or to follow main. */
   private hasLeftFirst = false;
+  /** The primary was shut down with pg_ctl, which is as deliberate as an order to stop. */
+  private wasShutDown = false;
   private stepsAfterStop = 0;
   private isPromotionDue = false;
   private isPromoted = false;
@@ -124,7 +126,7 @@ class DaemonModel {
 
   private order(order: Order): void {
     const before = this.state;
-    if (order.type === 'leave' && !this.ending) this.hasLeftFirst = true;
+    if (order.type === 'leave' && !this.ending && !this.wasShutDown) this.hasLeftFirst = true;
     if (order.type === 'sleep' || order.type === 'main-changed') this.hasLeftFirst = false;
     if (order.type === 'stop') this.ending = 'stop';
     else if (order.type === 'sleep' || order.type === 'main-changed') this.ending ??= order.type;
@@ -217,7 +219,9 @@ class DaemonModel {
     const run = this.run!;
     run.hasEnded = true;
     this.isTakingClients = false;
-    return { type: 'ended', reason: world.chance(run.stopMode ? 0.85 : 0.03) ? null : world.pick(faults) };
+    const isClean = world.chance(run.stopMode ? 0.85 : 0.03);
+    this.wasShutDown = isClean && !run.stopMode && run.role === 'primary';
+    return { type: 'ended', reason: isClean ? null : world.pick(faults) };
   }
 
   private beginStep(step: Step): void {

@@ -110,6 +110,12 @@ describe('the lifecycle of a compute, simulated', function () {
     assert.throws(() => runLifecycle(1, SEEDS, overlooksStop('serve-replica')), /no promotion after a stop/);
   });
 
+  it('finds a planted bug: the primary of a host that leaves forbids a failover', () => {
+    const forgetful: Machine = (state, event) =>
+      event.type === 'leave' ? { state, effects: [], refusal: null } : next(state, event);
+    assert.throws(() => runLifecycle(1, SEEDS, forgetful), /may take over from a host that leaves/);
+  });
+
   it('finds a planted bug: the primary starts again without waiting for its successor', () => {
     const impatient: Machine = (state, event) =>
       state.step.kind === 'announce-switchover' && 'seen' in event
