@@ -37,10 +37,19 @@ export function buildCommit(commit: string): string {
   }
   say(`building ${commit} in ${directory}`);
   run(directory, 'tar', '-xf', archive);
-  const lockOf = (root: string): string => readFileSync(path.join(root, 'package-lock.json'), 'utf8');
-  if (lockOf(directory) === lockOf(packageRoot()))
+  if (dependenciesOf(directory) === dependenciesOf(packageRoot()))
     symlinkSync(path.join(packageRoot(), 'node_modules'), path.join(directory, 'node_modules'));
   else run(directory, 'npm', 'ci', '--include=dev', '--no-audit', '--no-fund');
   run(directory, 'npm', 'run', '--silent', 'build');
   return directory;
+}
+
+/** The locked versions of all packages but this one, whose own changes with each release. */
+function dependenciesOf(root: string): string {
+  const lock = JSON.parse(readFileSync(path.join(root, 'package-lock.json'), 'utf8')) as {
+    packages: Record<string, { version: string }>;
+  };
+  return Object.entries(lock.packages)
+    .flatMap(([place, { version }]) => (place === '' ? [] : `${place}@${version}`))
+    .join();
 }
