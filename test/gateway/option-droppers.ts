@@ -9,8 +9,8 @@ export const DEBIAN_PACKAGES = [
 export const NPM_PACKAGES = [
   'postgres@3.4.12',
   '@databases/pg@5.5.0',
-  '@mikro-orm/core@6.6.19',
-  '@mikro-orm/postgresql@6.6.19',
+  '@mikro-orm/core@6.6.17',
+  '@mikro-orm/postgresql@6.6.17',
 ];
 
 export const FILES = {
