@@ -6,6 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { appendFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { numberSetting, print, say, table, timed } from '../../lab/benchmarks/benchmark.js';
@@ -48,6 +49,9 @@ class Regions {
       EAST,
       'create table written (id int primary key, at timestamptz default clock_timestamp())',
     );
+    const rules = 'host all all samenet scram-sha-256\nhost replication all samenet scram-sha-256\n';
+    await appendFile(path.join(await this.value(EAST, 'show data_directory'), 'pg_hba.conf'), rules);
+    await type(hosts, EAST, 'aurora reload');
     await this.startGateway(EAST);
     const secret = path.join(hosts.directory(EAST), 'secret');
     await type(
