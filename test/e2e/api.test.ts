@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { RemoteBranches } from '../../src/api/client/branches.js';
@@ -14,9 +15,12 @@ import type {
   OperationObject,
   ProjectObject,
 } from '../../src/api/schemas.js';
+import { openApiDatabase } from '../../src/api/store/database.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
+import { Operations } from '../../src/api/store/operations.js';
 import { INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
 import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
+import { whileChanging } from '../../src/cluster/directory/lock.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { connectCluster } from '../../src/index.js';
@@ -343,6 +347,30 @@ describe('the HTTP API', function () {
     assert.deepEqual(await query(created.connection_uris![0]!.connection_uri, 'select * from item'), [1]);
     await ask(full, 'POST /branches', 409, body);
     await ask(full, `DELETE /branches/${created.branch.id}`, 200);
+  });
+
+  it('accepts requests while it cleans up after a crash, and answers them afterwards', async () => {
+    const { root } = cluster.layout;
+    await ask(full, 'POST /branches', 201, { branch: { name: 'half' } });
+    await server.stop('SIGKILL');
+    const db = openApiDatabase(root);
+    new Operations(db).begin({ keyId: 1, action: 'delete_timeline', branchName: 'half', branchId: null });
+    db.close();
+    BranchRegistry.use(root, (registry) =>
+      registry.change([{ volumeId: registry.get('half').volumeId, state: 'deleting' }]),
+    );
+
+    // The rest of the deletion waits for this lock.
+    const { started, answer } = await whileChanging(cluster.layout, async () => {
+      const start = server.start();
+      await eventually('the server listens', () => fetch(api).then(Boolean, () => false));
+      const list = ask<ListResponse>(full, 'GET /branches?search=half', 200);
+      assert.equal(await Promise.race([list, sleep(1000, 'waits')]), 'waits');
+      return { started: start, answer: list };
+    });
+    await started;
+    assert.deepEqual((await answer).branches, []);
+    assert.ok(!stored().some(({ name }) => name === 'half'));
   });
 
   it('leaves nothing behind, logs no secret, and stops in order', async () => {

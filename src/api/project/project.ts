@@ -33,6 +33,7 @@ export class Project {
   private readonly queue = new WorkQueue(AT_ONCE, WAITING_MAX);
   /** The branches that running requests are about to add. */
   private readonly coming = new Set<string | symbol>();
+  private recovery: Promise<void> | undefined;
 
   constructor(
     readonly cluster: ClusterManager,
@@ -143,8 +144,12 @@ export class Project {
     }
   }
 
-  /** Removes what the operations of a killed server have left half done. A failure is only logged. */
-  async recover(): Promise<void> {
+  /** Removes, once, what the operations of a killed server have left half done. A failure is only logged. */
+  recovered(): Promise<void> {
+    return (this.recovery ??= this.recover());
+  }
+
+  private async recover(): Promise<void> {
     for (const record of this.operations.running()) {
       const about = { operation: record.id, action: record.action, branch: record.branchName };
       try {

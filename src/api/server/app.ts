@@ -46,6 +46,8 @@ export async function createApp({ project, keys, rate, tls, log }: AppOptions): 
 
   await admitByKey(app, keys, rate);
   readBodiesAsJson(app);
+  // Not earlier, because the body must be read within RECEIVE_MS.
+  app.addHook('preValidation', () => project.recovered());
   await app.register(swagger, {
     openapi: {
       openapi: '3.1.0',

@@ -71,12 +71,13 @@ export async function serveApi<T>(
         log,
       });
       try {
-        await project.recover();
         await app.listen(listen).catch((cause: unknown) => {
           throw new DbError('CLUSTER_PORT', `could not listen on ${address}: ${errorMessage(cause)}`, {
             cause,
           });
         });
+        // Clients give up on a closed port sooner than a busy host may clean up. Requests wait meanwhile.
+        await project.recovered();
         const url = `${tls ? 'https' : 'http'}://${address}/api/v2`;
         log.info({ url, project: project.id }, 'listening');
         const reload = (): void => {
