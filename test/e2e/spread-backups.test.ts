@@ -287,6 +287,6 @@ describe('backups of a spread cluster', function () {
   it('pass a trial restore', async () => {
     const { status, stdout, stderr } = await aurora(['backup', 'verify', url, '--restore']);
     assert.equal(status, 0, stderr);
-    assert.match(stdout, /databases and \d+ indexes are sound/);
+    assert.match(stdout, /databases and \d+ B-tree indexes are sound/);
   });
 });

@@ -87,6 +87,7 @@ describe('e2e: in a spread cluster,', function () {
     for (const { id } of (await clusterStatus(root)).storage) {
       await cluster.sql('insert into t values (1)');
       said = [];
+      const before = (await clusterStatus(root)).history!.lsn;
       await replaceMember({ ...options(), id: 'auto', old: id });
       assert.deepEqual(
         BranchRegistry.use(root, ({ all }) => all),
@@ -95,7 +96,8 @@ describe('e2e: in a spread cluster,', function () {
       const { history } = await clusterStatus(root);
       hasHistory = parseLsn(history!.lsn) <= parseLsn(past);
       if (!hasHistory) break;
-      assert.equal(warnings(), '');
+      // Depending on which removals won above, this node alone may have had states from before `past`.
+      assert.equal(warnings() !== '', history!.lsn !== before, `from ${before} to ${history!.lsn}`);
       assert.equal(
         (await run('psql', '--as-of', past, '-Atc', 'select count(*) from t', 'postgres')).stdout,
         '1000\n',
