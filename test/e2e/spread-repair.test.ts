@@ -109,7 +109,7 @@ describe('e2e: the last copies of a group', function () {
     await until('it is applied', () => live().every((id) => pagesOf(id).appliedLsn >= end));
   }
 
-  async function until(what: string, condition: () => boolean): Promise<void> {
+  async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     await eventually(what, condition, 300_000).catch((err: unknown) => {
       const states = live().map((id) => {
         const { scl, logStart, appliedLsn, holdings, rebuild, moves } = node(id).status();
@@ -168,8 +168,8 @@ describe('e2e: the last copies of a group', function () {
     await volume.stop('n6');
     await start('n6');
     await settled();
-    await until('the page node has rejoined', () => {
-      if (!writer.core.isStarted('n6') || !writer.clients.has('n6')) void writer.join('n6');
+    await until('the page node has rejoined', async () => {
+      if (!writer.core.isStarted('n6') || !writer.clients.has('n6')) await writer.join('n6');
       else writer.heartbeat();
       return node('n6').home.votes;
     });
