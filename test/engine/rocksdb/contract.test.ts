@@ -15,9 +15,12 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { isDbError } from '../../../src/engine/errors.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
+import { loadAddon } from '../../../src/engine/pages/rocksdb/harper-addon.js';
+import { Family } from '../../../src/engine/pages/rocksdb/harper-family.js';
 import type { Rocks } from '../../../src/engine/pages/rows/rocks.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import { eventually, PATIENCE_MS } from '../../helpers/cluster.js';
+import { watchGuards } from '../../helpers/guards.js';
 import { unpack } from '../../helpers/stored-cluster.js';
 import { THOROUGH } from '../../helpers/thorough.js';
 import { content, fill, key, numbers, rethrow, scratchForEach, value, writeAndBeKilled } from './bindings.js';
@@ -38,6 +41,7 @@ function overwriteMiddle(file: string): void {
 }
 
 describe('RocksDB', () => {
+  const assertReached = watchGuards();
   const scratch = scratchForEach();
   const open = (): Promise<Rocks> => scratch.open();
 
@@ -154,6 +158,28 @@ describe('RocksDB', () => {
     await db.openAgain(null);
     assert.deepEqual(content(db), expected);
     assert.deepEqual(readdirSync(path.dirname(scratch.dir)), ['pages']);
+  });
+
+  it('is emptied and closed even while a thread of RocksDB refers to it', async () => {
+    // That happens for a moment at the end of a flush. A further handle has the same effect for longer.
+    const refer = (): Family =>
+      new Family(loadAddon(), scratch.dir, { name: 'default', mode: 'optimistic', disableWAL: true });
+    const db = await open();
+    fill(db, 0, 2000);
+    const first = refer();
+    db.deleteAllFrom(key(2), rethrow);
+    first.db.close();
+    assert.deepEqual(content(db), [0, 1]);
+    assertReached('RocksDB stays open after its last handle');
+
+    fill(db, 500, 600);
+    const second = refer();
+    const aside = `${scratch.dir}-aside`;
+    await db.openAgain(aside);
+    second.db.close();
+    assert.deepEqual(content(db), []);
+    assert.deepEqual(content(await scratch.open(aside)), [0, 1, ...numbers(500, 600)]);
+    assert.deepEqual(scratch.faults, []);
   });
 
   it('keeps its flushed writes and range deletions when its process is killed', async () => {

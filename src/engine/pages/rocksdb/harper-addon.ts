@@ -75,7 +75,7 @@ export interface Addon {
   /** Closes all stores. */
   shutdownOnExit(): boolean;
   /** The stores that are open in this process. */
-  registryStatus(): readonly unknown[];
+  registryStatus(): readonly { readonly path: string }[];
   constants: {
     ALWAYS_CREATE_NEW_BUFFER_FLAG: number;
     ITERATOR_INCLUDE_VALUES_FLAG: number;

@@ -17,6 +17,7 @@ import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
 import { Rewriter } from './harper-rewrite.js';
 import type { RowMemory } from './row-memory.js';
+import { guard } from '../../guards.js';
 import { syncPathNow } from '../../sync-path.js';
 
 const MARK_FILE = 'ROCKSDB-11';
@@ -71,9 +72,8 @@ function mark(dir: string): void {
 }
 
 /**
- * After a failed write the add-on closes RocksDB only by destroy(), so the files are moved out of its reach
- * meanwhile. The memtables are lost, as in a crash. A call that was interrupted is
- * completed by the next.
+ * If close() has left RocksDB open, as after a failed write, only destroy() ends it. So the files are moved out of its
+ * reach meanwhile. The memtables are lost, as in a crash. A call that was interrupted is completed by the next.
  */
 function forceClose(dir: string): void {
   const db = stuck.get(dir);
@@ -267,6 +267,11 @@ class HarperStore {
       } catch {
         stuck.set(this.dir, db); // its error is that of an earlier write
       }
+    // The add-on skips the close, without an error, while a thread of RocksDB reports the end of a flush. The next
+    // opening would then get the old store, whatever the directory has by then.
+    const isOpen = this.addon.registryStatus().some((store) => store.path === this.dir);
+    if (families[0] && guard('RocksDB stays open after its last handle', isOpen && !stuck.has(this.dir)))
+      stuck.set(this.dir, families[0].db);
     forceClose(this.dir);
   }
 
