@@ -3,11 +3,13 @@ import assert from 'node:assert/strict';
 import {
   closeSync,
   existsSync,
+  mkdirSync,
   openSync,
   readdirSync,
   renameSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeSync,
 } from 'node:fs';
 import path from 'node:path';
@@ -38,6 +40,19 @@ function overwriteMiddle(file: string): void {
   const fd = openSync(file, 'r+');
   writeSync(fd, Buffer.alloc(200, 0xa5), 0, 200, statSync(file).size >> 2);
   closeSync(fd);
+}
+
+/** Closes `held` while the next handle is open, so that only the closing of that one ends RocksDB. */
+function closeWithNextHandle(held: Family): void {
+  const addon = loadAddon();
+  const { Database } = addon;
+  addon.Database = class extends Database {
+    override close(): void {
+      addon.Database = Database;
+      held.db.close();
+      super.close();
+    }
+  };
 }
 
 describe('RocksDB', () => {
@@ -166,13 +181,13 @@ describe('RocksDB', () => {
       new Family(loadAddon(), scratch.dir, { name: 'default', mode: 'optimistic', disableWAL: true });
     const db = await open();
     fill(db, 0, 2000);
-    const first = refer();
+    closeWithNextHandle(refer());
     db.deleteAllFrom(key(2), rethrow);
-    first.db.close();
     assert.deepEqual(content(db), [0, 1]);
     assertReached('RocksDB stays open after its last handle');
 
     fill(db, 500, 600);
+    // This reference lasts, so RocksDB is forced to close.
     const second = refer();
     const aside = `${scratch.dir}-aside`;
     await db.openAgain(aside);
@@ -203,6 +218,26 @@ describe('RocksDB', () => {
     assert.throws(() => fill(db, 20, 21), isDamage);
     await db.close();
     renameSync(`${scratch.dir}-away`, scratch.dir);
+    await db.openAgain(null);
+    assert.deepEqual(content(db), numbers(0, 10));
+  });
+
+  it('keeps a store behind a symbolic link when it forces RocksDB to close, and after a crash meanwhile', async () => {
+    const target = `${scratch.dir}-target`;
+    mkdirSync(target);
+    symlinkSync(path.basename(target), scratch.dir);
+    const db = await open();
+    fill(db, 0, 10);
+    await db.flush();
+    fill(db, 10, 20);
+    renameSync(target, `${target}-away`);
+    await assert.rejects(db.flush(), isDamage);
+    renameSync(`${target}-away`, target);
+    await db.openAgain(null);
+    assert.deepEqual(content(db), numbers(0, 10));
+
+    await db.close();
+    renameSync(target, `${target}.closing`);
     await db.openAgain(null);
     assert.deepEqual(content(db), numbers(0, 10));
   });

@@ -7,7 +7,18 @@
  * It reads the stores of RocksDB 9, which earlier releases used, and their WAL. But it writes tables in a format that
  * RocksDB 9 considers corrupt, so a store is marked before it is opened.
  */
-import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readlinkSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { FIRST_KEY, REMOVED, UNLIMITED, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
@@ -41,6 +52,7 @@ const stuck = new Map<string, Database>();
 const ARENA_BLOCK_MAX = 1024 * 1024;
 /** How long this thread blocks until the others have let go of a store. */
 const LET_GO_MS = 5000;
+const NEVER_SET = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
 let openings = 0;
 const AT_ONCE = { allowWriteStall: true };
 
@@ -76,15 +88,25 @@ function mark(dir: string): void {
  * reach meanwhile. The memtables are lost, as in a crash. A call that was interrupted is completed by the next.
  */
 function forceClose(dir: string): void {
+  // destroy() follows symbolic links, so it would not be enough to move one.
+  const real = followLinks(dir);
   const db = stuck.get(dir);
   if (db) {
-    if (existsSync(dir) && !existsSync(dir + CLOSING)) renameSync(dir, dir + CLOSING);
+    if (existsSync(real)) renameSync(real, real + CLOSING);
     db.destroy();
     stuck.delete(dir);
   }
-  if (!existsSync(dir + CLOSING)) return;
-  renameSync(dir + CLOSING, dir);
-  syncPathNow(path.dirname(dir));
+  if (!existsSync(real + CLOSING)) return;
+  renameSync(real + CLOSING, real);
+  syncPathNow(path.dirname(real));
+}
+
+/** Unlike realpath(), it also follows a link whose target is missing. */
+function followLinks(file: string): string {
+  // This throws for links that form a loop.
+  if (statSync(file, { throwIfNoEntry: false })) return realpathSync.native(file);
+  if (!lstatSync(file, { throwIfNoEntry: false })) return file;
+  return followLinks(path.resolve(realpathSync.native(path.dirname(file)), readlinkSync(file)));
 }
 
 function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<string, unknown> {
@@ -261,18 +283,34 @@ class HarperStore {
   private release(families: Family[]): void {
     openStores.delete(this.dir);
     this.resizeCache();
-    for (const { db } of families)
-      try {
-        db.close();
-      } catch {
-        stuck.set(this.dir, db); // its error is that of an earlier write
-      }
-    // The add-on skips the close, without an error, while a thread of RocksDB reports the end of a flush. The next
-    // opening would then get the old store, whatever the directory has by then.
-    const isOpen = this.addon.registryStatus().some((store) => store.path === this.dir);
-    if (families[0] && guard('RocksDB stays open after its last handle', isOpen && !stuck.has(this.dir)))
-      stuck.set(this.dir, families[0].db);
+    for (const family of families) this.closeHandle(family);
+    if (families[0]) this.finishClosing(families[0]);
     forceClose(this.dir);
+  }
+
+  private closeHandle({ db }: Family): void {
+    try {
+      db.close();
+    } catch {
+      stuck.set(this.dir, db); // its error is that of an earlier write
+    }
+  }
+
+  /**
+   * The add-on skips the close, without an error, while a thread of RocksDB reports the end of a flush. The next
+   * opening would then get the old store, whatever the directory has by then. Closing a new handle makes it try again.
+   */
+  private finishClosing(closed: Family): void {
+    const { addon, dir, options } = this;
+    const isOpen = (): boolean =>
+      !stuck.has(dir) && addon.registryStatus().some((store) => store.path === dir);
+    const endMs = performance.now() + LET_GO_MS;
+    while (guard('RocksDB stays open after its last handle', isOpen())) {
+      Atomics.wait(NEVER_SET, 0, 0, 1);
+      if (performance.now() < endMs)
+        this.closeHandle(new Family(addon, dir, familyOptions('default', options)));
+      else stuck.set(dir, closed.db);
+    }
   }
 
   private resizeCache(): void {
