@@ -228,4 +228,19 @@ describe('a switchover whose successor dies', function () {
       disk.destroy();
     }
   });
+
+  it('fails before its timeout when all computes have ended', async () => {
+    const { root } = cluster.layout;
+    await computes.add('last', { failover: false });
+    const names = Cluster.use(root, ({ manifest }) => manifest.computes.map(({ name }) => name));
+    const pids = (await Promise.all(names.map((name) => computes.pids(name)))).flat();
+    const progress = (): void => signal(pids.splice(0), 'SIGKILL');
+    await assert.rejects(
+      promote({ root, name: 'last', force: false, timeoutMs: 2 * this.timeout(), progress }),
+      {
+        code: 'CLUSTER_NOT_PROMOTED',
+        message: /no compute is the primary now/,
+      },
+    );
+  });
 });

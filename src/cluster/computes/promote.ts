@@ -87,7 +87,8 @@ async function promoteOneOf(
     const lost = !(await running(target.name));
     const writer = asked || lost ? await writerAmong(others, ask) : null;
     const late = Date.now() > deadline;
-    if (writer !== null || (lost && late)) {
+    const haveAllEnded = lost && !(await computes.list()).some(({ isRunning }) => isRunning);
+    if (writer !== null || haveAllEnded || (lost && late)) {
       if (writer !== null) manifest.setPrimary(writer);
       throw notPromoted(target.name, { lost, writer, problem: status?.problem ?? null });
     }
