@@ -81,16 +81,21 @@ The API is the part of Neon's API v2 that CI jobs use, at /api/v2. The commands 
       rate: flags['max-rate'],
       log,
     };
+    // The server accepts requests while it cleans up after a crash, so signals are kept until it has done that.
+    const stopped = new Promise<void>((resolve) => {
+      // A second signal ends the process at once.
+      const stop = (): void => {
+        process.off('SIGINT', stop).off('SIGTERM', stop);
+        resolve();
+      };
+      process.on('SIGINT', stop).on('SIGTERM', stop);
+    });
+    let isReloadDue = false;
+    process.on('SIGHUP', () => (isReloadDue = true));
     await serveApi(options, async ({ reload }) => {
       process.on('SIGHUP', reload);
-      await new Promise<void>((resolve) => {
-        // A second signal ends the process at once.
-        const stop = (): void => {
-          process.off('SIGINT', stop).off('SIGTERM', stop);
-          resolve();
-        };
-        process.on('SIGINT', stop).on('SIGTERM', stop);
-      });
+      if (isReloadDue) reload();
+      await stopped;
       log.info('stopping');
     });
   }

@@ -41,6 +41,10 @@ export class ApiServer {
     });
   }
 
+  reload(): void {
+    this.child!.kill('SIGHUP');
+  }
+
   /** Returns its exit status; null after a signal that it did not handle. */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
     const { child } = this;
