@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { parseCoverage } from '../../verify/coverage-table.js';
+import { coverageDocument, parseCoverage } from '../../verify/coverage-table.js';
 import { SCENARIOS } from '../../verify/coverage-scenarios.js';
 import { allRecordTypes, proofOf, UNPRODUCIBLE } from '../../verify/coverage-types.js';
 import { workloadNames } from './support/workload.js';
@@ -36,6 +36,11 @@ describe('docs/reference/WAL-COVERAGE.md', () => {
         assert.ok(compared > 0 || proofOf(type) !== null, `${type} is proven by nothing`);
       }
     }
+  });
+
+  it('has the links that its generator writes, so that the check of the manual covers both', () => {
+    const links = (text: string): string[] | null => text.match(/\]\([^)]+\)/g);
+    assert.deepEqual(links(coverageDocument(new Map(), 'PostgreSQL')), links(document));
   });
 
   it('is made from every workload', async () => {
