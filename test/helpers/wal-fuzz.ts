@@ -24,7 +24,7 @@ import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import type { BlockRef, WalRecord } from '../../src/engine/wal/types.js';
 import { Random } from '../chaos/random.js';
 import type { Corpus } from './wal-corpus.js';
-import { damage, damageRecord, drawStretch, type Damage, type Stretch } from './wal-damage.js';
+import { damage, damageRecord, drawStretch, positionIn, type Damage, type Stretch } from './wal-damage.js';
 
 const REDO = { walLogHints: false, checksums: false };
 const PAGE = 8192;
@@ -127,8 +127,9 @@ export class WalFuzz {
     for (let i = 0; i < before; i++)
       assert.ok(sameRecord(found[i]!, records[i]!), `record ${i} is not as written`);
 
+    const waitsAtEnd = found.length === records.length - 1 && this.endsInNewSwitch(stretch, damaged);
     if (failure !== null) this.checkFailure(failure, decoder);
-    else if (damaged.cut || waitsForZeros(records[found.length], decoder))
+    else if (damaged.cut || waitsAtEnd || waitsForZeros(records[found.length], decoder))
       assert.equal(found.length, before, 'more records than the log holds');
     else {
       assert.deepEqual(
@@ -140,6 +141,14 @@ export class WalFuzz {
     const differing = found.slice(before).filter((rec, i) => !sameRecord(rec, records[before + i]));
     this.counts.differing += differing.length;
     return differing;
+  }
+
+  /** Whether the damage made the last record a SWITCH. That hides no record, and waits for the rest of its segment. */
+  private endsInNewSwitch({ startLsn, records }: Stretch, { bytes }: Damage): boolean {
+    const { segmentSize } = this.corpus;
+    const last = records.at(-1)!;
+    const [info, rmid] = [16, 17].map((at) => bytes[positionIn(last.startLsn, at, segmentSize) - startLsn]);
+    return rmid === 0 && (info! & 0xf0) === 0x40 && last.endLsn % segmentSize !== 0;
   }
 
   private checkFailure(failure: unknown, decoder: WalStreamDecoder): void {
