@@ -433,7 +433,7 @@ export class WalStreamDecoder {
     if (this.overwrite !== null) this.checkOverwrite(decodeOne(found), this.overwrite.lsn);
     if (isSwitch) {
       this.switching = found;
-      this.mayHideRecord = !this.recycledFiles && this.at + LINK_END <= this.pageEnd;
+      this.mayHideRecord = !this.recycledFiles && this.at + LINK_END <= endLsn;
     }
     return found;
   }
@@ -441,8 +441,10 @@ export class WalStreamDecoder {
   private finishSwitch(record: RecordSequence): RecordSequence | null {
     const { startLsn, endLsn } = record;
     if (this.mayHideRecord) {
-      if (this.chunks.length < LINK_END) return null;
-      if (u64(this.chunks.peek(LINK_END), 8) === startLsn)
+      const isOnNextPage = this.at + LINK_END > this.pageEnd;
+      const linkEnd = LINK_END + (isOnNextPage ? pageHeaderSize(this.pageEnd, this.segmentSize) : 0);
+      if (this.chunks.length < linkEnd) return null;
+      if (u64(this.chunks.peek(linkEnd), linkEnd - 8) === startLsn)
         throw bad('WAL_BAD_SWITCH', startLsn, 'ends its segment, but another record follows it there');
       this.mayHideRecord = false;
     }

@@ -112,7 +112,7 @@ const isSwitch = ({ rmid, info }: { rmid: number; info: number }): boolean =>
   rmid === 0 && (info & 0xf0) === 0x40;
 
 describe('WAL records, written and read', function () {
-  this.timeout(60_000);
+  this.timeout(60_000 + 20 * runs);
 
   it('are the same in every form of header', () => {
     fc.assert(
@@ -218,6 +218,22 @@ describe('WAL records that announce more than there is', () => {
         () => decoder.next(),
         (err) => isDbError(err, 'WAL_BAD_LENGTH') && err.message.includes(formatLsn(5 * PAGE + 24)),
       );
+    }
+  });
+
+  it('hide no record behind a segment switch at the end of a page', () => {
+    const end = lsn(2 * SEGMENT);
+    for (let room = 8; room <= 64; room += 8) {
+      const start = lsn(SEGMENT + 3 * PAGE - room);
+      const decoded = (...following: object[]): WalRecord[] => {
+        const bytes = Buffer.alloc(end - start);
+        buildLog(start, [{ rmid: 0, info: 0x40 }, ...following]).bytes.copy(bytes);
+        const decoder = decoderAt(start);
+        decoder.push(bytes);
+        return drain(decoder);
+      };
+      assert.equal(decoded()[0]!.endLsn, end);
+      assert.throws(() => decoded({}), { code: 'WAL_BAD_SWITCH' }, `${room} bytes before the page's end`);
     }
   });
 
