@@ -152,7 +152,10 @@ export const LONG_TIER = {
   forming: tests({ KILLS: '50' }, 'e2e/serve-kills.test'),
   'rolling-update': { env: { EARLIER: previousRelease.commit }, program: 'test/hosts/rolling.ts' },
   regions: { program: 'test/hosts/regions.ts' },
-  'logical-versions': { program: 'test/logical/versions.ts' },
+  'logical-versions': {
+    program: 'test/logical/versions.ts',
+    args: ['', '-sources', '-tables'].map((part) => `test/e2e/follow-logical${part}.test.ts`),
+  },
   'logical-applications': { program: 'test/logical/applications/run.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },

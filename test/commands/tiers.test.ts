@@ -24,9 +24,10 @@ interface Tiers {
 function readTiers(): Tiers {
   const script = `import { BENCHMARKS, LONG_TIER, NAMED_FILES, testFiles } from './bin/tiers.js';
     const filesOf = (jobs) => Object.values(jobs).flatMap((job) => job.tests ?? job.program ?? []);
+    const passed = Object.values(LONG_TIER).flatMap((job) => job.args ?? []).filter((arg) => arg.startsWith('test/'));
     console.log(JSON.stringify({
       first: testFiles('first'), second: testFiles('second'), all: testFiles('all'),
-      jobs: filesOf(LONG_TIER), named: [...NAMED_FILES, ...filesOf(BENCHMARKS)] }))`;
+      jobs: filesOf(LONG_TIER), named: [...NAMED_FILES, ...passed, ...filesOf(BENCHMARKS)] }))`;
   const args = ['--input-type=module', '--eval', script];
   return JSON.parse(execFileSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' })) as Tiers;
 }
