@@ -1,7 +1,9 @@
 /** A missing fork costs one search for many of its neighbours, and an existing one is found. */
 import assert from 'node:assert/strict';
+import type { Lsn } from '../../../src/engine/lsn.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
+import type { Fork } from '../../../src/engine/pages/versions/forks.js';
 import { ForkNumber, type RelFileLocator } from '../../../src/engine/wal/types.js';
 import { random } from '../../chaos/random.js';
 import { StoreDirectory } from './recorded-log.js';
@@ -65,6 +67,34 @@ describe('the search for forks in the page store', function () {
       log.flush();
     }
     assert.equal(store.relationSize(table(5), ForkNumber.main, store.appliedLsn), 1);
+  });
+
+  it('keeps no dropped table in memory, and still finds it as of an earlier LSN', async () => {
+    const store = await directory.store('dropped');
+    importNothing(store);
+    const log = new WrittenLog(new Ingester(store, { secret: null }));
+    const { forks } = store.parts;
+    const inMemory = (i: number): Fork[] =>
+      [ForkNumber.main, ForkNumber.vm].map((fork) => forks.current(table(i), fork));
+    for (const i of [0, 1, 2]) {
+      log.create(table(i));
+      log.insert(table(i), 0, 1, 'a row');
+    }
+    log.flush();
+    const before = store.appliedLsn;
+    const [kept, dropped] = [inMemory(0), inMemory(1)];
+    log.drop(table(1));
+    log.drop(table(2));
+    log.create(table(2));
+    log.flush();
+    const sizes = (at: Lsn): (number | null)[] =>
+      [1, 2, 0].map((i) => store.relationSize(table(i), ForkNumber.main, at));
+    assert.deepEqual(sizes(before), [1, 1, 1]);
+    assert.deepEqual(sizes(store.appliedLsn), [null, 0, 1]);
+    assert.ok(inMemory(0).every((fork) => kept.includes(fork)));
+    assert.ok(inMemory(1).every((fork) => !dropped.includes(fork)));
+    const { bytes } = kept[0]!.pageKey;
+    assert.equal(bytes.buffer.byteLength, bytes.length, "a fork's key keeps no larger buffer alive");
   });
 
   it('finds all that was created, dropped and created again, with a small cache of forks', async () => {

@@ -179,8 +179,13 @@ export function writeRelPrefix(
 }
 
 export class PageVersionKey extends VersionedKey {
-  constructor() {
-    super(Buffer.allocUnsafe(PAGE_LSN_AT + LSN_BYTES + 1), PAGE_LSN_AT);
+  constructor(allocate: (length: number) => Buffer = (length) => Buffer.allocUnsafe(length)) {
+    super(allocate(PAGE_LSN_AT + LSN_BYTES + 1), PAGE_LSN_AT);
+  }
+
+  /** A key that is kept for long. Any other is a slice of Node.js's buffer pool, and keeps 8 KiB from being freed. */
+  static lasting(): PageVersionKey {
+    return new PageVersionKey((length) => Buffer.alloc(length));
   }
 
   setPage(rel: RelFileLocator, fork: number, blkno: number): this {

@@ -110,7 +110,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
     this.spcOid = rel.spcOid;
     this.dbOid = rel.dbOid;
     this.relNumber = rel.relNumber;
-    this.pageKey = new PageVersionKey().setPage(rel, fork, 0);
+    this.pageKey = PageVersionKey.lasting().setPage(rel, fork, 0);
     this.order = forkOrder(rel.relNumber, fork);
   }
 
@@ -217,6 +217,9 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   }
 }
 
+/** Forks of dropped relations that one trim() evicts: less than a millisecond. */
+const RELEASED_PER_TRIM = 4096;
+
 /** All forks of the store: the newest versions cached, older ones read from the store. */
 export class ForkTable {
   /** True while the table has changes of a batch that is not written. */
@@ -226,6 +229,7 @@ export class ForkTable {
   private slots = new Map<number, Fork>();
   private older = new Map<number, Fork>();
   private count = 0;
+  private released: Fork[] = [];
   private readonly gaps = new ForkGaps();
   private readonly key = Buffer.alloc(FORK_KEY);
 
@@ -241,23 +245,16 @@ export class ForkTable {
     const first = this.slots.get(slot) ?? null;
     for (let found = first; found; found = found.next)
       if (found.dbOid === rel.dbOid && found.spcOid === rel.spcOid) return found;
-    const known = this.takeOlder(slot, rel) ?? this.load(rel, fork);
+    const known = takeFrom(this.older, slot, rel) ?? this.load(rel, fork);
     known.next = first;
     this.slots.set(slot, known);
     this.count++;
     return known;
   }
 
-  private takeOlder(slot: number, rel: RelFileLocator): Fork | null {
-    let before: Fork | null = null;
-    for (let found = this.older.get(slot) ?? null; found; before = found, found = found.next) {
-      if (found.dbOid !== rel.dbOid || found.spcOid !== rel.spcOid) continue;
-      if (before) before.next = found.next;
-      else if (found.next) this.older.set(slot, found.next);
-      else this.older.delete(slot);
-      return found;
-    }
-    return null;
+  /** Lets trim() evict a fork of a dropped relation, so that short-lived relations do not fill the table. */
+  release(fork: Fork): void {
+    this.released.push(fork);
   }
 
   /** The fork as of `at`, which must be applied; null if it does not exist then. */
@@ -346,19 +343,32 @@ export class ForkTable {
     return found;
   }
 
-  /** Evicts unused forks when the table is large, unless it has unwritten changes. */
+  /** Evicts released forks, and unused ones when the table is large, unless it has unwritten changes. */
   trim(): void {
-    if (this.count <= this.maxEntries / 2 || this.unwritten) return;
+    if (this.unwritten) return;
+    if (this.released.length > 0) this.evictReleased();
+    if (this.count <= this.maxEntries / 2) return;
     this.gaps.clear();
     this.older = this.slots;
     this.slots = new Map();
     this.count = 0;
   }
 
+  private evictReleased(): void {
+    this.gaps.clear();
+    for (const fork of this.released.splice(-RELEASED_PER_TRIM)) {
+      // Its relation's number may be in use again.
+      if (fork.exists) continue;
+      if (takeFrom(this.slots, fork.order, fork)) this.count--;
+      else takeFrom(this.older, fork.order, fork);
+    }
+  }
+
   /** Drops all that is in memory, changes that were not written included. */
   forget(): void {
     this.slots.clear();
     this.older.clear();
+    this.released = [];
     this.gaps.clear();
     this.recent.unwritten.clear();
     this.count = 0;
@@ -373,6 +383,19 @@ export class ForkTable {
     else Object.assign(loaded, decodeFork(row.value), { changedAt: row.at });
     return loaded;
   }
+}
+
+/** Removes a relation's fork from its slot, and returns it. */
+function takeFrom(slots: Map<number, Fork>, slot: number, rel: RelFileLocator): Fork | null {
+  let before: Fork | null = null;
+  for (let found = slots.get(slot) ?? null; found; before = found, found = found.next) {
+    if (found.dbOid !== rel.dbOid || found.spcOid !== rel.spcOid) continue;
+    if (before) before.next = found.next;
+    else if (found.next) slots.set(slot, found.next);
+    else slots.delete(slot);
+    return found;
+  }
+  return null;
 }
 
 function forkPrefix(oids: readonly number[]): Buffer {

@@ -119,6 +119,7 @@ export class PageWriter {
   relDrop(rel: RelFileLocator, at: Lsn): void {
     for (const forkNumber of FORKS) {
       const fork = this.fork(rel, forkNumber);
+      this.parts.forks.release(fork);
       if (!fork.exists) continue;
       fork.drop(at);
       this.dirty.push(fork);
