@@ -57,6 +57,8 @@ function coalescePage(
   const { forks, builder, holdings } = store.parts;
   const { blkno } = due.key;
   const fork = forks.current(due.key, due.key.fork);
+  // Its relation was dropped while the page waited, and current() has loaded it again.
+  if (!fork.exists) forks.release(fork);
   if (!fork.exists || blkno >= fork.nblocks || !holdings.holds(fork.relNumber, fork.fork, blkno)) return 0;
   const key = new PageVersionKey().setPage(due.key, due.key.fork, blkno);
   // Also if the page turns out to be damaged, which would otherwise be built again after every change.

@@ -97,6 +97,24 @@ describe('the search for forks in the page store', function () {
     assert.equal(bytes.buffer.byteLength, bytes.length, "a fork's key keeps no larger buffer alive");
   });
 
+  it('does not keep a dropped table for a page that was waiting for an image', async () => {
+    const store = await directory.store('waiting');
+    importNothing(store);
+    const ingester = new Ingester(store, { secret: null });
+    const log = new WrittenLog(ingester);
+    log.create(rel);
+    for (let offset = 1; offset <= 40; offset++) log.insert(rel, 0, offset, 'a row');
+    log.flush();
+    store.getPage({ ...rel, fork: ForkNumber.main, blkno: 0 }, store.appliedLsn);
+    log.drop(rel);
+    log.flush();
+    assert.equal(store.parts.counters.coalesceBacklog, 1);
+    ingester.coalesce(1);
+    const loaded = store.parts.forks.current(rel, ForkNumber.main);
+    store.parts.forks.trim();
+    assert.ok(store.parts.forks.current(rel, ForkNumber.main) !== loaded);
+  });
+
   it('finds all that was created, dropped and created again, with a small cache of forks', async () => {
     const store = await directory.store('found', { relationCacheEntries: 24 });
     importNothing(store);
