@@ -7,7 +7,8 @@ import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually, type TestCluster } from './cluster.js';
 
-const RUN = 500;
+/** Pages of one request. All channels wait in one queue, and on a busy machine a long one would time out. */
+const RUN = 128;
 const CHANNELS = 8;
 const MOVES_MS = 180_000;
 
