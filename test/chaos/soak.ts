@@ -26,6 +26,15 @@ const LONG_MINUTES = 20;
 const RSS = { share: 0.1, slack: 16 * MIB, shortShare: 0.6, shortSlack: 64 * MIB };
 const FDS = { share: 0.1, slack: 16, shortShare: 0.5, shortSlack: 32 };
 
+/**
+ * With the defaults, bounded things still grow in the second half, and would be taken for leaks. A node's memtables grow
+ * with its store, and its caches fill only as pages are read. The checkpointer keeps files open until its checkpoint ends.
+ */
+const STORAGE_SETTINGS = {
+  pages: { memtableBytes: 16 * MIB, blockCacheBytes: 8 * MIB, pageCachePages: 512 },
+};
+const POSTGRES_SETTINGS = { checkpoint_timeout: '1min' };
+
 const { values: flags } = parseArgs({
   options: {
     minutes: { type: 'string', default: '30' },
@@ -249,7 +258,8 @@ const cells = ({ medianOfHalf, growth, allowed, max }: Flatness, print: (n: numb
   print(max),
 ];
 
-const cluster = await TestCluster.start();
+process.env['AURORA_STORAGE_SETTINGS'] ??= JSON.stringify(STORAGE_SETTINGS);
+const cluster = await TestCluster.start({ settings: POSTGRES_SETTINGS });
 onInterrupt(() => cluster.destroy());
 try {
   const lines = await new Soak(cluster).run();
