@@ -376,10 +376,16 @@ describe('e2e: the commit path', function () {
     const [reader] = await open([{ text: '' }]);
     const seen: unknown[] = [];
     reader!.client.on('notice', ({ message }) => seen.push(message));
-    // A session that does not wait for anything outlives its postmaster.
+    // A session that does not wait for anything outlives its postmaster. Until the committer that has ended is
+    // reaped, its files in /proc belong to root.
+    const input = `'/proc/${sessions[0]!.pid}/fd/0'`;
     const reads = `do $$ begin
+      perform pg_stat_file(${input});
       raise notice 'reading';
-      while (pg_stat_file('/proc/${sessions[0]!.pid}/fd/0', true)).size is not null loop end loop;
+      begin
+        while (pg_stat_file(${input}, true)).size is not null loop end loop;
+      exception when insufficient_privilege then null;
+      end;
       raise notice '% rows', (select count(*) from t where id = 900);
     end $$`;
     await frozen(async () => {
