@@ -91,8 +91,14 @@ describe('the search for forks in the page store', function () {
       [1, 2, 0].map((i) => store.relationSize(table(i), ForkNumber.main, at));
     assert.deepEqual(sizes(before), [1, 1, 1]);
     assert.deepEqual(sizes(store.appliedLsn), [null, 0, 1]);
-    assert.ok(inMemory(0).every((fork) => kept.includes(fork)));
-    assert.ok(inMemory(1).every((fork) => !dropped.includes(fork)));
+    assert.ok(
+      inMemory(0).every((fork) => kept.includes(fork)),
+      'the existing table was evicted',
+    );
+    assert.ok(
+      inMemory(1).every((fork) => !dropped.includes(fork)),
+      'the dropped table was kept',
+    );
     const { bytes } = kept[0]!.pageKey;
     assert.equal(bytes.buffer.byteLength, bytes.length, "a fork's key keeps no larger buffer alive");
   });
