@@ -190,12 +190,16 @@ describe('a trace of a running cluster', function () {
     );
     const file = path.join(cluster.layout.root, 'run.json');
     let isOver = false;
-    const recording = aurora<TraceReport>('--seconds', '60', '--limit', '20', '-o', file).finally(
+    // The compute's daemon may open a session meanwhile, which reads about 40 blocks of the catalogs at once.
+    const recording = aurora<TraceReport>('--seconds', '60', '--limit', '150', '-o', file).finally(
       () => (isOver = true),
     );
     while (!isOver) await session.query(`update t set secret = 'confidential' where id = 1`);
     const report = await recording;
-    assert.ok(report.breakdown.some(({ of }) => of === 'commit'));
+    assert.ok(
+      report.breakdown.some(({ of }) => of === 'commit'),
+      JSON.stringify(report),
+    );
     assert.deepEqual(await aurora('show', file), report);
     assert.doesNotMatch(readFileSync(file, 'utf8'), /confidential|secret|update/);
   });
