@@ -64,6 +64,8 @@ const cluster = await TestCluster.start({ storageNodes: setting('NODES', 3) });
 let progress: NodeJS.Timeout | undefined;
 try {
   await cluster.sql(TABLE);
+  // An idle compute waits up to two naps for a vacuum that is due, which by default is longer than a cycle may take.
+  await cluster.sql(`alter system set autovacuum_naptime = '2s'`);
   await cluster.stopPrimary();
   const branches: TestCluster[] = [];
   while (branches.length < branchCount) {
