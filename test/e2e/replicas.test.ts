@@ -403,6 +403,23 @@ describe('read replicas', function () {
     await audit('r1');
   });
 
+  it('have the primary make a checkpoint instead of replaying megabytes of WAL, but not for less', async () => {
+    /** Whether a new replica starts after a message of this size. */
+    const skips = async (bytes: number): Promise<boolean> => {
+      await primary.query('checkpoint');
+      const { rows } = await primary.query(
+        `select pg_logical_emit_message(true, 'x', repeat('x', ${bytes}))::text as at`,
+      );
+      await computes.add('fresh');
+      const { startLsn } = await computes.report('fresh');
+      await removeReplica({ root: cluster.layout.root, name: 'fresh', mode: 'fast', timeoutMs: PATIENCE_MS });
+      return parseLsn(startLsn!) > parseLsn(rows[0].at as string);
+    };
+    // On a busy machine the checkpoint may come too late for one start.
+    await eventually('a replica starts from a new checkpoint', () => skips(3_000_000), PATIENCE_MS);
+    assert.equal(await skips(1_000_000), false);
+  });
+
   it('begin at a checkpoint whose redo record lies across two pages of the WAL', async () => {
     const { stdout } = await aurora(['compute', 'stop', 'r1'], { env: { AURORA_HOME: cluster.layout.root } });
     assert.match(stdout, /stopped/);

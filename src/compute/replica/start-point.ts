@@ -35,14 +35,14 @@ const WAL_LEVEL_MINIMAL = 0;
 const REDO_BYTES = XLOG_BLCKSZ + 512;
 /** How long a node may wait for the record, since it learns slightly later that the record is committed. */
 const REDO_WAIT_MS = 1000;
-/** With more WAL than this after the last checkpoint, a new checkpoint is cheaper than replaying it all. */
+/** A replica does not start from a checkpoint that has more WAL than this after it. */
 const REPLAY_BYTES_MAX = 256 * 1024 * 1024;
 /**
- * A kept cache loses every block that was changed after the checkpoint. With more WAL than this in between, the
- * start waits a moment for a new checkpoint.
+ * Replay reads each block that was changed after the checkpoint from storage, one at a time, even if a kept cache had
+ * it. So with more WAL than this after the checkpoint, the start waits a moment for a new one.
  */
-const CACHE_AHEAD_BYTES = 2 * 1024 * 1024;
-const FOR_CACHE_MS = 3000;
+const QUICK_REPLAY_BYTES = 2 * 1024 * 1024;
+const NEWER_CHECKPOINT_MS = 3000;
 
 /**
  * Where a replica's PostgreSQL begins to replay: at the redo LSN of a checkpoint, with pages as of exactly
@@ -88,7 +88,7 @@ export interface FoundPoint {
 
 /**
  * Finds a checkpoint and takes a lease on the history from its redo LSN on. That is the newest one, unless a
- * delayed replica resumes. If that history is gone already, or too much WAL follows it, the primary is asked
+ * delayed replica resumes. If that history is gone already, or much WAL follows it, the primary is asked
  * for a new checkpoint. A server that the volume follows cannot be asked, so storage keeps the history from its
  * last one on. Throws NODE_NONE_READABLE, REPLICA_NO_CHECKPOINT.
  */
@@ -98,11 +98,17 @@ export async function findReplicaPoint(
 ): Promise<FoundPoint> {
   const begun = performance.now();
   const deadline = begun + CHECKPOINT_MS;
-  const waitsForCache = async ({ redo }: CheckpointAt, isFollowing: boolean): Promise<boolean> =>
-    !isFollowing &&
-    (parts.cached ?? 0) - redo > CACHE_AHEAD_BYTES &&
-    performance.now() < begun + FOR_CACHE_MS &&
-    (await untilStopped(parts.delayMs(), stop)) === 0;
+  // Taken once, so that one new checkpoint is enough however fast the primary writes.
+  let walEnd: number | undefined;
+  const awaitsNewer = async ({ checkpoint, commitLsn, isFollowing, replayed }: Volume): Promise<boolean> => {
+    walEnd ??= Math.max(commitLsn, parts.cached ?? 0);
+    return (
+      !isFollowing &&
+      walEnd - checkpoint.redo > QUICK_REPLAY_BYTES &&
+      performance.now() < begun + NEWER_CHECKPOINT_MS &&
+      (replayed === null || (await untilStopped(parts.delayMs(), stop)) === 0)
+    );
+  };
   let after: Lsn = INVALID_LSN;
   let why = 'no storage node reports a checkpoint';
   try {
@@ -111,7 +117,7 @@ export async function findReplicaPoint(
       if (
         known?.checkpoint &&
         known.checkpoint.redo > after &&
-        !(await waitsForCache(known.checkpoint, known.isFollowing))
+        !(await awaitsNewer({ ...known, checkpoint: known.checkpoint }))
       ) {
         const { checkpoint } = known;
         const found = await untilStopped(choosePoint(parts, { ...known, checkpoint }), stop);
