@@ -13,7 +13,7 @@ import { terminalProgress } from '../../src/terminal/progress.js';
 
 export default class ReplicaAdd extends ClusterCommand {
   static override summary = 'Add a read replica to a cluster and start it.';
-  static override description = `A replica is a PostgreSQL hot standby that gets both its pages and its WAL from the storage nodes. Nothing is copied to create one, whatever the size of the database, and the primary only makes a checkpoint if the last one is old. It follows the primary within milliseconds and accepts read-only queries. VACUUM on the primary keeps the rows that its queries can see.
+  static override description = `A replica is a PostgreSQL hot standby that gets both its pages and its WAL from the storage nodes. Nothing is copied to create one, whatever the size of the database, and the primary only makes a checkpoint if the last one is old or over 2 MiB of WAL follows it. It follows the primary within milliseconds and accepts read-only queries. VACUUM on the primary keeps the rows that its queries can see.
 
 Like any hot standby, it accepts connections only after the primary's open transactions with more than 64 subtransactions have ended. A replica that is not up within --timeout is kept, and continues to start. It is removed if it cannot start, or if ^C interrupts its start.
 

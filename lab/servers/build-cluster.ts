@@ -222,7 +222,7 @@ export class BuildCluster {
   /** Adds a replica, unless there is one. */
   async ensureReplica(): Promise<void> {
     if (this.replica) return;
-    // It starts at the last checkpoint that the nodes have applied, and would replay all WAL since.
+    // It starts at the last checkpoint that the nodes have applied, and waits only briefly for a new one.
     await sql(this, 'checkpoint');
     await this.rest();
     await this.addReplica();

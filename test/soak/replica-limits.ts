@@ -43,11 +43,11 @@ describe('a replica at its limits', function () {
   });
 
   /** Writes on the primary until every node has removed its history at the LSN `text`. */
-  async function forget(text: string): Promise<void> {
+  async function forget(text: string, rows = 2000): Promise<void> {
     await eventually(
       `no node has history from ${text} on`,
       async () => {
-        await cluster.sql('update hot set n = n + 1');
+        await cluster.sql(`update hot set n = n + 1 where id <= ${rows}`);
         const { storage } = await cluster.status();
         return storage.every((node) => node.gcLsn !== null && parseLsn(node.gcLsn) > parseLsn(text));
       },
@@ -59,8 +59,12 @@ describe('a replica at its limits', function () {
     (select md5(string_agg(t::text, ',' order by id)) from hot t) as hot`;
 
   it('is made although the last checkpoint is long gone: the primary makes a new one', async () => {
-    await forget((await computes.report('primary')).startLsn!);
+    await cluster.sql('checkpoint');
+    const [last] = await cluster.sql('select checkpoint_lsn::text as at from pg_control_checkpoint()');
+    // After much WAL the replica would ask for a new checkpoint without trying this one.
+    await forget(last!['at'] as string, 100);
     await computes.add('r1');
+    assert.match(await cluster.logs(40), /the checkpoint is too old to start from/);
     const [primary, replica] = [await cluster.client(), await computes.client('r1')];
     await caughtUp(primary, replica);
     assert.deepEqual((await replica.query(fingerprint)).rows, (await primary.query(fingerprint)).rows);
