@@ -42,7 +42,10 @@ describe('read replicas', function () {
   before(async () => {
     // A long query on a replica keeps the primary's VACUUM from removing rows; so when it runs is the test's
     // business.
-    cluster = await TestCluster.start({ hasTemplates: true, settings: { autovacuum: 'off' } });
+    cluster = await TestCluster.start({
+      hasTemplates: true,
+      settings: { autovacuum: 'off', max_prepared_transactions: '1' },
+    });
     computes = new Computes(cluster);
     primary = await cluster.client();
     await createBank(primary);
@@ -419,6 +422,38 @@ describe('read replicas', function () {
     await eventually('a replica starts from a new checkpoint', () => skips(3_000_000), PATIENCE_MS);
     assert.equal(await skips(1_000_000), false);
   });
+
+  for (const state of ['open', 'prepared'])
+    it(`start while a transaction with over 64 subtransactions is ${state}, also after megabytes of WAL`, async () => {
+      const job = await cluster.client();
+      await primary.query('create table batch (n int)');
+      await primary.query('checkpoint');
+      try {
+        await job.query(`begin; ${'savepoint s; insert into batch values (1); release s;'.repeat(100)}`);
+        if (state === 'prepared') await job.query("prepare transaction 'batch'");
+        await primary.query(`select pg_logical_emit_message(true, 'x', repeat('x', 3000000))`);
+        await computes.add('fresh');
+        const replica = await computes.client('fresh');
+        const count = async (): Promise<number> =>
+          (await replica.query('select count(*)::int as n from batch')).rows[0].n as number;
+        assert.equal(await count(), 0);
+        await job.query(state === 'prepared' ? "commit prepared 'batch'" : 'commit');
+        await caughtUp(primary, replica);
+        assert.equal(await count(), 100);
+        await replica.end();
+      } finally {
+        await job.end();
+        if ((await primary.query('select from pg_prepared_xacts')).rowCount)
+          await primary.query("rollback prepared 'batch'");
+        await primary.query('drop table batch');
+        await removeReplica({
+          root: cluster.layout.root,
+          name: 'fresh',
+          mode: 'fast',
+          timeoutMs: PATIENCE_MS,
+        });
+      }
+    });
 
   it('begin at a checkpoint whose redo record lies across two pages of the WAL', async () => {
     const { stdout } = await aurora(['compute', 'stop', 'r1'], { env: { AURORA_HOME: cluster.layout.root } });

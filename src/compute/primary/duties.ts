@@ -1,6 +1,6 @@
 /** What a primary does for its replicas, at the request of their heartbeats. */
 import type { Logger } from 'pino';
-import type { KnownCompute } from '../../engine/computes/types.js';
+import { OPTIONAL_CHECKPOINT, type KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { Beacon } from '../failover/beacon.js';
 import type { PrimaryRun } from './run.js';
@@ -10,6 +10,12 @@ import { COMMIT_NOTIFY_REPLICAS_MS } from '../shipping/commits.js';
 const FEEDBACK_MS = 10_000;
 /** Pause between the end of one checkpoint and the next that replicas ask for. */
 const CHECKPOINT_PAUSE_MS = 1000;
+/**
+ * Returns a row if a transaction may have more than 64 subtransactions. A standby that starts from a checkpoint made
+ * meanwhile accepts no session until that transaction ends. PostgreSQL does not show the count for prepared ones.
+ */
+const MAY_OVERFLOW = `select 1 from pg_catalog.pg_stat_get_backend_idset() id, pg_catalog.pg_stat_get_backend_subxact(id)
+  where subxact_overflowed union all select 1 from pg_catalog.pg_prepared_xacts limit 1`;
 
 /**
  * A running primary's duties to its replicas: VACUUM keeps the rows that their queries can see, and they get
@@ -40,15 +46,23 @@ export class PrimaryDuties {
       catalogXmin: oldest(replicas, (c) => c.catalogXmin),
     });
     if (replicas.length > 0) this.run.parts.writer.commitNotifier.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
-    const asking = replicas.find((c) => c.checkpointAfter !== 0);
-    if (asking && !this.busy && performance.now() >= this.nextCheckpointMs) void this.checkpoint(asking.name);
+    const asking =
+      replicas.find((c) => c.checkpointAfter > OPTIONAL_CHECKPOINT) ??
+      replicas.find((c) => c.checkpointAfter === OPTIONAL_CHECKPOINT);
+    if (asking && !this.busy && performance.now() >= this.nextCheckpointMs) void this.checkpoint(asking);
   };
 
-  private async checkpoint(replica: string): Promise<void> {
+  private async checkpoint({ name: replica, checkpointAfter }: KnownCompute): Promise<void> {
     this.busy = true;
     this.log.info({ replica }, 'a replica asks for a checkpoint');
     try {
-      await this.run.parts.files.checkpoint();
+      const { sessions } = this.run.parts.files;
+      if (checkpointAfter === OPTIONAL_CHECKPOINT && (await sessions.run(MAY_OVERFLOW)).length > 0)
+        this.log.info(
+          { replica },
+          'no checkpoint for the replica: an open transaction could delay its start',
+        );
+      else await sessions.run('checkpoint');
     } catch (err) {
       if (!this.closed) this.log.warn({ err: errorMessage(err) }, 'no checkpoint for the replica');
     } finally {

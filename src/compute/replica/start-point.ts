@@ -1,5 +1,6 @@
 /** The search for the checkpoint that a replica starts from, and for the LSN at which it accepts sessions. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { OPTIONAL_CHECKPOINT } from '../../engine/computes/types.js';
 import { buildControlFile, DbState, type ControlState } from '../../engine/control/index.js';
 import { timelineOf, type Ancestor, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -114,19 +115,18 @@ export async function findReplicaPoint(
   try {
     for (;;) {
       const known = await untilStopped(lookAtVolume(parts), stop);
-      if (
-        known?.checkpoint &&
-        known.checkpoint.redo > after &&
-        !(await awaitsNewer({ ...known, checkpoint: known.checkpoint }))
-      ) {
-        const { checkpoint } = known;
+      const checkpoint = known?.checkpoint;
+      const isUntried = checkpoint && checkpoint.redo > after;
+      const isOptional = isUntried && (await awaitsNewer({ ...known, checkpoint }));
+      if (isUntried && !isOptional) {
         const found = await untilStopped(choosePoint(parts, { ...known, checkpoint }), stop);
         if ('point' in found) return found;
         why = found.why;
         // The nodes' horizon may move on while the primary makes its checkpoint, but never beyond it.
         after = checkpoint.redo;
       }
-      if (known) parts.askCheckpoint(lsn(Math.max(after, 1)));
+      if (known)
+        parts.askCheckpoint(isOptional ? OPTIONAL_CHECKPOINT : lsn(Math.max(after, OPTIONAL_CHECKPOINT + 1)));
       if (performance.now() > deadline)
         throw new DbError('REPLICA_NO_CHECKPOINT', `${why}, and no primary made a new checkpoint`, {
           reaction: 'retry',

@@ -80,7 +80,8 @@ export class ConfigFiles {
   private storing: Promise<void> = Promise.resolve();
   private noting: Promise<void> = Promise.resolve();
   private syncing: Promise<void> = Promise.resolve();
-  private readonly sessions: VolumeSessions;
+  /** They end with close(). */
+  readonly sessions: VolumeSessions;
 
   constructor(private readonly options: ConfigFilesOptions) {
     this.sessions = new VolumeSessions(options);
@@ -174,11 +175,6 @@ export class ConfigFiles {
   /** Whether the volume has a file of this name. */
   has(name: string): boolean {
     return this.stored.has(name);
-  }
-
-  /** Makes PostgreSQL write a checkpoint: a replica that starts needs one that is not too old. */
-  async checkpoint(): Promise<void> {
-    await this.sessions.run('checkpoint');
   }
 
   /** Ends the polling and our sessions, also those that wait. Safe to repeat. */

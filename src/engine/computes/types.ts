@@ -4,7 +4,10 @@
  * it remembers. So computes know of each other without ever talking to each other, and a read quorum of nodes
  * has the view of the primary that an election would find.
  */
-import type { Lsn } from '../lsn.js';
+import { lsn, type Lsn } from '../lsn.js';
+
+/** As `checkpointAfter`: the replica can start from the last checkpoint, and a new one would only save time. */
+export const OPTIONAL_CHECKPOINT: Lsn = lsn(1);
 
 export const COMPUTE_ROLES = ['primary', 'replica'] as const;
 export type ComputeRole = (typeof COMPUTE_ROLES)[number];
@@ -41,7 +44,7 @@ export interface ComputeHeartbeat {
   readonly catalogXmin: number;
   /**
    * A replica cannot start from the checkpoints up to here and asks the primary for a new one; 0 = it does
-   * not.
+   * not. See also OPTIONAL_CHECKPOINT.
    */
   readonly checkpointAfter: Lsn;
   readonly resigned: Resignation;
