@@ -423,6 +423,41 @@ describe('read replicas', function () {
     assert.equal(await skips(1_000_000), false);
   });
 
+  for (const prefetch of ['try', 'off'])
+    it(`replay with recovery_prefetch = ${prefetch} ${prefetch === 'off' ? 'fetches' : 'does not wait for'} the neighbours of changed blocks`, async () => {
+      const [blocks, changed] = [1024, 256];
+      // Each row has a block of its own.
+      await primary.query(`create table dense (id int, n int, pad text) with (fillfactor = 10);
+        insert into dense select id, 0, repeat('x', 500) from generate_series(1, ${blocks}) id`);
+      await primary.query('checkpoint');
+      try {
+        await computes.add('fresh', { settings: { recovery_prefetch: prefetch } });
+        const replica = await computes.client('fresh');
+        const served = async (): Promise<number> => {
+          await caughtUp(primary, replica);
+          return metric(
+            await metricsOfCompute(cluster.socketDir, 'fresh'),
+            'aurora_compute_pages_served_total',
+          );
+        };
+        const before = await served();
+        await primary.query(`update dense set n = 1 where id % ${blocks / changed} = 0`);
+        const count = (await served()) - before;
+        assert.ok(count >= changed, `${count} blocks`);
+        assert.equal(count > 2 * changed, prefetch === 'off', `${count} blocks`);
+        assert.equal((await replica.query('select sum(n)::int from dense')).rows[0].sum, changed);
+        await replica.end();
+      } finally {
+        await primary.query('drop table dense');
+        await removeReplica({
+          root: cluster.layout.root,
+          name: 'fresh',
+          mode: 'fast',
+          timeoutMs: PATIENCE_MS,
+        });
+      }
+    });
+
   for (const state of ['open', 'prepared'])
     it(`start while a transaction with over 64 subtransactions is ${state}, also after megabytes of WAL`, async () => {
       const job = await cluster.client();

@@ -74,11 +74,9 @@ const char *server_find_symbols(void)
     return missing;
 }
 
-bool server_starts(void)
-{
-    return !server_joined || *server.MyBackendType == B_INVALID ||
-           *server.MyBackendType == server_major->startup;
-}
+bool server_replays(void) { return server_joined && *server.MyBackendType == server_major->startup; }
+
+bool server_starts(void) { return !server_joined || *server.MyBackendType == B_INVALID || server_replays(); }
 
 bool server_is_orphan(void)
 {

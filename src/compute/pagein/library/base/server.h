@@ -135,6 +135,9 @@ extern const struct major *server_major;
 /* Fills `server`. Returns the name of a symbol that this PostgreSQL does not export, or NULL. */
 const char *server_find_symbols(void);
 
+/* Whether this is the startup process, which replays WAL. */
+bool server_replays(void);
+
 /*
  * Whether this is the postmaster or its startup process. They scan all databases for leftovers of a crash,
  * which an unused directory cannot have.

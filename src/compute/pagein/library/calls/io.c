@@ -15,6 +15,7 @@
 
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "../base/server.h"
 #include "../base/trace.h"
 #include "../buffers/discards.h"
 #include "../cache/marks.h"
@@ -23,6 +24,7 @@
 #include "../files/copies.h"
 #include "../files/late.h"
 #include "../files/maps.h"
+#include "../files/neighbours.h"
 #include "../files/stamped.h"
 #include "../files/written.h"
 #include "../wal/bulk-load-limit.h"
@@ -350,8 +352,14 @@ int posix_fadvise(int fd, off_t offset, off_t size, int advice)
 {
     ready();
     struct tracked *t = tracked(fd);
-    if (t && advice == POSIX_FADV_WILLNEED)
+    if (t && advice == POSIX_FADV_WILLNEED) {
+        /*
+         * Replay announces the blocks that it needs, and those arrive side by side. For their neighbours it
+         * would wait one group at a time, at the nodes behind the read-ahead of scans.
+         */
+        if (server_replays()) neighbours_disable();
         announce(t, blocks_of(t, offset, size > 0 ? (size_t) size : (size_t) RUN_MAX * BLOCK_SIZE));
+    }
     return real.posix_fadvise(fd, offset, size, advice);
 }
 
