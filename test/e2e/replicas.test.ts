@@ -61,6 +61,10 @@ describe('read replicas', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster.logs(40));
   });
 
+  async function removeFresh(): Promise<void> {
+    await removeReplica({ root: cluster.layout.root, name: 'fresh', mode: 'fast', timeoutMs: PATIENCE_MS });
+  }
+
   /** Transfers on the primary while `work` runs. */
   async function underLoad(work: () => Promise<void>): Promise<void> {
     const stop = new AbortController();
@@ -415,7 +419,7 @@ describe('read replicas', function () {
       );
       await computes.add('fresh');
       const { startLsn } = await computes.report('fresh');
-      await removeReplica({ root: cluster.layout.root, name: 'fresh', mode: 'fast', timeoutMs: PATIENCE_MS });
+      await removeFresh();
       return parseLsn(startLsn!) > parseLsn(rows[0].at as string);
     };
     // On a busy machine the checkpoint may come too late for one start.
@@ -449,12 +453,7 @@ describe('read replicas', function () {
         await replica.end();
       } finally {
         await primary.query('drop table dense');
-        await removeReplica({
-          root: cluster.layout.root,
-          name: 'fresh',
-          mode: 'fast',
-          timeoutMs: PATIENCE_MS,
-        });
+        await removeFresh();
       }
     });
 
@@ -481,12 +480,7 @@ describe('read replicas', function () {
         if ((await primary.query('select from pg_prepared_xacts')).rowCount)
           await primary.query("rollback prepared 'batch'");
         await primary.query('drop table batch');
-        await removeReplica({
-          root: cluster.layout.root,
-          name: 'fresh',
-          mode: 'fast',
-          timeoutMs: PATIENCE_MS,
-        });
+        await removeFresh();
       }
     });
 
