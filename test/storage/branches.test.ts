@@ -7,6 +7,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDbError } from '../../src/engine/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
+import { PageStore } from '../../src/engine/pages/store.js';
 import type { ScrubStatus } from '../../src/net/node-status.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import type { BranchRow } from '../../src/storage/branch-row.js';
@@ -411,21 +412,28 @@ describe('storage: branches', function () {
   it("share pages again after the parent's are rebuilt, even while they are closed", async () => {
     for (const tool of tools) await closed(tool, 'next');
     const pages = path.join(volume.node('n2').dir, 'branches', 'next', 'pages');
-    const directory = (): number => statSync(pages).ino;
-    const before = directory();
-    await restart('n2', (dir) => {
-      const pages = path.join(dir, 'pages');
-      for (const name of readdirSync(pages)) if (name.endsWith('.sst')) rmSync(path.join(pages, name));
-    });
-    await until('its pages are made again', () => {
-      try {
-        return directory() !== before;
-      } catch (err) {
-        if ((err as NodeJS.ErrnoException).code !== 'ENOENT') throw err; // it is being set aside
-        return false;
+    const { openAgain } = PageStore.prototype;
+    let rebuilds = 0;
+    PageStore.prototype.openAgain = async function (setAside) {
+      if (this.dir === pages) {
+        rebuilds++;
+        // On a slow disk, the node looks for lost pages again before these are set aside.
+        await volume.node('n2').daemon!['upkeep']['repair']();
       }
-    });
-    await whole('next', at(1));
+      return openAgain.call(this, setAside);
+    };
+    try {
+      await restart('n2', (dir) => {
+        const pages = path.join(dir, 'pages');
+        for (const name of readdirSync(pages)) if (name.endsWith('.sst')) rmSync(path.join(pages, name));
+      });
+      await until('its pages are made again', () => rebuilds > 0);
+      await whole('next', at(1));
+      await closed(tools[1]!, 'next');
+    } finally {
+      PageStore.prototype.openAgain = openAgain;
+    }
+    assert.equal(rebuilds, 1);
     assert.ok(pagesBytes('n2', 'next') < pagesBytes('n2') / 4, 'a whole copy, where pages can be shared');
   });
 });

@@ -165,7 +165,8 @@ export class BranchUpkeep {
     for (const branch of sharing) {
       const { row } = branch;
       const volume = volumes.find(row.volumeId);
-      if (!volume || volume.pages.appliedLsn === 0) continue;
+      // Pages that are being set aside still look orphaned, and a second report would discard their replacement.
+      if (!volume?.rebuild.pagesReady) continue;
       const isShared = volume.pages.sharedFrom !== null;
       volume.resumeAfterParent();
       if (isShared && this.isOrphan(branch))
