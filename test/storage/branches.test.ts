@@ -412,6 +412,7 @@ describe('storage: branches', function () {
   it("share pages again after the parent's are rebuilt, even while they are closed", async () => {
     for (const tool of tools) await closed(tool, 'next');
     const pages = path.join(volume.node('n2').dir, 'branches', 'next', 'pages');
+    const before = statSync(pages).ino;
     const { openAgain } = PageStore.prototype;
     let rebuilds = 0;
     PageStore.prototype.openAgain = async function (setAside) {
@@ -434,6 +435,7 @@ describe('storage: branches', function () {
       PageStore.prototype.openAgain = openAgain;
     }
     assert.equal(rebuilds, 1);
+    assert.notEqual(statSync(pages).ino, before, 'the old pages were only opened again');
     assert.ok(pagesBytes('n2', 'next') < pagesBytes('n2') / 4, 'a whole copy, where pages can be shared');
   });
 });
