@@ -21,6 +21,13 @@ const PAUSE_MS = 50;
 /** Lost races with the other session, and objects that do or do not exist: classes and codes of SQLSTATE. */
 const HARMLESS = /^(40|55|23505|42P0[147]|42704|42710|3D000|53200)/;
 
+function isExpected({ code, message }: pg.DatabaseError, statement: string): boolean {
+  // PostgreSQL takes no lock on a tablespace that it drops, so the second of two sessions gets an internal error.
+  if (statement.startsWith('drop tablespace') && message === 'tuple concurrently deleted') return true;
+  // Besides, the source may be going down, or still be a standby.
+  return HARMLESS.test(code!) || /^(57P0|25006)/.test(code!);
+}
+
 export const FAULTS = [
   'source crash',
   'source crash within a record',
@@ -133,16 +140,16 @@ export class Trial {
   private async write(over: AbortSignal): Promise<void> {
     let session: pg.Client | null = null;
     for (; !over.aborted; await sleep(PAUSE_MS)) {
+      let statement = '';
       try {
         if (!session) await (session = await this.source.client()).query("set lock_timeout = '200ms'");
-        for (const text of await this.nextStatements()) {
-          await session.query(text);
+        for (statement of await this.nextStatements()) {
+          await session.query(statement);
           this.statements++;
         }
       } catch (err) {
-        // Besides, the source may be going down, or still be a standby.
-        if (err instanceof pg.DatabaseError && !HARMLESS.test(err.code!) && !/^(57P0|25006)/.test(err.code!))
-          throw err;
+        if (err instanceof pg.DatabaseError && !isExpected(err, statement))
+          throw new Error(`the source server refused "${statement}"`, { cause: err });
         await session?.end();
         session = null;
       }
