@@ -15,6 +15,7 @@ import {
 import { ComputeRegistry } from '../../src/engine/computes/registry.js';
 import { writerIdOf, type ComputesView, type Resignation } from '../../src/engine/computes/types.js';
 import { lsn } from '../../src/engine/lsn.js';
+import { defaultQuorum, electQuorumOf } from '../../src/engine/quorum/config.js';
 import { knownCompute } from '../helpers/known-compute.js';
 import { World } from './world.js';
 
@@ -232,15 +233,15 @@ export class SimCompute {
   }
 
   /**
-   * A read quorum of nodes promises; then a start. A living compute with a higher promise meanwhile goes
-   * first.
+   * As many nodes promise as the real writer needs; then a start. A living compute with a higher promise
+   * meanwhile goes first.
    */
   private elect(claimedAbove = this.sim.newestPromise(this)): void {
-    const { world, readQuorum } = this.sim;
+    const { world, electQuorum } = this.sim;
     const nodes = this.sim.nodes.filter(
       (node) => this.connections.has(node.id) && this.sim.linked(this, node),
     );
-    if (nodes.length < readQuorum) {
+    if (nodes.length < electQuorum) {
       this.later(ELECTION_RETRY, () =>
         this.overtaken(claimedAbove) ? this.giveWay() : this.elect(claimedAbove),
       );
@@ -280,6 +281,7 @@ export class FailoverSim {
   readonly nodes: SimStorage[];
   readonly computes: SimCompute[];
   readonly readQuorum: number;
+  readonly electQuorum: number;
   elections = 0;
   promotions: { at: number; name: string }[] = [];
   /** The time since which `compute node` cannot talk; absent: it can. */
@@ -289,7 +291,8 @@ export class FailoverSim {
   constructor(options: FailoverSimOptions) {
     this.world = new World(options.seed, { dropRate: 0, duplicateRate: 0, delayMin: 1, delayTail: 1 });
     this.nodes = Array.from({ length: options.nodes }, (_, i) => new SimStorage(String(i + 1)));
-    this.readQuorum = options.nodes - (Math.floor(options.nodes / 2) + 1) + 1;
+    this.readQuorum = defaultQuorum(options.nodes).readQuorum;
+    this.electQuorum = electQuorumOf(options.nodes, this.readQuorum);
     this.computes = Array.from(
       { length: options.computes },
       (_, i) => new SimCompute(`c${i}`, this, this.world.pick([50, 50, 80]), i < 2 || this.world.chance(0.7)),

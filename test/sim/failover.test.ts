@@ -27,6 +27,11 @@ describe('failover simulation', () => {
     this.timeout(60_000);
     runFailover(1161, 1);
   });
+
+  it('ends with one primary when two computes each reach three of six nodes (seed 104100007)', function () {
+    this.timeout(60_000);
+    runFailover(104_100_007, 1);
+  });
 });
 
 describe('a primary that is restarted during a failover', function () {
