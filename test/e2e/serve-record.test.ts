@@ -53,7 +53,8 @@ describe("the cluster's record of what should run", function () {
       served.start(host);
     }
     await served.ready(1);
-    await served.sql(1, ...DROP_TEMPLATES);
+    // Without a statement, psql would wait for its standard input.
+    if (DROP_TEMPLATES.length > 0) await served.sql(1, ...DROP_TEMPLATES);
     await served.ready(...MEMBERS);
   });
   after(() => served?.destroy());
