@@ -260,10 +260,15 @@ describe('e2e: the scrub', function () {
 
   it('repairs the WAL of a node while it keeps running', async () => {
     await restScrubs('3');
-    const { logStart, scl } = await status('2');
-    assert.ok(scl - logStart > 3 * 1024 * 1024);
-    const [oldest] = (await fs.readdir(path.join(directory('2'), 'log'))).sort();
-    flip(path.join(directory('2'), 'log', oldest!), 500_000);
+    // The damage is in new WAL, because peers that were just rebuilt may lack the old. Node 2 would then be rebuilt too.
+    const log = path.join(directory('2'), 'log');
+    const before = await fs.readdir(log);
+    await watcher.query(`select pg_logical_emit_message(true, 'filler', repeat('x', 4 * 1024 * 1024))`);
+    const [full] = await eventually('node 2: a new WAL file is full', async () => {
+      const added = (await fs.readdir(log)).filter((name) => !before.includes(name)).sort();
+      return added.length > 1 && added;
+    });
+    flip(path.join(log, full!), 500_000);
     const { damaged } = await untilStatus(
       '2',
       'healed',
