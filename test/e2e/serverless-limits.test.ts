@@ -272,7 +272,9 @@ describe("the limits of a gateway's SQL port", function () {
     for (let i = 0; i < 100; i++) ws.send(message('Q', Buffer.alloc(MIB, ' '), cstring('')));
     await eventually('the server waits', () => count(`wait_event = 'ClientWrite' and query like '%1e9%'`));
     const readers = times(40, () => connect(request(large).repeat(3)).pause());
-    await eventually('all have the start of an answer', () => readers.every((one) => one.readableLength > 0));
+    // The answers are built a few at a time, so each reader has a time limit of its own.
+    for (const one of readers)
+      await eventually('it has the start of an answer', () => one.readableLength > 0);
     await isServing();
     disconnect();
     await eventually('the queries have ended', async () => (await count(`state <> 'idle'`)) === 0);
