@@ -272,9 +272,10 @@ describe("the limits of a gateway's SQL port", function () {
     for (let i = 0; i < 100; i++) ws.send(message('Q', Buffer.alloc(MIB, ' '), cstring('')));
     await eventually('the server waits', () => count(`wait_event = 'ClientWrite' and query like '%1e9%'`));
     const readers = times(40, () => connect(request(large).repeat(3)).pause());
-    // The answers are built a few at a time, so each reader has a time limit of its own.
-    for (const one of readers)
-      await eventually('it has the start of an answer', () => one.readableLength > 0);
+    // Their total time depends on the machine. But no answer may wait until another reader is closed as too slow.
+    const answered = (): number => readers.filter((one) => one.readableLength > 0).length;
+    for (let count = 1; count <= readers.length; count++)
+      await eventually(`${count} have the start of an answer`, () => answered() >= count, 20_000);
     await isServing();
     disconnect();
     await eventually('the queries have ended', async () => (await count(`state <> 'idle'`)) === 0);
