@@ -67,7 +67,7 @@ export function optionsOf(seed: number): SimOptions {
     tellRate: world.pick([0.05, 0.3, 0.8]),
     skew: world.chance(0.3),
     idle: world.chance(0.25),
-    modes: world.chance(0.4),
+    modes: world.chance(0.5),
   };
 }
 
