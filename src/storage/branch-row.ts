@@ -33,7 +33,7 @@ export interface BranchRow {
   /** Whether the parent's page store must keep its state at `at`, or later, for this node's copy. */
   readonly shares: boolean;
   /**
-   * True while the pages of this node's copy are being rebuilt. The node's next start resumes the rebuild.
+   * True from the loss of this copy's pages until they are rebuilt. The node's next start resumes the rebuild.
    */
   readonly inRepair?: boolean;
   /** Volume.lacksVote, for use while this node's copy is closed (node/volumes/missing-votes.ts). */

@@ -81,6 +81,23 @@ describe('e2e: a rebuilt storage node', function () {
     assert.equal(await run('storage', 'rejoin'), '');
   });
 
+  it('has the pages of closed branches too when "status --check" passes after damage', async () => {
+    await run('compute', 'start', 'primary');
+    await run('branch', 'create', 'nested', '--parent', 'stopped', '--no-compute');
+    for (const { id, dir } of cluster.storageNodes) {
+      await run('storage', 'stop', id);
+      const pages = path.join(dir, 'pages');
+      for (const name of await fs.readdir(pages))
+        if (name.endsWith('.sst')) await fs.rm(path.join(pages, name));
+      await cluster.startStorage(id);
+      await eventually('it has all pages', isWhole, 3 * PATIENCE_MS);
+    }
+    await run('start', '--branch', 'nested');
+    assert.equal(await sql('nested', 'table place'), 'stopped\n');
+    await run('stop', '--branch', 'nested');
+    await run('compute', 'stop', 'primary');
+  });
+
   it('leaves them stopped or asleep, and has their commits when the last of the old disks is gone', async () => {
     assert.match(await run('status', '--branch', 'asleep'), /primary.* asleep/);
     assert.equal((await attempt('status', '--branch', 'stopped')).status, 3);

@@ -12,6 +12,7 @@ import type { ScrubStatus } from '../../src/net/node-status.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import type { BranchRow } from '../../src/storage/branch-row.js';
 import { Identity } from '../../src/storage/identity.js';
+import { Volumes } from '../../src/storage/node/volumes/volumes.js';
 import type { Volume } from '../../src/storage/volume/volume.js';
 import { MiniWriter, TestVolume } from './volume.js';
 
@@ -424,10 +425,7 @@ describe('storage: branches', function () {
       return openAgain.call(this, setAside);
     };
     try {
-      await restart('n2', (dir) => {
-        const pages = path.join(dir, 'pages');
-        for (const name of readdirSync(pages)) if (name.endsWith('.sst')) rmSync(path.join(pages, name));
-      });
+      await restart('n2', damagePages);
       await until('its pages are made again', () => rebuilds > 0);
       await whole('next', at(1));
       await closed(tools[1]!, 'next');
@@ -438,4 +436,43 @@ describe('storage: branches', function () {
     assert.notEqual(statSync(pages).ino, before, 'the old pages were only opened again');
     assert.ok(pagesBytes('n2', 'next') < pagesBytes('n2') / 4, 'a whole copy, where pages can be shared');
   });
+
+  it('are reported as lacking pages until closed ones and their children are rebuilt, also over a restart', async () => {
+    const { configuration } = volume;
+    for (const { id } of volume.nodes) {
+      const tool = await volume.branch('next').client(id);
+      await tool.makeBranch({ volumeId: 'child', at: at(1), configuration });
+      tool.close();
+    }
+    for (const tool of tools) for (const name of ['child', 'next', 'keep']) await closed(tool, name);
+    const toCopy = async (): Promise<number> => (await tools[1]!.status()).branchesToCopy ?? 0;
+    const inode = (name: string): number | undefined =>
+      statSync(path.join(volume.node('n2').dir, 'branches', name, 'pages'), { throwIfNoEntry: false })?.ino;
+    const before = { next: inode('next'), child: inode('child') };
+    const { open } = Volumes.prototype;
+    let mayOpen = (_volumeId: string): boolean => false;
+    Volumes.prototype.open = async function (volumeId) {
+      if (mayOpen(volumeId)) await open.call(this, volumeId);
+    };
+    try {
+      await restart('n2', damagePages);
+      await until('main is rebuilt', async () => (await tools[1]!.status()).rebuild === null);
+      assert.ok((await toCopy()) >= 2, 'the closed children of main are not counted');
+      mayOpen = (volumeId) => volumeId !== 'child';
+      await until('the parent is rebuilt', () => inode('next') !== before.next);
+      await closed(tools[1]!, 'next');
+      await restart('n2', () => undefined);
+      assert.ok((await toCopy()) >= 1, 'the child of a closed branch is not counted');
+    } finally {
+      Volumes.prototype.open = open;
+    }
+    await until('all are rebuilt', async () => (await toCopy()) === 0);
+    assert.notEqual(inode('child'), before.child);
+    await whole('child', at(1));
+  });
 });
+
+function damagePages(nodeDir: string): void {
+  const pages = path.join(nodeDir, 'pages');
+  for (const name of readdirSync(pages)) if (name.endsWith('.sst')) rmSync(path.join(pages, name));
+}

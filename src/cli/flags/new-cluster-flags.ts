@@ -40,7 +40,7 @@ export const newClusterFlags = {
     helpValue: 'W',
   }),
   'read-quorum': Flags.integer({
-    description: 'nodes that must answer an election (default: N - W + 1)',
+    description: 'nodes that must answer an election, or a majority if that is more (default: N - W + 1)',
     min: 1,
     helpValue: 'R',
   }),

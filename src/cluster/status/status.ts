@@ -42,6 +42,7 @@ import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
   computeHint,
   explainWaiting,
+  missingBranches,
   missingCopies,
   missingVotes,
   nodeHint,
@@ -189,7 +190,7 @@ export interface ClusterReport {
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */
   missingCopies: string[];
-  /** Storage nodes that have not finished joining or lack their vote in other branches, and hosts or backups that the settings of `aurora serve` name in vain. */
+  /** Storage nodes that have not finished joining or lack their vote or pages in branches, and hosts or backups that the settings of `aurora serve` name in vain. */
   shortfalls?: string[];
   /** Only in a spread cluster, while some node answers. */
   placement?: PlacementSummary;
@@ -302,7 +303,10 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
-  const shortfalls = live.length > 0 ? [...shortfallsOf(layout, reports), ...missingVotes(live)] : [];
+  const shortfalls =
+    live.length > 0
+      ? [...shortfallsOf(layout, reports), ...missingVotes(live), ...missingBranches(live)]
+      : [];
   const restoring = restoringReport(live, manifest.cluster.storageNodes);
   return {
     directory: layout.root,

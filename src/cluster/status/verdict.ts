@@ -65,6 +65,15 @@ export function missingVotes(statuses: readonly NodeStatus[]): string[] {
   });
 }
 
+/** Describes the nodes that lack pages of branches: the loss of another node could then be the loss of a branch. */
+export function missingBranches(statuses: readonly NodeStatus[]): string[] {
+  return statuses.flatMap(({ id, branchesToCopy }) => {
+    if (!branchesToCopy) return [];
+    const branches = branchesToCopy === 1 ? '1 branch' : `${branchesToCopy} branches`;
+    return `storage node ${id} has yet to copy the pages of ${branches} from its peers; if that lasts, its log says why`;
+  });
+}
+
 const checkHostHint = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**

@@ -87,6 +87,11 @@ export function retainedPoints(store: PageStore): Point[] {
   return store.parts.points.all;
 }
 
+/** The LSN of the point `name`; undefined if there is none. */
+export function retainedLsn(store: PageStore, name: string): Lsn | undefined {
+  return store.parts.points.find(name);
+}
+
 /**
  * Fills the empty store `child` with the state of `parent` as of its point `name` at `at`, in steps of a few
  * milliseconds at most. At the end the child is durable and readable, and `at` is its applied LSN. Until then

@@ -11,7 +11,9 @@ import type { Volume } from '../../volume/volume.js';
 import type { Balancer } from '../placement/balancer.js';
 import type { Mover } from '../placement/mover.js';
 import { ownRestarts } from '../restart-count.js';
+import { lacksPages } from '../volumes/missing-pages.js';
 import type { MissingVotes } from '../volumes/missing-votes.js';
+import type { Volumes } from '../volumes/volumes.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
 import { ownRelease } from '../../../engine/package-root.js';
 
@@ -20,6 +22,7 @@ const RELEASE = ownRelease();
 export interface ReportingNode extends MeasuredNode {
   readonly isStopping: boolean;
   readonly home: Volume;
+  readonly volumes: Pick<Volumes, 'find'>;
   readonly balancer: Pick<Balancer, 'status'>;
   readonly mainBranch: MainBranchStatus;
   readonly mover: Pick<Mover, 'status'>;
@@ -52,7 +55,8 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     balancer: volume === node.home ? node.balancer.status : undefined,
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
-    branchesToCopy: node.branches.ready.filter(({ row }) => row.inRepair).length || undefined,
+    branchesToCopy:
+      node.branches.ready.filter(({ row }) => lacksPages(node.volumes, row)).length || undefined,
     lacksVoteIn: lacksVoteIn.length > 0 ? lacksVoteIn : undefined,
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,

@@ -3,9 +3,9 @@
  * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
  * starts the repair of branches that lack pages or a vote, and opens closed branches for their scrub.
  */
+import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
-import { retainedPoints } from '../../../engine/pages/upkeep/share.js';
 import { votersOf } from '../../../engine/quorum/membership.js';
 import type { Cancel } from '../../../net/time/clock.js';
 import type { Pace } from '../../../net/time/pace.js';
@@ -16,6 +16,7 @@ import type { ConnectedPeer } from '../../volume/members/peers.js';
 import type { Volume } from '../../volume/volume.js';
 import type { HostPool } from '../host-pool.js';
 import type { Branch, Branches } from './branches.js';
+import { isOrphan, needsRebuild } from './missing-pages.js';
 import type { MissingVotes } from './missing-votes.js';
 import type { Volumes } from './volumes.js';
 
@@ -161,6 +162,7 @@ export class BranchUpkeep {
   /** Opens one closed branch at a time for its repair, because main is served meanwhile. */
   private async repair(): Promise<void> {
     const { volumes, branches } = this.parts;
+    await this.watched('recording lost pages', () => this.recordLosses());
     const sharing = branches.ready.filter(({ row }) => row.shares || row.inRepair);
     for (const branch of sharing) {
       const { row } = branch;
@@ -169,10 +171,10 @@ export class BranchUpkeep {
       if (!volume?.rebuild.pagesReady) continue;
       const isShared = volume.pages.sharedFrom !== null;
       volume.resumeAfterParent();
-      if (isShared && this.isOrphan(branch))
+      if (isOrphan(volumes, row))
         volume.rebuild.pagesDamaged('the node no longer keeps the pages that the branch shares');
       else if ((row.inRepair || !isShared) && !volume.needsPeers)
-        await this.watched(`pages of ${row.volumeId}`, () => branches.endRepair(branch));
+        await this.watched(`pages of ${row.volumeId}`, () => this.endRepair(branch));
     }
     const inRepair = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.needsPeers);
     const inBackup = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.backup.needsHolders);
@@ -183,19 +185,27 @@ export class BranchUpkeep {
     if (wanted.length > 0) await this.openOnPeers(wanted);
     if (inRepair.length > 0) return;
     const next = sharing.find(
-      (branch) => !volumes.find(branch.row.volumeId) && (branch.row.inRepair || this.isOrphan(branch)),
+      ({ row }) => !volumes.find(row.volumeId) && (row.inRepair || isOrphan(volumes, row)),
     );
     if (next && !this.stopping)
       await this.watched(`repair of ${next.row.volumeId}`, () => volumes.open(next.row.volumeId));
   }
 
-  /** Whether the parent's pages were rebuilt, so that the pages which the branch shares are gone. */
-  private isOrphan({ row }: Branch): boolean {
-    const { volumes } = this.parts;
-    const [parent, volume] = [volumes.find(row.parentId), volumes.find(row.volumeId)];
-    if (!parent || parent.pages.appliedLsn === 0) return false; // not known now
-    const point = retainedPoints(parent.pages).find(({ name }) => name === row.volumeId);
-    return !point || (volume !== null && volume.pages.sharedFrom?.lsn !== point.lsn);
+  /** Records which branches need a rebuild, so that it is known after they or their parents have been closed. */
+  private async recordLosses(): Promise<void> {
+    const { volumes, branches } = this.parts;
+    for (const branch of branches.ready) {
+      const { row } = branch;
+      if (row.state !== 'ready' || row.inRepair || !needsRebuild(volumes, row)) continue;
+      branches.save({ ...row, inRepair: true });
+      await turn(); // each row costs a sync
+    }
+  }
+
+  /** Nothing opens the branch again after its repair, so the losses of its children are recorded first. */
+  private async endRepair(branch: Branch): Promise<void> {
+    await this.recordLosses();
+    await this.parts.branches.endRepair(branch);
   }
 
   /** Asks the peers to open branches that are to be copied from them or compared: they may have closed them. */

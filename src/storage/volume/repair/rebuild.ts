@@ -145,6 +145,11 @@ export class Rebuild {
     return !this.pagesMissing;
   }
 
+  /** Whether there are pages, and no damage is known in them. */
+  get pagesSound(): boolean {
+    return !this.pagesMissing && this.damage === null;
+  }
+
   /** Whether all WAL must be kept, because a damaged store with groups of pages may have to continue from it. */
   get needsOldLog(): boolean {
     return this.aside.canBeTakenBack && this.parts.holders.striping !== null && !this.parts.isShort();
