@@ -16,7 +16,12 @@ import { FORMAT_KEY, KeySpace, prefixEnd, spaceKey, versionLsn } from '../../src
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import { fetching, type BackupPart } from '../../src/engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
-import { basePages, baseRowsInSteps, baseSlruPages } from '../../src/engine/pages/upkeep/base.js';
+import {
+  basePages,
+  baseRowsInSteps,
+  baseSlruPages,
+  type BaseImage,
+} from '../../src/engine/pages/upkeep/base.js';
 import { GarbageCollector } from '../../src/engine/pages/upkeep/garbage-collector.js';
 import { partsInSteps } from '../../src/engine/pages/upkeep/rebuild.js';
 import { releasePoint, retainPoint, shareFrom } from '../../src/engine/pages/upkeep/share.js';
@@ -150,12 +155,18 @@ class Run {
   async read(store: PageStore, at: Lsn): Promise<void> {
     const { fork, blocks, ...one } = this.pick(QUESTIONS.forks);
     if (this.original.relationSize(one, fork, at) === null) return;
-    const all = basePages(this.original, one, fork, 0, blocks, at);
+    // A base backup omits truncated blocks. If the fork grows over them again, they are zeros that have no version.
+    const backedUp = this.original.relationSize(one, fork, this.base.lsn) ?? 0;
+    const isOmitted = ({ blkno, version, image }: BaseImage): boolean =>
+      blkno >= backedUp && version <= this.base.lsn && image.length === 0;
+    const all = basePages(this.original, one, fork, 0, blocks, at).filter((page) => !isOmitted(page));
     const known = Array.from(
       { length: blocks },
       (_, i) => all.find(({ blkno }) => blkno === i)?.version ?? at,
     );
-    const expected = basePages(this.original, one, fork, 0, blocks, at, known);
+    const expected = basePages(this.original, one, fork, 0, blocks, at, known).map((page) =>
+      isOmitted(page) ? { ...page, version: 0 } : page,
+    );
     assert.deepEqual(await fetching(() => basePages(store, one, fork, 0, blocks, at, known)), expected);
     assert.deepEqual(await fetching(() => basePages(store, one, fork, 0, blocks, at)), all);
   }
