@@ -43,4 +43,18 @@ describe("the control state from a node's WAL", () => {
         await log.close();
       }
     });
+
+  it('is refused by a node whose pages are set aside, so that the reader asks another', async () => {
+    const at = lsn(START + 256);
+    const pages = await directory.store('empty');
+    const log = await LogStore.create(path.join(directory.root, 'log'), { volumeId: 'v', nodeId: 'n' }, at, [
+      { epoch: 0, startLsn: at },
+    ]);
+    try {
+      const state = new CommittedLogReader(log, pages).controlState(at);
+      await assert.rejects(state, { code: 'NODE_NO_PAGES', reaction: 'retry' });
+    } finally {
+      await log.close();
+    }
+  });
 });

@@ -55,7 +55,7 @@ export class CommittedLogReader {
   /**
    * The control state exactly at `at`: the newest one kept at or before it, and the records from there on
    * folded over it. Throws USAGE_NOT_RECORD_END when no record ends at `at`, NODE_BEHIND beyond the WAL's
-   * end, LOG_GONE before its start.
+   * end, LOG_GONE before its start, NODE_NO_PAGES during a rebuild.
    */
   async controlState(at: Lsn): Promise<ControlState> {
     if (at > this.log.durableEnd)
@@ -63,6 +63,7 @@ export class CommittedLogReader {
         'NODE_BEHIND',
         `the WAL ends at ${formatLsn(this.log.durableEnd)}, before ${formatLsn(at)}`,
       );
+    if (this.pages.appliedLsn === 0) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
     const snapshot = this.pages.controlSnapshot(lsn(Math.min(at, this.pages.appliedLsn)));
     if (!snapshot)
       throw new DbError('LOG_GONE', `no control state is kept for ${formatLsn(at)}`, { reaction: 'usage' });
