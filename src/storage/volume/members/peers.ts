@@ -37,6 +37,11 @@ export interface Peer {
 
 export type ConnectedPeer = Peer & { client: StorageClient; status: PeerStatus };
 
+/** For requests that follow an await: if the connection is lost meanwhile they fail, whereas `client` would be null. */
+export function keepingClients(peers: readonly ConnectedPeer[]): ConnectedPeer[] {
+  return peers.map((peer) => ({ ...peer }));
+}
+
 export interface PeersOptions {
   secret: Buffer;
   tls: TlsCredentials | null;

@@ -15,7 +15,7 @@ import { APPEND_BYTES_MAX } from '../../../net/messages.js';
 import type { CatchUpStatus } from '../../../net/node-status.js';
 import type { LogService } from '../log/log-service.js';
 import { checkWalPages } from '../log/log-reader.js';
-import type { Peer, Peers } from '../members/peers.js';
+import { keepingClients, type Peer, type Peers } from '../members/peers.js';
 
 const FETCH_BYTES = 4 * 1024 * 1024;
 const BACKOFF_MS_MIN = 100;
@@ -192,7 +192,7 @@ export class CatchUp {
     const { history } = this.acceptor.state;
     this.status.state = 'healing';
     let lastError: unknown = null;
-    for (const peer of this.peers().connected) {
+    for (const peer of keepingClients(this.peers().connected)) {
       const end = lsn(Math.min(range.end, range.begin + APPEND_BYTES_MAX));
       const common = commonPoint(history, end, peer.status.history);
       if (common === null || common < end || peer.status.scl < end || peer.status.logStart > range.begin)

@@ -6,7 +6,7 @@ import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BaseImage, BaseRow } from '../../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
-import type { ConnectedPeer, Peers } from '../members/peers.js';
+import { keepingClients, type ConnectedPeer, type Peers } from '../members/peers.js';
 
 export interface RebuildSourceOptions {
   nodeId: string;
@@ -139,7 +139,7 @@ export class RebuildSource {
     const applied = candidates.map(({ status }) => status.appliedLsn);
     const limping = candidates.some(({ status }) => status.rebuild !== null);
     let lastError: unknown = noPeer(INVALID_LSN);
-    for (const peer of candidates) {
+    for (const peer of keepingClients(candidates)) {
       const at = limping ? lsn(Math.min(...applied)) : peer.status.appliedLsn;
       try {
         await this.hold(peer, at);
@@ -194,7 +194,7 @@ export class RebuildSource {
     let pageError: unknown = null;
     let gone = 0;
     let withoutGroup = 0;
-    for (const peer of able) {
+    for (const peer of keepingClients(able)) {
       try {
         const images = await fetchFrom(peer, step, at, known);
         this.peer = peer.id;
