@@ -81,7 +81,7 @@ export interface NodeStatus {
   mainBranch?: MainBranchStatus;
   /** A hash of the node's list of branches; absent if there never was one. */
   branches?: string;
-  /** The number of branches whose pages it is copying from its peers, or has yet to copy; absent if there are none. */
+  /** The number of branches whose pages it is copying from its peers, or has yet to check or copy; absent if there are none. */
   branchesToCopy?: number | undefined;
   /** The volumes in which it has lost its memory, and does not vote again yet; absent if there are none. */
   lacksVoteIn?: readonly string[] | undefined;

@@ -43,6 +43,11 @@ export interface BranchRow {
    * Absent: every page. Null: not known.
    */
   readonly holdings?: HeldGroups | null | undefined;
+  /**
+   * The listingOf() its files when this copy was built, or last closed with nothing missing. Absent if only releases
+   * before 0.12.10 have done that.
+   */
+  readonly listing?: string | undefined;
   /** When this node last opened its copy for a scrub, or first saw the row; in milliseconds since 1970. */
   readonly scrubbedMs?: number;
   /** When it was dropped, in milliseconds since 1970; 0: it was not. */
@@ -78,7 +83,7 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
-    .map(({ inRepair: _, holdings: __, scrubbedMs: ___, lacksVote: ____, ...row }) => ({
+    .map(({ inRepair: _, holdings: __, scrubbedMs: ___, lacksVote: ____, listing: _____, ...row }) => ({
       ...row,
       shares: false,
       state: isGone(row) ? 'dropped' : 'ready',

@@ -98,6 +98,21 @@ describe('e2e: a rebuilt storage node', function () {
     await run('compute', 'stop', 'primary');
   });
 
+  it('has a stopped branch again when "status --check" passes after the loss of its files', async () => {
+    for (const { id, dir } of cluster.storageNodes) {
+      await run('storage', 'stop', id);
+      const branches = path.join(dir, 'branches');
+      const isLost = (name: string): boolean => (id === '2' ? !name.includes('/') : name.endsWith('.sst'));
+      for (const name of (await fs.readdir(branches, { recursive: true })).filter(isLost))
+        await fs.rm(path.join(branches, name), { recursive: true });
+      await cluster.startStorage(id);
+      await eventually('it has all pages', isWhole, 3 * PATIENCE_MS);
+    }
+    await run('start', '--branch', 'nested');
+    assert.equal(await sql('nested', 'table place'), 'stopped\n');
+    await run('stop', '--branch', 'nested');
+  });
+
   it('leaves them stopped or asleep, and has their commits when the last of the old disks is gone', async () => {
     assert.match(await run('status', '--branch', 'asleep'), /primary.* asleep/);
     assert.equal((await attempt('status', '--branch', 'stopped')).status, 3);

@@ -2,7 +2,7 @@
 // without the other noticing, closed when it is idle, and gone without a trace when it is dropped.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDbError } from '../../src/engine/errors.js';
@@ -468,6 +468,71 @@ describe('storage: branches', function () {
     }
     await until('all are rebuilt', async () => (await toCopy()) === 0);
     assert.notEqual(inode('child'), before.child);
+    await whole('child', at(1));
+  });
+
+  /** Restarts n2 while its branches are closed, and returns those that it opens until it reports nothing missing. */
+  async function openedAfter(meanwhile: (branchesDir: string) => void): Promise<string[]> {
+    for (const tool of tools) for (const { volumeId } of await tool.branches()) await closed(tool, volumeId);
+    const { visit } = Volumes.prototype;
+    const opened = new Set<string>();
+    Volumes.prototype.visit = function (this: Volumes, visitor, volumeId, work) {
+      if (visitor === 'files') opened.add(volumeId);
+      return visit.call(this, visitor, volumeId, work);
+    } as typeof visit;
+    try {
+      await restart('n2', (dir) => meanwhile(path.join(dir, 'branches')));
+      await until('nothing is missing', async () => !(await tools[1]!.status()).branchesToCopy);
+    } finally {
+      Volumes.prototype.visit = visit;
+    }
+    return [...opened];
+  }
+
+  it('stay closed at the start of a node if their files are as they left them, also if they were never used', async () => {
+    for (const tool of tools)
+      await tool.makeBranch({ volumeId: 'unused', at: at(1), configuration: volume.configuration });
+    for (let round = 0; round < 2; round++) assert.deepEqual(await openedAfter(() => undefined), []);
+  });
+
+  const tablesOf = (dir: string): string[] =>
+    readdirSync(path.join(dir, 'pages'))
+      .filter((name) => name.endsWith('.sst'))
+      .map((name) => path.join(dir, 'pages', name));
+  const LOSSES: Record<string, (dir: string) => void> = {
+    'lost its tables': damagePages,
+    'truncated its tables': (dir) => tablesOf(dir).forEach((file) => truncateSync(file, 100)),
+  };
+  for (const [what, lose] of Object.entries(LOSSES))
+    it(`are rebuilt before a node reports nothing missing, if a closed one has ${what}`, async () => {
+      assert.deepEqual(await openedAfter((dir) => lose(path.join(dir, 'next'))), ['next']);
+      const dir = path.join(volume.node('n2').dir, 'branches', 'next');
+      assert.ok(
+        tablesOf(dir).some((file) => statSync(file).size > 100),
+        'it has no pages',
+      );
+      await whole('next', at(1));
+      await whole('child', at(1));
+    });
+
+  it('are closed although their files or losses cannot be recorded, and are checked at the next start', async () => {
+    const { branches, volumes } = volume.node('n2').daemon!;
+    const { memory } = branches['parts'];
+    const { save } = memory;
+    let refusals = 0;
+    await volumes.with('child', (child) => {
+      memory.save = (row) => {
+        if (row.volumeId !== 'child' || ++refusals > 2) return save(row);
+        throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+      };
+      child.rebuild.pagesDamaged('a test says so');
+    });
+    await until(
+      'the loss is recorded and repaired',
+      () => refusals > 3 && !branches.find('child')!.row.inRepair,
+    );
+    await volumes.with('child', () => void (refusals = 0));
+    assert.deepEqual(await openedAfter(() => assert.ok(refusals > 0)), ['child']);
     await whole('child', at(1));
   });
 });

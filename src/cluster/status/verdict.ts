@@ -70,7 +70,7 @@ export function missingBranches(statuses: readonly NodeStatus[]): string[] {
   return statuses.flatMap(({ id, branchesToCopy }) => {
     if (!branchesToCopy) return [];
     const branches = branchesToCopy === 1 ? '1 branch' : `${branchesToCopy} branches`;
-    return `storage node ${id} has yet to copy the pages of ${branches} from its peers; if that lasts, its log says why`;
+    return `storage node ${id} has yet to check the files of ${branches}, or to copy them from its peers; if that lasts, its log says why`;
   });
 }
 

@@ -56,7 +56,8 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
     branchesToCopy:
-      node.branches.ready.filter(({ row }) => lacksPages(node.volumes, row)).length || undefined,
+      node.branches.ready.filter(({ row, files }) => files !== 'complete' || lacksPages(node.volumes, row))
+        .length || undefined,
     lacksVoteIn: lacksVoteIn.length > 0 ? lacksVoteIn : undefined,
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,

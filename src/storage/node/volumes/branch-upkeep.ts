@@ -1,7 +1,7 @@
 /**
  * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
  * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
- * starts the repair of branches that lack pages or a vote, and opens closed branches for their scrub.
+ * starts the repair of branches that lack files, pages or a vote, and opens closed branches for their scrub.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -44,6 +44,7 @@ export class BranchUpkeep {
   private learning: Promise<void> | null = null;
   private repairing: Promise<void> | null = null;
   private resuming: Promise<void> | null = null;
+  private checkingFiles: Promise<void> | null = null;
   /** The scrub of a branch that was closed. It ends when the volume is closed, so stop() does not wait for it. */
   private scrubbing: Branch | null = null;
   /** Peers whose branches this node has adopted since it lost its memory and votes again. */
@@ -77,6 +78,7 @@ export class BranchUpkeep {
     await this.learning;
     await this.repairing;
     await this.resuming;
+    await this.checkingFiles;
   }
 
   private async learn(): Promise<void> {
@@ -128,8 +130,31 @@ export class BranchUpkeep {
     this.parts.pool.noteUse(volumes.areUsed);
     this.repairing ??= this.repair().finally(() => (this.repairing = null));
     this.resuming ??= this.resume().finally(() => (this.resuming = null));
+    this.checkingFiles ??= this.checkFiles().finally(() => (this.checkingFiles = null));
     if (this.parts.scrub.enabled && this.scrubbing === null)
       void this.watched('scrub', () => this.scrubNext());
+  }
+
+  /** Opens the branches whose files are not as they left them. That starts their repair, one at a time. */
+  private async checkFiles(): Promise<void> {
+    const { volumes, branches, missingVotes } = this.parts;
+    const isNext = ({ row, files }: Branch, wanted: Branch['files']): boolean =>
+      files === wanted && row.state === 'ready' && !this.stopping;
+    for (const branch of branches.ready)
+      if (isNext(branch, 'unchecked'))
+        await this.watched(`files of ${branch.row.volumeId}`, () => branches.compareFiles(branch));
+    for (const branch of branches.ready) {
+      if (!isNext(branch, 'changed')) continue;
+      const { volumeId } = branch.row;
+      const isOpened = await this.watched(`files of ${volumeId}`, () =>
+        volumes.visit('files', volumeId, async (volume) => {
+          await this.recordLosses();
+          missingVotes.record();
+          if (!volume.needsPeers) branch.files = 'complete';
+        }),
+      );
+      if (isOpened && branch.files === 'changed') return;
+    }
   }
 
   /** Scrubs one closed branch that is due. An open one has a schedule of its own. */

@@ -22,6 +22,7 @@ import type { BranchMemory } from '../../identity.js';
 import { DirectoryUse } from '../../volume/disk.js';
 import type { Volume } from '../../volume/volume.js';
 import { buildBranch, walApart } from './build-branch.js';
+import { listingOf } from './closed-files.js';
 import type { OpenBranch } from './open-branch.js';
 import type { Volumes, VolumeSpec } from './volumes.js';
 
@@ -47,6 +48,8 @@ export interface Branch {
   /** The WAL that this process wrote for the branch, until it is first opened. */
   made: { readonly log: Recovered; readonly atMs: number } | null;
   readonly use: DirectoryUse;
+  /** unchecked: not listed since the node's start. changed: not as they were left, and not known to be complete. */
+  files: 'unchecked' | 'changed' | 'complete';
 }
 
 /**
@@ -76,7 +79,7 @@ export class Branches {
   ) {
     for (const row of parts.memory.load())
       if (isForgotten(row, Date.now())) parts.memory.remove(row.volumeId);
-      else this.keep(row);
+      else this.keep(row).files = row.listing === undefined ? 'complete' : 'unchecked';
   }
 
   /** The branches whose creation or drop was interrupted, by a crash or an error. */
@@ -257,6 +260,12 @@ export class Branches {
     if (row?.state === 'ready' && !isDeepStrictEqual(row.holdings, holdings)) this.save({ ...row, holdings });
   }
 
+  /** Sets Branch.files by whether they have the names and sizes with which the branch left them. */
+  async compareFiles(branch: Branch): Promise<void> {
+    const listing = await listingOf(this.directoriesOf(branch.row.volumeId));
+    branch.files = listing === branch.row.listing ? 'complete' : 'changed';
+  }
+
   /** Adds or replaces a row. Durable on return. */
   save(row: BranchRow): Branch {
     this.parts.memory.save(row);
@@ -269,6 +278,7 @@ export class Branches {
       row,
       made: null,
       use: new DirectoryUse(...this.directoriesOf(volumeId)),
+      files: 'complete',
     };
     branch.row = row;
     this.byId.set(volumeId, branch);
@@ -293,7 +303,26 @@ export class Branches {
           knownLog: made && performance.now() - made.atMs < JUST_MADE_MS ? made.log : undefined,
         });
       },
+      close: (volume) => this.close(branch, volume),
     };
+  }
+
+  /** A copy that lacks something keeps its outdated listing, so that the node's next start opens it. */
+  private async close(branch: Branch, volume: Volume): Promise<void> {
+    await volume.drain();
+    const isWhole = !volume.needsPeers && !volume.lacksVote;
+    await volume.close();
+    if (!isWhole || branch.row.state !== 'ready') return;
+    try {
+      const listing = await listingOf(this.directoriesOf(volume.id));
+      this.save({ ...branch.row, listing });
+    } catch (err) {
+      // A node must be able to stop on a full disk, and an outdated listing only costs an opening.
+      this.logger.warn(
+        { err, branch: volume.id },
+        `the files of branch ${volume.id} were not listed: ${errorMessage(err)}`,
+      );
+    }
   }
 
   /**
@@ -353,7 +382,8 @@ export class Branches {
         parent.hold(lease, null);
       }
     });
-    this.save({ ...branch.row, state: 'ready', holdings });
+    const listing = await listingOf(this.directoriesOf(volumeId));
+    this.save({ ...branch.row, state: 'ready', holdings, listing });
     const tookMs = Math.round(performance.now() - begun);
     this.logger.info({ branch: volumeId, parent: parentId, at: formatLsn(at), tookMs }, 'branch made');
   }
@@ -384,7 +414,7 @@ export class Branches {
         releasePoint(pages, volumeId, false);
         await pages.flush();
       });
-    this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined });
+    this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined, listing: undefined });
     this.logger.info({ branch: volumeId }, 'branch dropped');
   }
 

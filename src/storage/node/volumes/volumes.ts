@@ -16,6 +16,8 @@ export interface VolumeSpec {
   readonly parentId: string | null;
   /** Resolves with the started volume. `parent` is null if this node has no copy of it. */
   open(budget: Budget, parent: Volume | null): Promise<Volume>;
+  /** Closes what open() has returned. */
+  close(volume: Volume): Promise<void>;
 }
 
 interface Slot {
@@ -64,7 +66,12 @@ export class Volumes {
 
   /** Adds an open volume and holds it permanently. The caller closes it. */
   pin(volume: Volume): void {
-    this.add({ volumeId: volume.id, parentId: null, open: () => Promise.resolve(volume) });
+    this.add({
+      volumeId: volume.id,
+      parentId: null,
+      open: () => Promise.resolve(volume),
+      close: () => volume.close(),
+    });
     const slot = this.slots.get(volume.id)!;
     slot.open = { volume, budget: 'full', parent: null };
     slot.holds = Infinity;
@@ -220,7 +227,7 @@ export class Volumes {
     if (!slot.open) return;
     const { volume, parent } = slot.open;
     try {
-      await volume.close();
+      await slot.spec.close(volume);
     } finally {
       slot.open = null;
       slot.neededMs = -Infinity;
