@@ -31,6 +31,7 @@ const VOLUMES_MAX = 5;
 const ROUNDS = IS_LONG ? 40 : 20;
 /** Length of a marker without a list of changes. */
 const OLD_MARKER = 16;
+const BASE_KINDS = ['coalesced', 'image', 'zero', 'init'];
 
 interface Volume {
   readonly name: string;
@@ -63,6 +64,8 @@ describe('stores that share pages, compared with full copies,', function () {
     /** Every third history has no restart before its last check. */
     private readonly mayRestart: boolean;
     private hasRestarted = false;
+    /** Of the first volume. */
+    private readonly batchEnds: Lsn[] = [];
     private count = 0;
     private where = '';
 
@@ -111,14 +114,31 @@ describe('stores that share pages, compared with full copies,', function () {
       batch.put(markerKey(), db.get(markerKey())!.subarray(0, OLD_MARKER));
       batch.write(true);
       await this.reopen();
+      const unlisted = this.slowlyGrownChains(first.store);
       const left = this.clean(first, first.store.appliedLsn);
-      // A full sweep finds nothing, except that a chain whose length was guessed after a restart may get an image.
-      if (!this.hasRestarted) assert.equal(left.imagesWritten, 0, this.where);
+      // A full sweep finds nothing else, except that a chain whose length was guessed after a restart may get an image.
+      if (!this.hasRestarted) assert.equal(left.imagesWritten, unlisted, this.where);
       assert.ok(left.versionsRemoved <= left.imagesWritten * COLD_PAGE_DELTAS, this.where);
       assert.equal(left.forksRemoved, 0, this.where);
       await directory.close(first.store);
       await directory.close(first.oracle.whole);
       return held;
+    }
+
+    /** Counts the chains that are long enough for an image, but that ingest does not list: no batch has added that much. */
+    private slowlyGrownChains(store: PageStore): number {
+      const at = store.appliedLsn;
+      let count = 0;
+      for (const fork of store.manifest(at).relations)
+        for (let blkno = 0; blkno < fork.nblocks; blkno++) {
+          const batches = store
+            .versions({ ...fork, blkno }, at)
+            .filter(({ kind }) => !BASE_KINDS.includes(kind))
+            .map((version) => this.batchEnds.findIndex((end) => end >= version.lsn));
+          const isListed = batches.some((batch, i) => batch === batches[i + COLD_PAGE_DELTAS - 1]);
+          if (batches.length >= COLD_PAGE_DELTAS && !isListed) count++;
+        }
+      return count;
     }
 
     private keysIn(space: number): number {
@@ -141,6 +161,7 @@ describe('stores that share pages, compared with full copies,', function () {
 
     private write(volume: Volume): void {
       volume.ingester.ingestBatch(volume.oracle.write());
+      if (!volume.parent) this.batchEnds.push(volume.store.appliedLsn);
     }
 
     private async branch(parent: Volume): Promise<void> {
