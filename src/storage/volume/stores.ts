@@ -230,7 +230,7 @@ async function openLog(
     if (tornTail)
       logger.warn(
         tornTail,
-        `torn tail of ${tornTail.file} cut off at offset ${tornTail.offset}: it was never acknowledged`,
+        `torn tail of ${tornTail.file} cut off at offset ${tornTail.offset}: it is not a complete write`,
       );
     for (const damage of log.damages) onDamage(damage);
     return { log, lost: false };
