@@ -44,8 +44,8 @@ export interface BranchRow {
    */
   readonly holdings?: HeldGroups | null | undefined;
   /**
-   * The listingOf() its files when this copy was built, or last closed with nothing missing. Absent if only releases
-   * before 0.12.10 have done that.
+   * The listingOf() its files when this copy was built, or last closed with nothing missing. Empty if neither has
+   * happened yet; absent if only releases before 0.12.10 have done either.
    */
   readonly listing?: string | undefined;
   /** When this node last opened its copy for a scrub, or first saw the row; in milliseconds since 1970. */

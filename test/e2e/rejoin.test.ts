@@ -8,6 +8,7 @@ import { lsn } from '../../src/engine/lsn.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 describe('e2e: a rebuilt storage node', function () {
   this.timeout(PATIENCE_MS * 10);
@@ -98,21 +99,6 @@ describe('e2e: a rebuilt storage node', function () {
     await run('compute', 'stop', 'primary');
   });
 
-  it('has a stopped branch again when "status --check" passes after the loss of its files', async () => {
-    for (const { id, dir } of cluster.storageNodes) {
-      await run('storage', 'stop', id);
-      const branches = path.join(dir, 'branches');
-      const isLost = (name: string): boolean => (id === '2' ? !name.includes('/') : name.endsWith('.sst'));
-      for (const name of (await fs.readdir(branches, { recursive: true })).filter(isLost))
-        await fs.rm(path.join(branches, name), { recursive: true });
-      await cluster.startStorage(id);
-      await eventually('it has all pages', isWhole, 3 * PATIENCE_MS);
-    }
-    await run('start', '--branch', 'nested');
-    assert.equal(await sql('nested', 'table place'), 'stopped\n');
-    await run('stop', '--branch', 'nested');
-  });
-
   it('leaves them stopped or asleep, and has their commits when the last of the old disks is gone', async () => {
     assert.match(await run('status', '--branch', 'asleep'), /primary.* asleep/);
     assert.equal((await attempt('status', '--branch', 'stopped')).status, 3);
@@ -122,4 +108,24 @@ describe('e2e: a rebuilt storage node', function () {
     for (const branch of ['main', 'stopped', 'asleep'])
       assert.equal(await sql(branch, 'update place set name = name returning name'), `${branch}\n`);
   });
+
+  // storage/branches takes the same path in the second tier.
+  if (THOROUGH)
+    it('has a stopped branch again when "status --check" passes after the loss of its files', async () => {
+      for (const { id } of cluster.storageNodes) {
+        await wipe(id); // so that it has never closed its copies
+        await eventually('it votes everywhere', isWhole, 3 * PATIENCE_MS);
+      }
+      for (const { id, dir } of cluster.storageNodes) {
+        await cluster.killStorage(id);
+        const branches = path.join(dir, 'branches');
+        const isLost = (name: string): boolean => (id === '2' ? !name.includes('/') : name.endsWith('.sst'));
+        for (const name of (await fs.readdir(branches, { recursive: true })).filter(isLost))
+          await fs.rm(path.join(branches, name), { recursive: true });
+        await cluster.startStorage(id);
+        await eventually('it has all pages', isWhole, 3 * PATIENCE_MS);
+      }
+      await run('start', '--branch', 'nested');
+      assert.equal(await sql('nested', 'table place'), 'stopped\n');
+    });
 });

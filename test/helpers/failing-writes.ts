@@ -355,6 +355,7 @@ function failingStore(store: NativeStore, dir: string): NativeStore {
         await flushing;
       }
     },
+    liveFiles: () => store.liveFiles(),
     deleteRange: (gte, lt) => write('rocksdb-delete', () => store.deleteRange(gte, lt)),
     deleteAllFrom(gte, failed): void {
       try {

@@ -472,7 +472,7 @@ describe('storage: branches', function () {
   });
 
   /** Restarts n2 while its branches are closed, and returns those that it opens until it reports nothing missing. */
-  async function openedAfter(meanwhile: (branchesDir: string) => void): Promise<string[]> {
+  async function openedAfter(meanwhile: () => void): Promise<string[]> {
     for (const tool of tools) for (const { volumeId } of await tool.branches()) await closed(tool, volumeId);
     const { visit } = Volumes.prototype;
     const opened = new Set<string>();
@@ -481,7 +481,7 @@ describe('storage: branches', function () {
       return visit.call(this, visitor, volumeId, work);
     } as typeof visit;
     try {
-      await restart('n2', (dir) => meanwhile(path.join(dir, 'branches')));
+      await restart('n2', meanwhile);
       await until('nothing is missing', async () => !(await tools[1]!.status()).branchesToCopy);
     } finally {
       Volumes.prototype.visit = visit;
@@ -495,44 +495,54 @@ describe('storage: branches', function () {
     for (let round = 0; round < 2; round++) assert.deepEqual(await openedAfter(() => undefined), []);
   });
 
-  const tablesOf = (dir: string): string[] =>
-    readdirSync(path.join(dir, 'pages'))
-      .filter((name) => name.endsWith('.sst'))
-      .map((name) => path.join(dir, 'pages', name));
-  const LOSSES: Record<string, (dir: string) => void> = {
-    'lost its tables': damagePages,
-    'truncated its tables': (dir) => tablesOf(dir).forEach((file) => truncateSync(file, 100)),
-  };
-  for (const [what, lose] of Object.entries(LOSSES))
-    it(`are rebuilt before a node reports nothing missing, if a closed one has ${what}`, async () => {
-      assert.deepEqual(await openedAfter((dir) => lose(path.join(dir, 'next'))), ['next']);
-      const dir = path.join(volume.node('n2').dir, 'branches', 'next');
-      assert.ok(
-        tablesOf(dir).some((file) => statSync(file).size > 100),
-        'it has no pages',
-      );
-      await whole('next', at(1));
-      await whole('child', at(1));
+  /** The files with this ending in n2's page store of a branch. */
+  function filesOf(volumeId: string, ending: string): string[] {
+    const pages = path.join(volume.node('n2').dir, 'branches', volumeId, 'pages');
+    const names = readdirSync(pages).filter((name) => name.endsWith(ending));
+    assert.ok(names.length > 0, `${volumeId} has no ${ending} file`);
+    return names.map((name) => path.join(pages, name));
+  }
+
+  it('are rebuilt before a node reports nothing missing, if a closed one has lost files', async () => {
+    const opened = await openedAfter(() => {
+      for (const file of filesOf('next', '.sst')) rmSync(file);
+      for (const file of filesOf('keep', '.blob')) truncateSync(file, 100);
     });
+    assert.deepEqual(opened.sort(), ['keep', 'next']);
+    for (const file of [...filesOf('next', '.sst'), ...filesOf('keep', '.blob')])
+      assert.ok(statSync(file).size > 100, file);
+    await whole('next', at(1));
+    await whole('child', at(1));
+    await whole('keep', at(0.6));
+  });
+
+  it('are rebuilt after they are closed, if they have lost a file while they were open', async () => {
+    const { branches, volumes } = volume.node('n2').daemon!;
+    await volumes.with('keep', () => filesOf('keep', '.blob').forEach((file) => rmSync(file)));
+    await until('the loss is noticed', () => branches.find('keep')!.files === 'changed');
+    await until('nothing is missing', async () => !(await tools[1]!.status()).branchesToCopy);
+    assert.ok(filesOf('keep', '.blob').every((file) => statSync(file).size > 100));
+    await whole('keep', at(0.6));
+  });
 
   it('are closed although their files or losses cannot be recorded, and are checked at the next start', async () => {
     const { branches, volumes } = volume.node('n2').daemon!;
     const { memory } = branches['parts'];
     const { save } = memory;
-    let refusals = 0;
+    let [writes, refused] = [0, 2];
     await volumes.with('child', (child) => {
       memory.save = (row) => {
-        if (row.volumeId !== 'child' || ++refusals > 2) return save(row);
+        if (row.volumeId !== 'child' || ++writes > refused) return save(row);
         throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
       };
       child.rebuild.pagesDamaged('a test says so');
     });
     await until(
       'the loss is recorded and repaired',
-      () => refusals > 3 && !branches.find('child')!.row.inRepair,
+      () => writes > 3 && !branches.find('child')!.row.inRepair,
     );
-    await volumes.with('child', () => void (refusals = 0));
-    assert.deepEqual(await openedAfter(() => assert.ok(refusals > 0)), ['child']);
+    await volumes.with('child', () => void ([writes, refused] = [0, Infinity]));
+    assert.deepEqual(await openedAfter(() => assert.ok(writes > 0)), ['child']);
     await whole('child', at(1));
   });
 });

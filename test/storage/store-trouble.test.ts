@@ -1,6 +1,7 @@
 /** The stores of a node at the limits of the system and of their libraries. */
 import assert from 'node:assert/strict';
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
@@ -63,6 +64,36 @@ describe("among a node's stores,", () => {
       stop.abort();
       await db.close();
     }
+  });
+
+  for (const ending of ['.blob', '.sst'])
+    it(`RocksDB reports a ${ending} file that is missing or one byte short`, async () => {
+      const faults: string[] = [];
+      const db = await Rocks.open(dir, SIZES, (fault, err) => faults.push(`${fault}: ${err.message}`));
+      try {
+        const batch = db.batch();
+        batch.put(Buffer.from('key'), randomBytes(8000));
+        batch.write(true);
+        assert.equal(await db.hasAllFiles(), true);
+        const name = readdirSync(dir).find((one) => one.endsWith(ending))!;
+        const file = path.join(dir, name);
+        truncateSync(file, statSync(file).size - 1);
+        assert.equal(await db.hasAllFiles(), false);
+        rmSync(file);
+        assert.equal(await db.hasAllFiles(), false);
+        const fault = `damage: the page store in ${dir} is damaged: ${name} is missing or truncated`;
+        assert.deepEqual(faults, [fault, fault]);
+      } finally {
+        await db.close();
+      }
+    });
+
+  it('RocksDB does not report a file that a compaction deletes during the check', async () => {
+    const db = await Rocks.open(dir, SIZES, (_, err) => assert.fail(err));
+    const lists = [[{ name: '000009.sst', bytes: 1000 }], []];
+    db['native']!.liveFiles = () => lists.shift()!;
+    const hasAll = await db.hasAllFiles().finally(() => db.close());
+    assert.deepEqual([hasAll, lists], [true, []]);
   });
 
   it('RocksDB gets a cache of more than 4 GiB', async () => {

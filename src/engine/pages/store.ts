@@ -153,6 +153,7 @@ export class PageStore implements PageReader {
     const db = await Rocks.open(dir, sizes, options.onFault);
     try {
       checkFormat(db);
+      await db.hasAllFiles();
       const counters = newCounters();
       const cache = new PageCache(options.pageCachePages ?? 4096);
       const changes = new ChangeList();

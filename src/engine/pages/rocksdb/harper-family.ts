@@ -15,6 +15,16 @@ const NO_SNAPSHOT = { disableSnapshot: true };
 /** A rewrite is repeated while the blob files have more than this share of garbage. */
 const GARBAGE_LEFT = 1 / 32;
 const REWRITES_MAX = 3;
+/** The lines of the property "rocksdb.sstables", each with a file's number and size. */
+const TABLE_LINE = /^ (\d+):(\d+)\[/gm;
+const BLOB_LINE = /^blob_file_number: (\d+) total_blob_count: \d+ total_blob_bytes: (\d+)/gm;
+/** A blob file's header and footer, which that size omits. */
+const BLOB_FRAME_BYTES = 30 + 32;
+
+export interface LiveFile {
+  readonly name: string;
+  readonly bytes: number;
+}
 
 function copyOf(shared: Buffer, length: number, memory: RowMemory | undefined): Buffer {
   if (memory) return memory.copy(shared, length);
@@ -92,6 +102,17 @@ export class Family {
   get bytes(): { live: number; garbage: number } {
     const garbage = this.count('live-blob-file-garbage-size');
     return { live: this.count('live-blob-file-size') - garbage + this.count('live-sst-files-size'), garbage };
+  }
+
+  /** The tables and blob files that hold the rows now. */
+  get files(): LiveFile[] {
+    const text = this.db.getDBProperty('rocksdb.sstables') ?? '';
+    const listed = (line: RegExp, ending: string, more: number): LiveFile[] =>
+      [...text.matchAll(line)].map(([, number, bytes]) => ({
+        name: `${number!.padStart(6, '0')}.${ending}`,
+        bytes: Number(bytes) + more,
+      }));
+    return [...listed(TABLE_LINE, 'sst', 0), ...listed(BLOB_LINE, 'blob', BLOB_FRAME_BYTES)];
   }
 
   compact(gte: Buffer, lt: Buffer, bottommost: boolean): Promise<void> {

@@ -24,7 +24,7 @@ import path from 'node:path';
 import { FIRST_KEY, REMOVED, UNLIMITED, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
 import { closeGate, closeGateNow, openGate, type SharedStore } from './gate.js';
 import { loadAddon, type Addon, type Database } from './harper-addon.js';
-import { CollectedBatch, Family } from './harper-family.js';
+import { CollectedBatch, Family, type LiveFile } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
 import { Rewriter } from './harper-rewrite.js';
 import type { RowMemory } from './row-memory.js';
@@ -217,6 +217,10 @@ class HarperStore {
     } catch (err) {
       process.nextTick(failed, err);
     }
+  }
+
+  liveFiles(): LiveFile[] {
+    return this.opened ? [...this.opened.rows.files, ...this.opened.records.files] : [];
   }
 
   property(name: string): string {

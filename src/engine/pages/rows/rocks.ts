@@ -7,6 +7,8 @@
  * refused until resume() or openAgain(), after which the caller must read its state from the store again.
  */
 import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import { unlessAbsent } from '../../absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../errors.js';
 import {
   AFTER_LAST_KEY,
@@ -345,6 +347,24 @@ export class Rocks {
     return { next: finished || !last ? null : Buffer.concat([last, FIRST_KEY]), bytes: seen };
   }
 
+  /**
+   * Returns false, and reports damage to `onFault`, if a file is missing or too short. RocksDB notices that of a blob file
+   * only when it reads it. The other files stay readable: they may have the last copy of some pages.
+   */
+  async hasAllFiles(): Promise<boolean> {
+    const files = this.native?.liveFiles() ?? [];
+    const found = await Promise.all(
+      files.map(({ name }) => unlessAbsent(fs.stat(path.join(this.dir, name)), null)),
+    );
+    const short = files.filter(({ bytes }, i) => (found[i]?.size ?? 0) < bytes);
+    if (short.length === 0) return true;
+    // A compaction may have deleted them meanwhile.
+    const live = new Set(this.native?.liveFiles().map(({ name }) => name));
+    const lost = short.find(({ name }) => live.has(name));
+    if (lost) this.onFault('damage', damaged(this.dir, `${lost.name} is missing or truncated`));
+    return !lost;
+  }
+
   /** Keys with gte <= key < lt in order, at most `limit`; the read does not fill the cache. */
   keys(gte: Buffer, lt: Buffer, limit: number): Buffer[] {
     return this.read(gte, lt, limit, UNLIMITED, 'keys').rows;
@@ -457,14 +477,15 @@ function faultOf(err: unknown, dir: string): Fault | null {
     code === 'LEVEL_CORRUPTION' ||
     /\bCorruption: |No such file or directory|Input\/output error/.test(text)
   )
-    return {
-      fault: 'damage',
-      err: new DbError('PAGE_STORE_DAMAGED', `the page store in ${dir} is damaged: ${text}`, {
-        cause: err,
-        hint: 'The node is rebuilt from its peers automatically. Check its disk.',
-      }),
-    };
+    return { fault: 'damage', err: damaged(dir, text, err) };
   return /\bIO error/.test(text) ? refusal(err, dir) : null;
+}
+
+function damaged(dir: string, why: string, cause?: unknown): DbError {
+  return new DbError('PAGE_STORE_DAMAGED', `the page store in ${dir} is damaged: ${why}`, {
+    cause,
+    hint: 'The node is rebuilt from its peers automatically. Check its disk.',
+  });
 }
 
 function refusal(err: unknown, dir: string): Fault {

@@ -231,7 +231,8 @@ export class Branches {
     // A directory that is still here counts: it has an identity.db of its own.
     const shares = await isThere(this.directoryOf(volumeId));
     if (this.dropIfOrdered(theirs)) return;
-    this.save({ ...theirs, state: 'ready', shares, inRepair: true, lacksVote: member.voter || undefined });
+    const lacksVote = member.voter || undefined;
+    this.save({ ...theirs, state: 'ready', shares, inRepair: true, lacksVote, listing: '' });
     await volumes.open(volumeId); // starts the rebuild
   }
 
@@ -310,8 +311,10 @@ export class Branches {
   /** A copy that lacks something keeps its outdated listing, so that the node's next start opens it. */
   private async close(branch: Branch, volume: Volume): Promise<void> {
     await volume.drain();
-    const isWhole = !volume.needsPeers && !volume.lacksVote;
+    const hasAllFiles = await volume.pages.parts.db.hasAllFiles().catch(() => false); // its next opening reports the error
+    const isWhole = hasAllFiles && !volume.needsPeers && !volume.lacksVote;
     await volume.close();
+    if (!hasAllFiles) branch.files = 'changed';
     if (!isWhole || branch.row.state !== 'ready') return;
     try {
       const listing = await listingOf(this.directoriesOf(volume.id));
