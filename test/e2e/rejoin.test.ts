@@ -99,6 +99,39 @@ describe('e2e: a rebuilt storage node', function () {
     await run('compute', 'stop', 'primary');
   });
 
+  // storage/lost-log takes this path for main in the second tier.
+  if (THOROUGH)
+    it('rebuilds a stopped branch whose pages end before its WAL begins', async () => {
+      const { id, dir } = cluster.storageNodes[0]!;
+      const restart = async (meanwhile: () => Promise<unknown>): Promise<void> => {
+        await run('storage', 'stop', id);
+        await meanwhile();
+        await cluster.startStorage(id);
+        await eventually('nothing is missing', isWhole, 3 * PATIENCE_MS);
+      };
+      const older = await fs.readdir(path.join(dir, 'branches'));
+      await run('branch', 'create', 'gap');
+      const volumeId = (await fs.readdir(path.join(dir, 'branches'))).find((one) => !older.includes(one))!;
+      const inBranch = (...names: string[]): string => path.join(dir, 'branches', volumeId, ...names);
+      const early = path.join(dir, 'early');
+      await restart(() => fs.cp(inBranch('pages'), early, { recursive: true }));
+      await sql('gap', `update place set name = 'gap'`);
+      await run('stop', '--branch', 'gap');
+      let lost: string[] = [];
+      await restart(async () => (lost = await fs.readdir(inBranch('log'))));
+      await run('start', '--branch', 'gap');
+      await sql('gap', 'select pg_switch_wal()');
+      await run('stop', '--branch', 'gap');
+      await restart(async () => {
+        await fs.rm(inBranch('pages'), { recursive: true });
+        await fs.rename(early, inBranch('pages'));
+        for (const name of lost) await fs.rm(inBranch('log', name));
+      });
+      const logs = await cluster.logs(Infinity);
+      for (const message of ['but the WAL begins at', 'pages are rebuilt as of'])
+        assert.match(logs, new RegExp(`${volumeId}.*${message}`));
+    });
+
   it('leaves them stopped or asleep, and has their commits when the last of the old disks is gone', async () => {
     assert.match(await run('status', '--branch', 'asleep'), /primary.* asleep/);
     assert.equal((await attempt('status', '--branch', 'stopped')).status, 3);
@@ -112,6 +145,9 @@ describe('e2e: a rebuilt storage node', function () {
   // storage/branches takes the same path in the second tier.
   if (THOROUGH)
     it('has a stopped branch again when "status --check" passes after the loss of its files', async () => {
+      await cluster.startStorage('3');
+      await run('stop', '--branch', 'stopped');
+      await eventually('it has caught up', isWhole, 3 * PATIENCE_MS);
       for (const { id } of cluster.storageNodes) {
         await wipe(id); // so that it has never closed its copies
         await eventually('it votes everywhere', isWhole, 3 * PATIENCE_MS);

@@ -131,6 +131,20 @@ describe('storage: a node whose pages have gone back', function () {
     await assertRightPages();
   });
 
+  it('reports that the beginning of its last WAL segment is gone, but not that older WAL is', async () => {
+    const names = readdirSync(third('log'))
+      .filter((name) => name.endsWith('.log'))
+      .sort();
+    rmSync(third('log', names[0]!));
+    assert.equal((await volume.start('n3', FILES)).status().rebuild, null);
+    await volume.stop('n3');
+    for (const name of names.slice(1, -1)) rmSync(third('log', name), { force: true }); // or garbage collection has
+    const { rebuild, voter } = (await volume.start('n3', FILES)).status();
+    assert.match(rebuild?.cause ?? '', /has lost its WAL from 0\/2000000 to .*: aurora storage replace n3$/);
+    assert.ok(voter);
+    await assertRightPages();
+  });
+
   it('keeps its pages if they no longer need the damaged WAL', async () => {
     damageLog();
     const node = await volume.start('n3', FILES);

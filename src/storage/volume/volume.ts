@@ -448,9 +448,9 @@ export class Volume {
     return this.stopping.signal.aborted;
   }
 
-  /** True while a repair from peers is running or due. */
+  /** True while a repair from peers is running or due. That of pages which end before the WAL begins waits for a peer's status. */
   get needsPeers(): boolean {
-    return isInRepair(this.rebuild.status, this.log.damages);
+    return isInRepair(this.rebuild.status, this.log.damages) || this.log.startLsn > this.pages.appliedLsn;
   }
 
   /** True while a compute or a command is connected, or work is running that will end by itself. */

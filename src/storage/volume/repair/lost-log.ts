@@ -1,5 +1,8 @@
 /** Recognizes a node whose pages and WAL no longer meet, and which catch-up cannot repair; see rebuild.ts. */
-import { formatLsn, type Lsn } from '../../../engine/lsn.js';
+import { isDbError } from '../../../engine/errors.js';
+import type { LogStore } from '../../../engine/log/index.js';
+import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
+import type { PageStore } from '../../../engine/pages/store.js';
 import type { PeerStatus } from '../members/peer-status.js';
 
 interface Peer {
@@ -10,6 +13,31 @@ interface Peer {
 export function isLogLost(at: Lsn, peers: readonly Peer[]): boolean {
   const ahead = peers.filter(({ status }) => status.scl > at);
   return ahead.length > 0 && ahead.every(({ status }) => status.logStart > at);
+}
+
+export interface Segment {
+  readonly begin: Lsn;
+  readonly end: Lsn;
+}
+
+/**
+ * Returns the last WAL segment if the file with its beginning is gone; else null. A compute continues writing in that
+ * segment and needs all of it, so garbage collection never removes such a file.
+ */
+export function incompleteSegment(
+  log: Pick<LogStore, 'hasFirstFile' | 'startLsn' | 'endLsn'>,
+  pages: Pick<PageStore, 'appliedLsn' | 'controlSnapshot'>,
+): Segment | null {
+  if (log.hasFirstFile || pages.appliedLsn === 0) return null;
+  try {
+    const size = pages.controlSnapshot(pages.appliedLsn)?.state.segmentSize;
+    if (size === undefined) return null;
+    const begin = lsn(log.endLsn - (log.endLsn % size));
+    return log.startLsn > begin ? { begin, end: lsn(begin + size) } : null;
+  } catch (err) {
+    if (isDbError(err, 'PAGE_STORE_DAMAGED')) return null; // the store has reported it
+    throw err;
+  }
 }
 
 /** Errors of ingest which say that the bytes after the applied LSN are absent, or are not the next record. */

@@ -52,7 +52,7 @@ import type { Holders } from '../members/holders.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 import { Registration } from './catch-up.js';
 import { DamagedStore } from './damaged-store.js';
-import { isLogLost, whyCutOff } from './lost-log.js';
+import { incompleteSegment, isLogLost, whyCutOff, type Segment } from './lost-log.js';
 import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
@@ -102,6 +102,8 @@ export class Rebuild {
   private readonly registration: Registration;
   private readonly aside: DamagedStore;
   private readonly rescued: RescuedGroups;
+  /** As found at the opening. It is only reported, because a WAL cannot be extended backwards. */
+  private readonly incomplete: Segment | null;
   private running: Promise<void> | null = null;
   private confirming: Promise<void> | null = null;
   private current: PageRebuild | null = null;
@@ -138,6 +140,8 @@ export class Rebuild {
     this.registration = new Registration(parts, options, logger);
     this.aside = new DamagedStore(parts, logger);
     this.rescued = new RescuedGroups(parts.pages, parts.holders);
+    this.incomplete = incompleteSegment(parts.log, parts.pages);
+    if (this.whyIncomplete !== null) logger.error(this.whyIncomplete);
   }
 
   /** Whether committed WAL may become pages. */
@@ -174,7 +178,7 @@ export class Rebuild {
 
   /** Null when nothing is to be rebuilt. */
   get status(): RebuildStatus | null {
-    const cause = this.damage ?? this.exchange;
+    const cause = this.damage ?? this.exchange ?? this.whyIncomplete;
     if (!this.hasLostMemory && cause === null && !this.pagesMissing) return null;
     const { current } = this;
     return {
@@ -186,7 +190,7 @@ export class Rebuild {
       pagesTotal: current?.pagesTotal ?? 0,
       copiedBytes: this.copiedBytes,
       attempts: this.attempts,
-      lastError: this.lastError,
+      lastError: this.lastError ?? this.whyIncomplete,
     };
   }
 
@@ -292,6 +296,14 @@ export class Rebuild {
     const { connected } = this.parts.peers();
     const lost = this.parts.log.damages.find(({ begin }) => isLogLost(begin, connected));
     return lost && this.areEnough(connected) ? lost.begin : null;
+  }
+
+  /** Null also after the WAL has moved on to another segment. */
+  private get whyIncomplete(): string | null {
+    const { incomplete, parts, options } = this;
+    if (incomplete === null || parts.log.endLsn >= incomplete.end) return null;
+    const [from, to] = [formatLsn(incomplete.begin), formatLsn(parts.log.startLsn)];
+    return `this node has lost its WAL from ${from} to ${to}, which a compute needs to start; if the other nodes are healthy, run: aurora storage replace ${options.nodeId}`;
   }
 
   private whyCutOff(): string | null {
