@@ -78,6 +78,19 @@ describe('aurora storage', function () {
     );
   });
 
+  it('starts the other nodes although one cannot start', async () => {
+    const [second, away] = [path.join(root, 'storage', '2'), path.join(dir, 'away')];
+    for (const id of ['2', '3']) await ok('storage', 'stop', id);
+    await fs.rename(second, away);
+    try {
+      await fails(/storage node 2: its directory .* does not exist/, 'storage', 'start');
+      assert.match(await ok('storage', 'status', '3'), /^storage 3: running/);
+    } finally {
+      await fs.rename(away, second);
+    }
+    await ok('storage', 'start');
+  });
+
   it('refuses to leave too few or unevenly spread copies, and unknown nodes', async () => {
     await fails(/no copy would be left in zone 3/, 'storage', 'remove', '3');
     await fails(/there is no storage node 9/, 'storage', 'remove', '9');

@@ -1,5 +1,5 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
-import { DbError } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../engine/errors.js';
 import { recordUnwanted } from '../../../net/daemon/wanted-file.js';
 import { walDirectoryOf } from '../../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../../daemons/daemon-process.js';
@@ -78,10 +78,16 @@ export async function startStorageNodes(
           progress?.(`storage node ${nodeId} keeps its WAL in ${walDirectoryOf(dir)}`);
         }
       const due = chosen(manifest, id).filter((node) => storagePid(layout, node.id) === null);
-      for (const node of due) {
-        progress?.(`starting storage node ${node.id}`);
-        await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
-      }
+      // A node that cannot start must not keep the others down.
+      const results = await Promise.allSettled(
+        due.map((node) => {
+          progress?.(`starting storage node ${node.id}`);
+          return startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
+        }),
+      );
+      const [first, ...others] = results.filter((result) => result.status === 'rejected');
+      for (const { reason } of others) progress?.(`warning: ${errorMessage(reason)}`);
+      if (first) throw first.reason;
       return due.map((node) => node.id);
     });
   });
