@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 import { appendRecord } from '../../src/engine/control/append.js';
 import { LogStore } from '../../src/engine/log/index.js';
-import { lsn } from '../../src/engine/lsn.js';
+import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { MAJORS } from '../../src/engine/majors.js';
+import type { PageReader } from '../../src/engine/pages/types.js';
 import { Rmgr } from '../../src/engine/wal/types.js';
 import { CommittedLogReader } from '../../src/storage/volume/log/log-reader.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
@@ -43,6 +44,28 @@ describe("the control state from a node's WAL", () => {
         await log.close();
       }
     });
+
+  it('is read in the earlier version before an upgrade', async () => {
+    const at = lsn(START + 256);
+    const state = { ...controlAt(at), postgresMajor: 17 };
+    const noop = { rmid: Rmgr.XLOG, info: 0x20, xid: 0, mainData: Buffer.alloc(10_000) };
+    const { bytes, endLsn } = appendRecord(structuredClone(state), at, noop);
+    const upgraded = { lsn: lsn(START + state.segmentSize + 400), state: { ...state, postgresMajor: 18 } };
+    const pages = {
+      horizon: at,
+      appliedLsn: upgraded.lsn,
+      controlSnapshot: (asOf: Lsn) => (asOf < upgraded.lsn ? { lsn: at, state } : upgraded),
+    } as PageReader;
+    const dir = path.join(directory.root, 'upgraded');
+    const log = await LogStore.create(dir, { volumeId: 'v', nodeId: 'n' }, at, [{ epoch: 0, startLsn: at }]);
+    try {
+      log.append(at, bytes);
+      await log.sync();
+      assert.equal((await new CommittedLogReader(log, pages).controlState(endLsn)).lastRecordEnd, endLsn);
+    } finally {
+      await log.close();
+    }
+  });
 
   it('is refused by a node whose pages are set aside, so that the reader asks another', async () => {
     const at = lsn(START + 256);

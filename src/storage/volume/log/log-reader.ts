@@ -10,7 +10,7 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
-import type { PageReader } from '../../../engine/pages/types.js';
+import type { ControlSnapshot, PageReader } from '../../../engine/pages/types.js';
 import { historyUpTo } from '../../../engine/quorum/history.js';
 import type { EpochHistory } from '../../../engine/quorum/types.js';
 import { isUnusedPage, pageHeaderSize, parsePageHeader } from '../../../engine/wal/page-header.js';
@@ -100,7 +100,7 @@ export class CommittedLogReader {
       startLsn: from,
       segmentSize,
       systemId: BigInt(systemIdentifier),
-      postgresMajor: majorOf(control.state).postgresMajor,
+      postgresMajor: majorOf(this.stateBefore(from, control)).postgresMajor,
       lastRecordLsn,
     });
     let visited = 0;
@@ -113,6 +113,18 @@ export class CommittedLogReader {
         if (visited % RECORDS_PER_TURN === 0) await turn();
       }
     }
+  }
+
+  /**
+   * A state with the major version of the WAL at `from`, which an upgrade may have changed since. It changes only
+   * at the beginning of a segment, so the state of an earlier segment does not tell.
+   */
+  private stateBefore(from: Lsn, newest: ControlSnapshot): ControlState {
+    const at = lsn(Math.max(from, this.pages.horizon));
+    const earlier = at < newest.lsn ? this.pages.controlSnapshot(at) : null;
+    const { segmentSize } = newest.state;
+    const isInSegment = earlier && from <= Math.ceil(earlier.lsn / segmentSize) * segmentSize;
+    return (isInSegment ? earlier : newest).state;
   }
 }
 
