@@ -16,7 +16,7 @@ import { quorumOf } from '../engine/quorum/membership.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { ConnectionKeeper } from '../net/connection-keeper.js';
 import { MainTracker } from '../net/main-tracker.js';
-import { walRefusal } from '../net/node-problems.js';
+import { lostLogText, walRefusal } from '../net/node-problems.js';
 import type { MainBranchStatus } from '../net/node-status.js';
 import type { Endpoint, StorageClient } from '../net/storage-client.js';
 import type { TlsCredentials } from '../net/security/tls.js';
@@ -64,7 +64,7 @@ interface Answer {
   readonly count: number;
   /** The node is no learner, and neither main, a branch nor its share of the pages is being rebuilt. */
   readonly isWhole: boolean;
-  /** Why the node accepts no WAL; null: it does. */
+  /** Why the node accepts no WAL, or no compute could start from it; else null. */
   readonly refusal: string | null;
   /** The node knows a placement, so it needs no vote to be of use. */
   readonly isSpread: boolean;
@@ -305,7 +305,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         // At a connection's first status the other nodes may not have answered yet.
         hasCaughtUp = count > 0 && status.scl >= committed;
         commitLsn = status.commitLsn;
-        refusal = walRefusal(status);
+        refusal = walRefusal(status) ?? lostLogText(status);
         isWhole = voter && rebuild === null && !branchesToCopy && !lacksVoteIn && !moves?.isRefilling;
         isSpread = status.placementVersion !== undefined;
         const { configuration } = membership;

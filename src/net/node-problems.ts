@@ -17,6 +17,7 @@ export const PROBLEM_KINDS = [
   'outside',
   'learner',
   'pages-rebuilt',
+  'log-incomplete',
   'pages-disputed',
   'open-files',
   'certificate',
@@ -76,6 +77,7 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
     return progress === null ? reason : `${reason}; ${progress}`;
   },
   'pages-rebuilt': (status) => (status.voter && status.rebuild ? `pages: ${rebuildText(status)}` : null),
+  'log-incomplete': lostLogText,
   'pages-disputed': ({
     scrub: {
       disputed: [first],
@@ -105,6 +107,13 @@ export function openFilesProblem(files: number, limit: number): string | null {
   return files < FILES_NEAR * limit
     ? null
     : `the page store has ${files} files open, of ${limit} that the process may have, and cannot write pages beyond that: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node`;
+}
+
+/** Describes the loss of WAL that the node cannot repair; null if there is none. */
+export function lostLogText({ id, lacksLogIn = [] }: NodeStatus): string | null {
+  if (lacksLogIn.length === 0) return null;
+  const branches = lacksLogIn.length === 1 ? '1 branch' : `${lacksLogIn.length} branches`;
+  return `has lost WAL of ${branches}, which a compute needs to start; if the other nodes are healthy, run: aurora storage replace ${id}`;
 }
 
 /** Describes the expiry of a certificate with `days` left; null while it is far off. */

@@ -85,6 +85,8 @@ export interface NodeStatus {
   branchesToCopy?: number | undefined;
   /** The volumes in which it has lost its memory, and does not vote again yet; absent if there are none. */
   lacksVoteIn?: readonly string[] | undefined;
+  /** The volumes in which it lacks the beginning of the last WAL segment; absent if there are none. */
+  lacksLogIn?: readonly string[] | undefined;
   /** The groups of pages that it holds of this volume. Absent if it holds every page. */
   holdings?: HeldGroups;
   /** The groups that it copied after `gcLsn`, and lacks the earlier history of. Absent if there are none. */

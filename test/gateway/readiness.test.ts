@@ -76,6 +76,9 @@ describe("a gateway's own storage node", () => {
     known['writeError'] = 'EIO';
     assert.deepEqual(await problemsAfter(20), ['storage node 1: cannot write its WAL: EIO']);
     known['writeError'] = null;
+    known['lacksLogIn'] = ['dev'];
+    assert.match((await problemsAfter(20)).join(), /^storage node 1: has lost WAL of 1 branch, /);
+    known['lacksLogIn'] = undefined;
     nodes['configuration'] = withOwn({ host: 'elsewhere', voter: true });
     assert.deepEqual(await problemsAfter(1), ['no storage node of this host is a member']);
     // Without a vote it is joining, unless it is a page node.

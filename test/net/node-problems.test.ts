@@ -99,6 +99,12 @@ const CASES: Record<ProblemKind, Expected> = {
     health: 'degraded',
     condition: 'damaged',
   },
+  'log-incomplete': {
+    status: { id: '3', lacksLogIn: ['main', 'dev'] },
+    says: 'has lost WAL of 2 branches, which a compute needs to start; if the other nodes are healthy, run: aurora storage replace 3',
+    health: 'degraded',
+    condition: 'ok',
+  },
   'pages-disputed': {
     status: {
       scrub: {

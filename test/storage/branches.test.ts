@@ -545,6 +545,34 @@ describe('storage: branches', function () {
     assert.deepEqual(await openedAfter(() => assert.ok(writes > 0)), ['child']);
     await whole('child', at(1));
   });
+
+  it('are reported while closed if their WAL lacks its beginning, and do not delay the repair of others', async () => {
+    const { configuration } = volume;
+    for (const { id } of volume.nodes) {
+      const tool = await volume.branch('keep').client(id);
+      await tool.makeBranch({ volumeId: 'cut', at: at(0.6), configuration });
+      tool.close();
+    }
+    const mine = new MiniWriter(volume.branch('cut'), 1, 'cut', configuration);
+    for (const { id } of volume.nodes) await mine.join(id);
+    await mine.lead();
+    mine.write(at(0.61));
+    await mine.committed(at(0.61));
+    const there = await volume.branch('cut').client('n2');
+    await there.waitApplied({ lsn: at(0.61), timeoutMs: 60_000 });
+    there.close();
+    mine.close();
+    const opened = await openedAfter(() => {
+      rmSync(path.join(volume.node('n2').dir, 'branches', 'cut', 'log', '00000001.log'));
+      for (const file of filesOf('next', '.sst')) rmSync(file);
+    });
+    assert.deepEqual(opened, ['cut', 'next']);
+    await whole('next', at(1));
+    assert.deepEqual(await openedAfter(() => undefined), ['cut']);
+    await closed(tools[1]!, 'cut');
+    assert.deepEqual((await tools[1]!.status()).lacksLogIn, ['cut']);
+    assert.equal((await tools[0]!.status()).lacksLogIn, undefined);
+  });
 });
 
 function damagePages(nodeDir: string): void {

@@ -136,12 +136,11 @@ describe('storage: a node whose pages have gone back', function () {
       .filter((name) => name.endsWith('.log'))
       .sort();
     rmSync(third('log', names[0]!));
-    assert.equal((await volume.start('n3', FILES)).status().rebuild, null);
+    assert.equal((await volume.start('n3', FILES)).status().lacksLogIn, undefined);
     await volume.stop('n3');
     for (const name of names.slice(1, -1)) rmSync(third('log', name), { force: true }); // or garbage collection has
-    const { rebuild, voter } = (await volume.start('n3', FILES)).status();
-    assert.match(rebuild?.cause ?? '', /has lost its WAL from 0\/2000000 to .*: aurora storage replace n3$/);
-    assert.ok(voter);
+    const { lacksLogIn, volumeId, rebuild, voter } = (await volume.start('n3', FILES)).status();
+    assert.deepEqual({ lacksLogIn, rebuild, voter }, { lacksLogIn: [volumeId], rebuild: null, voter: true });
     await assertRightPages();
   });
 
@@ -151,5 +150,48 @@ describe('storage: a node whose pages have gone back', function () {
     await votesAgain(node);
     assert.equal(node.status().metrics['rebuildBytes'], 0);
     await assertRightPages();
+  });
+
+  // These tests come last, because they leave the peers damaged.
+  describe('and whose peers have lost the beginning of the last segment', () => {
+    const LAST_SEGMENT = 0x2000000;
+
+    async function keepNewestFileOf(id: string): Promise<void> {
+      await volume.stop(id);
+      const log = path.join(volume.node(id).dir, 'log');
+      const names = readdirSync(log).filter((name) => name.endsWith('.log'));
+      for (const name of names.sort().slice(0, -1)) rmSync(path.join(log, name));
+      assert.ok((await volume.start(id, FILES)).status().logStart > LAST_SEGMENT);
+      await writer.join(id);
+      writer.heartbeat();
+    }
+
+    function startWiped(): Promise<StorageNode> {
+      for (const name of readdirSync(third())) rmSync(third(name), { recursive: true });
+      return volume.start('n3', FILES);
+    }
+
+    it('waits for a peer that has all of it', async () => {
+      await keepNewestFileOf('n1');
+      await volume.stop('n2');
+      const node = await startWiped();
+      await eventually('it waits', () =>
+        /^node n1 lacks the WAL from 0\/2000000 to /.test(node.status().rebuild?.lastError ?? ''),
+      );
+      await volume.start('n2', FILES);
+      await writer.join('n2');
+      await votesAgain(node);
+      const { logStart, lacksLogIn } = node.status();
+      assert.deepEqual({ logStart, lacksLogIn }, { logStart: LAST_SEGMENT, lacksLogIn: undefined });
+      await assertRightPages();
+    });
+
+    it('is rebuilt, and reports the same loss, if no peer has it', async () => {
+      for (const id of ['n1', 'n2']) await keepNewestFileOf(id);
+      const node = await startWiped();
+      await votesAgain(node);
+      assert.deepEqual(node.status().lacksLogIn, [node.status().volumeId]);
+      await assertRightPages();
+    });
   });
 });

@@ -396,11 +396,6 @@ export class LogStore {
     return this.reader.scrub(stop, dutyPercent);
   }
 
-  /** Whether the file with which the WAL was created still exists. */
-  get hasFirstFile(): boolean {
-    return this.files.found[0]?.sequence === 1;
-  }
-
   /** Whether dropBefore(at) would remove anything. */
   hasFilesBefore(at: Lsn): boolean {
     const first = this.files.firstFor(at);

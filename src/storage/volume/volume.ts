@@ -7,7 +7,7 @@ import type { Logger } from 'pino';
 import { ownerOf } from '../../archive/ownership.js';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
-import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Ingester } from '../../engine/pages/ingest.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { AskBranch } from '../../engine/pages/upkeep/late-pages.js';
@@ -43,6 +43,7 @@ import type { ReadThreads } from './pages/prefetch/read-threads.js';
 import { StoreTrouble } from './pages/store-trouble.js';
 import { Questions } from './questions.js';
 import { CatchUp } from './repair/catch-up.js';
+import { LastSegment } from './repair/lost-log.js';
 import { Rebuild } from './repair/rebuild.js';
 import { ScrubService } from './repair/scrub-service.js';
 import { volumeRoutes } from './requests.js';
@@ -120,6 +121,7 @@ export class Volume {
 
   readonly catchUp: CatchUp;
   readonly rebuild: Rebuild;
+  private readonly lastSegment: LastSegment;
   readonly scrub: ScrubService;
 
   readonly history: History;
@@ -196,6 +198,11 @@ export class Volume {
     this.catchUp = this.makeCatchUp(peers);
     this.rebuild = this.makeRebuild(peers, holders, options);
     this.scrub = this.makeScrub(peers, holders);
+    this.lastSegment = new LastSegment(log, pages);
+    if (this.lacksLog)
+      logger.error(
+        `this node has lost the WAL before ${formatLsn(log.startLsn)}, which a compute needs to start`,
+      );
 
     this.history = this.makeHistory(peers, holders);
     this.backup = this.makeBackup(peers);
@@ -437,6 +444,11 @@ export class Volume {
   /** True while this copy has lost its memory, although the configuration counts on its vote. */
   get lacksVote(): boolean {
     return this.stores.acceptor.learner === 'amnesia' && this.membership.status.state === 'voter';
+  }
+
+  /** True while this copy counts, although no compute could start from its WAL. */
+  get lacksLog(): boolean {
+    return this.votes && this.lastSegment.isIncomplete;
   }
 
   /** See QuorumConfig. */

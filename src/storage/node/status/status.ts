@@ -35,6 +35,10 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
   const { state } = acceptor;
   const space = node.placement.current && disk.ofPages;
   const lacksVoteIn = node.missingVotes.volumeIds;
+  const lacksLogIn = node.branches.ready
+    .filter(({ row, lacksLog }) => node.volumes.find(row.volumeId)?.lacksLog ?? lacksLog)
+    .map(({ row }) => row.volumeId);
+  if (node.home.lacksLog) lacksLogIn.unshift(node.home.id);
   return {
     // The node
     id: volume.config.nodeId,
@@ -59,6 +63,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
       node.branches.ready.filter(({ row, files }) => files !== 'complete' || lacksPages(node.volumes, row))
         .length || undefined,
     lacksVoteIn: lacksVoteIn.length > 0 ? lacksVoteIn : undefined,
+    lacksLogIn: lacksLogIn.length > 0 ? lacksLogIn : undefined,
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,
     poolProblem: node.pool.problem ?? undefined,

@@ -50,6 +50,8 @@ export interface Branch {
   readonly use: DirectoryUse;
   /** unchecked: not listed since the node's start. changed: not as they were left, and not known to be complete. */
   files: 'unchecked' | 'changed' | 'complete';
+  /** Volume.lacksLog, as of its last closing. */
+  lacksLog: boolean;
 }
 
 /**
@@ -280,6 +282,7 @@ export class Branches {
       made: null,
       use: new DirectoryUse(...this.directoriesOf(volumeId)),
       files: 'complete',
+      lacksLog: false,
     };
     branch.row = row;
     this.byId.set(volumeId, branch);
@@ -311,8 +314,15 @@ export class Branches {
   /** A copy that lacks something keeps its outdated listing, so that the node's next start opens it. */
   private async close(branch: Branch, volume: Volume): Promise<void> {
     await volume.drain();
-    const hasAllFiles = await volume.pages.parts.db.hasAllFiles().catch(() => false); // its next opening reports the error
-    const isWhole = hasAllFiles && !volume.needsPeers && !volume.lacksVote;
+    const hasAllFiles = await volume.pages.parts.db.hasAllFiles().catch((err: unknown) => {
+      this.logger.warn(
+        { err, branch: volume.id },
+        `the files of branch ${volume.id} were not checked: ${errorMessage(err)}`,
+      );
+      return false;
+    });
+    branch.lacksLog = volume.lacksLog;
+    const isWhole = hasAllFiles && !volume.needsPeers && !volume.lacksVote && !branch.lacksLog;
     await volume.close();
     if (!hasAllFiles) branch.files = 'changed';
     if (!isWhole || branch.row.state !== 'ready') return;

@@ -1,7 +1,7 @@
 /** Recognizes a node whose pages and WAL no longer meet, and which catch-up cannot repair; see rebuild.ts. */
 import { isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
-import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
+import { formatLsn, type Lsn } from '../../../engine/lsn.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PeerStatus } from '../members/peer-status.js';
 
@@ -15,29 +15,53 @@ export function isLogLost(at: Lsn, peers: readonly Peer[]): boolean {
   return ahead.length > 0 && ahead.every(({ status }) => status.logStart > at);
 }
 
-export interface Segment {
-  readonly begin: Lsn;
-  readonly end: Lsn;
+/** Whether a WAL begins inside the segment of the byte at `last`, or later. */
+function beginsAfterSegmentStart(logStart: Lsn, last: number, segmentSize: number): boolean {
+  return logStart > last - (last % segmentSize);
 }
 
 /**
- * Returns the last WAL segment if the file with its beginning is gone; else null. A compute continues writing in that
- * segment and needs all of it, so garbage collection never removes such a file.
+ * Notices that a node lacks the beginning of its last WAL segment. A compute continues writing in that segment and
+ * needs all of it, so a new WAL begins with it, and garbage collection never removes it. The loss is only reported,
+ * because a WAL cannot be extended backwards. It ends when the WAL moves on to another segment.
  */
-export function incompleteSegment(
-  log: Pick<LogStore, 'hasFirstFile' | 'startLsn' | 'endLsn'>,
-  pages: Pick<PageStore, 'appliedLsn' | 'controlSnapshot'>,
-): Segment | null {
-  if (log.hasFirstFile || pages.appliedLsn === 0) return null;
-  try {
-    const size = pages.controlSnapshot(pages.appliedLsn)?.state.segmentSize;
-    if (size === undefined) return null;
-    const begin = lsn(log.endLsn - (log.endLsn % size));
-    return log.startLsn > begin ? { begin, end: lsn(begin + size) } : null;
-  } catch (err) {
-    if (isDbError(err, 'PAGE_STORE_DAMAGED')) return null; // the store has reported it
-    throw err;
+export class LastSegment {
+  private size: number | undefined;
+
+  constructor(
+    private readonly log: Pick<LogStore, 'startLsn' | 'endLsn'>,
+    private readonly pages: Pick<
+      PageStore,
+      'appliedLsn' | 'lastRecordLsn' | 'controlSnapshot' | 'isWritable'
+    >,
+  ) {}
+
+  get isIncomplete(): boolean {
+    const { log, pages } = this;
+    this.size ??= this.storedSize();
+    if (this.size === undefined || log.startLsn === log.endLsn) return false;
+    // The last record may begin in the segment before the end, but only applied records are known.
+    const last = (pages.appliedLsn === log.endLsn && pages.lastRecordLsn) || log.endLsn - 1;
+    return beginsAfterSegmentStart(log.startLsn, last, this.size);
   }
+
+  private storedSize(): number | undefined {
+    const { pages } = this;
+    if (pages.appliedLsn === 0 || !pages.isWritable) return undefined;
+    try {
+      return pages.controlSnapshot(pages.appliedLsn)?.state.segmentSize;
+    } catch (err) {
+      if (isDbError(err, 'PAGE_STORE_DAMAGED')) return undefined; // the store has reported it
+      throw err;
+    }
+  }
+}
+
+/** Whether a peer lacks the beginning of its last WAL segment, as far as its status tells. */
+export function hasIncompleteSegment({ status }: Peer, segmentSize: number): boolean {
+  return (
+    status.logStart < status.scl && beginsAfterSegmentStart(status.logStart, status.scl - 1, segmentSize)
+  );
 }
 
 /** Errors of ingest which say that the bytes after the applied LSN are absent, or are not the next record. */

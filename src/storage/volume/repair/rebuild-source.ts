@@ -115,9 +115,9 @@ export class RebuildSource {
    * A healthy peer whose WAL continues from `at`, and is committed there; null if there is none. Of those, one that
    * has the most of the WAL from `wanted` on.
    */
-  withLog(at: Lsn, wanted: Lsn | null = null): ConnectedPeer | null {
+  withLog(at: Lsn, wanted: Lsn): ConnectedPeer | null {
     const able = ({ status }: ConnectedPeer): boolean => status.appliedLsn >= at && status.logStart <= at;
-    const begin = ({ status }: ConnectedPeer): number => Math.max(status.logStart, wanted ?? at);
+    const begin = ({ status }: ConnectedPeer): number => Math.max(status.logStart, wanted);
     return (
       this.candidates()
         .filter(able)

@@ -52,7 +52,7 @@ import type { Holders } from '../members/holders.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 import { Registration } from './catch-up.js';
 import { DamagedStore } from './damaged-store.js';
-import { incompleteSegment, isLogLost, whyCutOff, type Segment } from './lost-log.js';
+import { hasIncompleteSegment, isLogLost, whyCutOff } from './lost-log.js';
 import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
@@ -102,8 +102,6 @@ export class Rebuild {
   private readonly registration: Registration;
   private readonly aside: DamagedStore;
   private readonly rescued: RescuedGroups;
-  /** As found at the opening. It is only reported, because a WAL cannot be extended backwards. */
-  private readonly incomplete: Segment | null;
   private running: Promise<void> | null = null;
   private confirming: Promise<void> | null = null;
   private current: PageRebuild | null = null;
@@ -140,8 +138,6 @@ export class Rebuild {
     this.registration = new Registration(parts, options, logger);
     this.aside = new DamagedStore(parts, logger);
     this.rescued = new RescuedGroups(parts.pages, parts.holders);
-    this.incomplete = incompleteSegment(parts.log, parts.pages);
-    if (this.whyIncomplete !== null) logger.error(this.whyIncomplete);
   }
 
   /** Whether committed WAL may become pages. */
@@ -178,7 +174,7 @@ export class Rebuild {
 
   /** Null when nothing is to be rebuilt. */
   get status(): RebuildStatus | null {
-    const cause = this.damage ?? this.exchange ?? this.whyIncomplete;
+    const cause = this.damage ?? this.exchange;
     if (!this.hasLostMemory && cause === null && !this.pagesMissing) return null;
     const { current } = this;
     return {
@@ -190,7 +186,7 @@ export class Rebuild {
       pagesTotal: current?.pagesTotal ?? 0,
       copiedBytes: this.copiedBytes,
       attempts: this.attempts,
-      lastError: this.lastError ?? this.whyIncomplete,
+      lastError: this.lastError,
     };
   }
 
@@ -296,14 +292,6 @@ export class Rebuild {
     const { connected } = this.parts.peers();
     const lost = this.parts.log.damages.find(({ begin }) => isLogLost(begin, connected));
     return lost && this.areEnough(connected) ? lost.begin : null;
-  }
-
-  /** Null also after the WAL has moved on to another segment. */
-  private get whyIncomplete(): string | null {
-    const { incomplete, parts, options } = this;
-    if (incomplete === null || parts.log.endLsn >= incomplete.end) return null;
-    const [from, to] = [formatLsn(incomplete.begin), formatLsn(parts.log.startLsn)];
-    return `this node has lost its WAL from ${from} to ${to}, which a compute needs to start; if the other nodes are healthy, run: aurora storage replace ${options.nodeId}`;
   }
 
   private whyCutOff(): string | null {
@@ -525,8 +513,8 @@ export class Rebuild {
     const { pages, ingest } = this.parts;
     const at = pages.appliedLsn;
     const control = pages.controlSnapshot(at);
-    const peer = this.source.withLog(at, this.parts.holders.walNeed());
-    if (peer && control) {
+    const peer = control && this.peerWithLog(at, control.state);
+    if (peer) {
       // The pages cannot be built again from a WAL that begins after them.
       await pages.flush();
       await this.rebaseLog(peer, at, control.state);
@@ -545,15 +533,26 @@ export class Rebuild {
   }
 
   /**
-   * The WAL begins where the WAL segment of the last record before `at` does: a compute that starts at `at`
-   * continues in the middle of it.
+   * Chooses the peer whose WAL decides where this node's begins; null if none continues from `at`. Throws rather than
+   * inherit an incomplete last segment while another peer may have all of it.
    */
-  private async rebaseLog(
-    peer: ConnectedPeer,
-    at: Lsn,
-    { segmentSize, lastRecordLsn }: ControlState,
-  ): Promise<void> {
-    const segment = Math.floor((lastRecordLsn || at) / segmentSize) * segmentSize;
+  private peerWithLog(at: Lsn, control: ControlState): ConnectedPeer | null {
+    const segment = lastSegment(at, control);
+    const peer = this.source.withLog(at, lsn(Math.min(segment, this.parts.holders.walNeed() ?? segment)));
+    if (!peer || !hasIncompleteSegment(peer, control.segmentSize)) return peer;
+    const { connected } = this.parts.peers();
+    const hasIt = ({ status }: ConnectedPeer): boolean =>
+      status.voter && status.logStart <= segment && status.scl > segment;
+    if (this.areEnough(connected) && !connected.some(hasIt)) return peer;
+    throw new DbError(
+      'REBUILD_NO_PEER',
+      `node ${peer.id} lacks the WAL from ${formatLsn(segment)} to ${formatLsn(peer.status.logStart)}, and no other peer can provide it yet`,
+    );
+  }
+
+  private async rebaseLog(peer: ConnectedPeer, at: Lsn, control: ControlState): Promise<void> {
+    const { segmentSize } = control;
+    const segment = lastSegment(at, control);
     const { logStart } = peer.status;
     // Replication slots would lose their WAL with the last node that is replaced.
     const held =
@@ -590,7 +589,7 @@ export class Rebuild {
 
   /** Returns false if it has to start over. */
   private async fillStore(): Promise<boolean> {
-    const { pages, holders } = this.parts;
+    const { pages } = this.parts;
     this.phase = null;
     if (this.current?.isStale) this.current = null;
     this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
@@ -602,7 +601,7 @@ export class Rebuild {
     } else this.current = await this.begin();
     const { current } = this;
     const serves = this.logServes(current.lsn);
-    const peer = serves || !this.hasLostMemory ? null : this.source.withLog(current.lsn, holders.walNeed());
+    const peer = serves || !this.hasLostMemory ? null : this.peerWithLog(current.lsn, current.control);
     if (peer) await this.rebaseLog(peer, current.lsn, current.control);
     else if (!this.source.hasReached(current.lsn)) throw noPeer(current.lsn);
     const obstacle = this.logServes(current.lsn) ? await this.copyPages(current) : gone(current.lsn);
@@ -676,6 +675,11 @@ export class Rebuild {
     const { pagesDone = 0, pagesTotal = 0 } = this.current ?? {};
     return { peer: this.source.peerId, pagesDone, pagesTotal };
   }
+}
+
+/** The beginning of the WAL segment of the last record before `at`: a compute that starts at `at` continues in it. */
+function lastSegment(at: Lsn, { segmentSize, lastRecordLsn }: ControlState): Lsn {
+  return lsn(Math.floor((lastRecordLsn || at) / segmentSize) * segmentSize);
 }
 
 function gone(at: Lsn): string {
