@@ -12,6 +12,13 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 
 const KILLS = 3;
 const DIGEST = `select count(*)::int as n, md5(string_agg(t::text, ',' order by id)) as rows from t`;
+/**
+ * Each commit of a subscription waits for the write quorum, while the publisher does not even sync. Without a limit its
+ * lead would grow with each failover, until no timeout was long enough. This much keeps the subscription busy.
+ */
+const MAX_LEAD_BYTES = 256 * 1024;
+const LEAD = `select (pg_current_wal_lsn() - greatest(sent_lsn, confirmed_flush_lsn))::int as bytes
+  from pg_replication_slots left join pg_stat_replication on pid = active_pid where slot_name = 's'`;
 
 describe('a subscription', function () {
   this.timeout(PATIENCE_MS * (KILLS + 2));
@@ -37,17 +44,17 @@ describe('a subscription', function () {
     );
 
     const stop = new AbortController();
-    const changes = change(source, stop.signal);
     let [from, to] = ['primary', 'r1'];
-    for (let kill = 0; kill < KILLS; kill++) {
-      await follows(from);
-      await computes.kill(from);
-      await computes.is(to, 'primary');
-      await computes.start(from);
-      [from, to] = [to, from];
-    }
-    stop.abort();
-    const rounds = await changes;
+    const failOver = async (): Promise<void> => {
+      for (let kill = 0; kill < KILLS; kill++) {
+        await follows(from);
+        await computes.kill(from);
+        await computes.is(to, 'primary');
+        await computes.start(from);
+        [from, to] = [to, from];
+      }
+    };
+    const [rounds] = await Promise.all([change(source, stop.signal), failOver().finally(() => stop.abort())]);
     assert.ok(rounds > 10 * KILLS, `${rounds} rounds of changes`);
     const expected = (await source.query(DIGEST)).rows[0];
     await eventually('all changes have arrived', async () => {
@@ -82,6 +89,10 @@ describe('a subscription', function () {
       await source.query(`insert into t (v) values ('round ${round}')`);
       await source.query(`update t set v = v || 'u' where id % 97 = ${round % 97} and v not like 'mark%'`);
       await source.query(`delete from t where id % 499 = ${round % 499} and v not like 'mark%'`);
+      await eventually(
+        'the subscription keeps up',
+        async () => signal.aborted || (await source.query(LEAD)).rows[0].bytes < MAX_LEAD_BYTES,
+      );
     }
     return round;
   }
