@@ -252,9 +252,10 @@ class Run {
 }
 
 describe('stores that hold some groups, compared with one that holds everything,', function () {
-  this.timeout(IS_LONG ? 3_600_000 : 180_000);
-
   const seeds = seedsOf('0-2', '0-200');
+  // One test runs all histories, so the limit of a long run grows with their number.
+  this.timeout(180_000 * (IS_LONG ? seeds.length : 1));
+
   it(`return the same pages or refuse (${seeds.length} histories)`, async () => {
     const events = new Set<string>();
     for (const seed of seeds) {

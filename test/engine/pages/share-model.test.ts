@@ -47,7 +47,9 @@ interface Volume {
 }
 
 describe('stores that share pages, compared with full copies,', function () {
-  this.timeout(IS_LONG ? 3_600_000 : 120_000);
+  const seeds = seedsOf('0-4', '0-400');
+  // One test runs all histories, so the limit of a long run grows with their number.
+  this.timeout(120_000 * (IS_LONG ? seeds.length : 1));
   let directory: StoreDirectory;
   before(async () => {
     directory = await StoreDirectory.create();
@@ -309,7 +311,6 @@ describe('stores that share pages, compared with full copies,', function () {
     }
   }
 
-  const seeds = seedsOf('0-4', '0-400');
   it(`return the same results (${seeds.length} histories)`, async () => {
     let [held, shared] = [0, 0];
     for (const seed of seeds) {
