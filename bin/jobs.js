@@ -2,7 +2,7 @@
 /**
  * npm run bench, soak and test:long: builds, and runs one of the jobs in tiers.js with the further arguments.
  * Without a name, test:long runs all of its jobs, and reports those that failed, and bench runs the headline
- * benchmark. --list prints the names.
+ * benchmark. --list prints the names, with the pieces of the longest parts in the place of those.
  *
  *   node bin/jobs.js bench|soak|long [[NAME] [ARGUMENT...] | --list]
  */
@@ -10,7 +10,7 @@ import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { SetUp, withoutYes } from './set-up.js';
-import { BENCHMARKS, LONG_TIER, SOAKS } from './tiers.js';
+import { BENCHMARKS, LONG_TIER, NIGHTLY, SOAKS } from './tiers.js';
 
 const ROOT = path.dirname(import.meta.dirname);
 
@@ -44,11 +44,12 @@ async function isPoolChecked(file) {
 }
 
 const [kind, ...args] = process.argv.slice(2);
-const jobs = { bench: BENCHMARKS, soak: SOAKS, long: LONG_TIER }[kind];
+const jobs = { bench: BENCHMARKS, soak: SOAKS, long: NIGHTLY }[kind];
+const named = kind === 'long' ? { ...LONG_TIER, ...NIGHTLY } : jobs;
 const hasName = args[0] === '--list' || args[0]?.startsWith('-') === false;
 const name = kind === 'bench' && !hasName ? 'headline' : args.shift();
 if (name === '--list') console.log(Object.keys(jobs).join('\n'));
-else if (name !== undefined && Object.hasOwn(jobs, name)) process.exitCode = await run(jobs[name], args);
+else if (name !== undefined && Object.hasOwn(named, name)) process.exitCode = await run(named[name], args);
 else if (name === undefined && kind === 'long') {
   const failed = [];
   for (const [one, job] of Object.entries(jobs)) {
@@ -58,6 +59,6 @@ else if (name === undefined && kind === 'long') {
   console.log(`\n==== ${failed.length > 0 ? `failed: ${failed.join(', ')}` : 'all parts passed'}`);
   process.exitCode = failed.length > 0 ? 1 : 0;
 } else {
-  console.error(`Name one of these after "--": ${Object.keys(jobs).join(', ')}`);
+  console.error(`Name one of these after "--": ${Object.keys(named).join(', ')}`);
   process.exitCode = 2;
 }

@@ -5,6 +5,7 @@
  *
  *   --yes                         installs programs of the system without asking
  *   --tier=second, --tier=all     runs those test files instead
+ *   --tier=all:2/5                runs the second of five pieces of them
  *   --run PROGRAM ARGUMENT...     runs that instead, for jobs.js
  *   other arguments               go to mocha: npm test -- test/e2e/faults.test.ts
  */
@@ -172,8 +173,11 @@ async function clientsFirst() {
 const { yes, args: given } = withoutYes(process.argv.slice(2));
 const setUp = new SetUp('npm test', { yes });
 const [, tier = given.length === 0 ? 'first' : null] =
-  /^--tier=(first|second|all)$/.exec(given[0] ?? '') ?? [];
-if (tier) console.log(`These tests take ${DURATIONS[tier]} on two processors, after the installation.`);
+  /^--tier=(first|second|all(?::\d+\/\d+)?)$/.exec(given[0] ?? '') ?? [];
+if (tier && testFiles(tier).length === 0)
+  setUp.fail(`${given[0]} has no test file`, 'Name a piece from 1 to their number, as in --tier=all:2/5.');
+if (tier in DURATIONS)
+  console.log(`These tests take ${DURATIONS[tier]} on two processors, after the installation.`);
 await setUp.prepare();
 const native = () => setUp.prepareSqlite(() => launch(['native', 'npm', BUILD_SQLITE, QUICKLY]));
 

@@ -171,6 +171,25 @@ export const LONG_TIER = {
   ...Object.fromEntries(Object.entries(SOAKS).map(([name, job]) => [`soak-${name}`, job])),
 };
 
+/** What each piece changes in a part that would outlast a job of the nightly workflow. Together they do all of its work. */
+const PIECES = {
+  thorough: (piece, count) => ({ tests: [`--tier=all:${piece}/${count}`] }),
+  'soak-sleep': (piece, count) => ({ env: { CYCLES: String(10_000 / count), SEED: String(piece) } }),
+};
+const PIECE_COUNT = 5;
+
+/** The long tier as the nightly workflow runs it: thorough-1 to thorough-5 in the place of thorough. */
+export const NIGHTLY = Object.fromEntries(
+  Object.entries(LONG_TIER).flatMap(([name, job]) =>
+    name in PIECES
+      ? Array.from({ length: PIECE_COUNT }, (_, index) => [
+          `${name}-${index + 1}`,
+          { ...job, ...PIECES[name](index + 1, PIECE_COUNT) },
+        ])
+      : [[name, job]],
+  ),
+);
+
 export const BENCHMARKS = {
   headline: HEADLINE,
   large: { program: 'lab/benchmarks/headline/large.ts' },
@@ -223,13 +242,15 @@ const SELECTIONS = {
   all: () => true,
 };
 
-/** Lists the test files of a selection, from the package's root. */
+/** Lists the test files of a selection, from the package's root. "all:2/5" is every fifth file, beginning with the second. */
 export function testFiles(selection) {
+  const [name, piece = 1, count = 1] = selection.split(/[:/]/);
   return readdirSync(path.join(ROOT, 'test'), { recursive: true })
-    .filter((name) => name.endsWith('.test.ts'))
-    .map((name) => `test/${name}`)
-    .filter(SELECTIONS[selection])
-    .sort();
+    .filter((file) => file.endsWith('.test.ts'))
+    .map((file) => `test/${file}`)
+    .filter(SELECTIONS[name])
+    .sort()
+    .filter((_, index) => index % count === piece - 1);
 }
 
 /** The test files that this one names, and which must therefore exist. */

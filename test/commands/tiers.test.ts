@@ -18,15 +18,18 @@ interface Tiers {
   jobs: string[];
   /** All other files that tiers.js names. */
   named: string[];
+  /** The test files of each nightly piece of `thorough`. */
+  thoroughPieces: string[][];
 }
 
 /** In a process of its own, because this file may run from a compiled copy that has no bin/. */
 function readTiers(): Tiers {
-  const script = `import { BENCHMARKS, LONG_TIER, NAMED_FILES, testFiles } from './bin/tiers.js';
+  const script = `import { BENCHMARKS, LONG_TIER, NAMED_FILES, NIGHTLY, testFiles } from './bin/tiers.js';
     const filesOf = (jobs) => Object.values(jobs).flatMap((job) => job.tests ?? job.program ?? []);
     const passed = Object.values(LONG_TIER).flatMap((job) => job.args ?? []).filter((arg) => arg.startsWith('test/'));
     console.log(JSON.stringify({
       first: testFiles('first'), second: testFiles('second'), all: testFiles('all'),
+      thoroughPieces: filesOf(NIGHTLY).filter((arg) => arg.startsWith('--tier=')).map((arg) => testFiles(arg.split('=')[1])),
       jobs: filesOf(LONG_TIER), named: [...NAMED_FILES, ...passed, ...filesOf(BENCHMARKS)] }))`;
   const args = ['--input-type=module', '--eval', script];
   return JSON.parse(execFileSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' })) as Tiers;
@@ -63,6 +66,11 @@ describe('the tiers of tests', () => {
       files.filter((file) => !reached.has(file)),
       [],
     );
+  });
+
+  it('put each test file into exactly one nightly piece of the thorough run', () => {
+    assert.ok(tiers.thoroughPieces.length > 1);
+    assert.deepEqual(tiers.thoroughPieces.flat().sort(), tiers.all);
   });
 
   it('have a test in CI for each guard that is marked, and no two marks share a name', () => {
