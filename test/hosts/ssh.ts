@@ -4,7 +4,7 @@
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { lstatSync, promises as fs, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, lstatSync, promises as fs, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../lab/servers/waiting.js';
@@ -41,6 +41,7 @@ export class SshHosts {
 
   /** The hosts are node1, node2 and so on. The first computes and has the clients; the last has no Node.js. */
   static async create(count: number): Promise<SshHosts> {
+    if (!existsSync(SSHD)) throw new Error(`there is no ${SSHD}: install OpenSSH's server (openssh-server)`);
     const hosts = new SshHosts(await Hosts.create(count + 1));
     try {
       await hosts.build(count);
