@@ -154,7 +154,10 @@ export const LONG_TIER = {
   regions: { program: 'test/hosts/regions.ts' },
   'logical-versions': {
     program: 'test/logical/versions.ts',
-    args: ['', '-sources', '-tables'].map((part) => `test/e2e/follow-logical${part}.test.ts`),
+    args: [
+      ...['', '-sources', '-tables'].map((part) => `test/e2e/follow-logical${part}.test.ts`),
+      'test/psql/older-server.test.ts',
+    ],
   },
   'logical-applications': { program: 'test/logical/applications/run.ts' },
   neon: { program: 'test/api/neon.ts' },

@@ -1,6 +1,6 @@
 /**
- * npm run test:long -- logical-versions: runs the tests of logical replication with older sources. MAJORS (14,15,16,17).
- * The arguments go to mocha; bin/tiers.js names the files.
+ * npm run test:long -- logical-versions: runs the tests of logical replication, and of psql, with older servers.
+ * MAJORS (14,15,16,17). The arguments go to mocha; bin/tiers.js names the files.
  */
 import { spawnSync } from 'node:child_process';
 

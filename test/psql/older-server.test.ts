@@ -11,14 +11,15 @@ import { Instance } from '../../lab/servers/postgres-instance.js';
 import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
 import { MAJORS } from '../../src/engine/majors.js';
+import { bindirOf } from '../logical/source.js';
 import { c } from './cases.js';
 import { CATALOG_CASES } from './cases18.js';
 import { assertSame } from './compare.js';
 import { DESCRIBE_CASES, SETUP } from './describe-cases.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
 
-/** The directory with that server's postgres and initdb. Default: the oldest version that a cluster can have. */
-const SERVER_PGBIN = process.env['SERVER_PGBIN'];
+/** test/logical/versions.ts sets each older version in turn. Default: the oldest that a cluster can have. */
+const SOURCE_MAJOR = Number(process.env['SOURCE_MAJOR']) || undefined;
 
 /** With libc alone, the locale columns that were renamed in 17 would be empty. Some builds lack ICU. */
 const HAS_ICU = "select from pg_collation where collname = 'und-x-icu'";
@@ -34,10 +35,12 @@ describe('psql with an older server', function () {
   let major: number;
 
   before(async () => {
-    const bindir = SERVER_PGBIN ?? (await findPostgres(MAJORS[0])).bindir;
+    const chosen = SOURCE_MAJOR === undefined ? undefined : await bindirOf(SOURCE_MAJOR);
+    const bindir = chosen ?? (await findPostgres(MAJORS[0])).bindir;
     const said = execFileSync(path.join(bindir, 'postgres'), ['--version'], { encoding: 'utf8' });
     const version = /\d[\d.]*/.exec(said)![0];
     major = parseInt(version, 10);
+    assert.equal(major, SOURCE_MAJOR ?? MAJORS[0].postgresMajor, `the version in ${bindir}`);
     const install = { ...(await findPostgres()), bindir, version };
     root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
     await giveTo(install, root);
