@@ -142,6 +142,9 @@ describe('when the backup destination loses objects,', function () {
       whole.map(({ base }) => base.id),
       [id],
     );
+    // An upload that met the missing volume.json is reported until the node has tried again.
+    await archived(await writeSegment());
+    await eventually('the status has no problem', async () => (await backup()).problem === null);
     assert.equal((await checkBackups(root)).backup?.problem, null);
   });
 
