@@ -174,7 +174,7 @@ const { yes, args: given } = withoutYes(process.argv.slice(2));
 const setUp = new SetUp('npm test', { yes });
 const [, tier = given.length === 0 ? 'first' : null] =
   /^--tier=(first|second|all(?::\d+\/\d+)?)$/.exec(given[0] ?? '') ?? [];
-if (tier && testFiles(tier).length === 0)
+if (tier?.includes(':') && testFiles(tier).length === 0)
   setUp.fail(`${given[0]} has no test file`, 'Name a piece from 1 to their number, as in --tier=all:2/5.');
 if (tier in DURATIONS)
   console.log(`These tests take ${DURATIONS[tier]} on two processors, after the installation.`);
