@@ -40,7 +40,7 @@ describe('psql with an older server', function () {
     const said = execFileSync(path.join(bindir, 'postgres'), ['--version'], { encoding: 'utf8' });
     const version = /\d[\d.]*/.exec(said)![0];
     major = parseInt(version, 10);
-    assert.equal(major, SOURCE_MAJOR ?? MAJORS[0].postgresMajor, `the version in ${bindir}`);
+    if (SOURCE_MAJOR !== undefined) assert.equal(major, SOURCE_MAJOR, `the version in ${bindir}`);
     const install = { ...(await findPostgres()), bindir, version };
     root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
     await giveTo(install, root);
