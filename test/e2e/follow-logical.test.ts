@@ -11,7 +11,7 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { contentsOf, inBranch } from '../logical/contents.js';
-import { DATABASE, env, startManagedSource, type ManagedSource } from '../logical/source.js';
+import { DATABASE, env, sourceMajor, startManagedSource, type ManagedSource } from '../logical/source.js';
 
 const SCHEMA = `
   create extension citext;
@@ -79,8 +79,7 @@ describe('a cluster that follows a database by logical replication', function ()
   }
 
   before(async () => {
-    const major = process.env['SOURCE_MAJOR'];
-    source = await startManagedSource('rds', major ? Number(major) : undefined);
+    source = await startManagedSource('rds', sourceMajor());
     await source.sql(SCHEMA);
     cluster = await TestCluster.place();
   });

@@ -6,10 +6,16 @@ import type { FollowStatus } from '../../src/compute/control/status.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { inBranch } from './contents.js';
 import { assertSameDump, dumpOfSource, sortedDump, type Address } from './dumps.js';
-import { DATABASE, env, startManagedSource, type ManagedSource, type ServiceName } from './source.js';
+import {
+  DATABASE,
+  env,
+  sourceMajor,
+  startManagedSource,
+  type ManagedSource,
+  type ServiceName,
+} from './source.js';
 
 const CATCH_UP_MS = 120_000;
-const SOURCE_MAJOR = Number(process.env['SOURCE_MAJOR']) || undefined;
 
 export class Followed {
   private constructor(
@@ -19,7 +25,7 @@ export class Followed {
     readonly major: number | undefined,
   ) {}
 
-  static async prepare(service: ServiceName, major = SOURCE_MAJOR): Promise<Followed> {
+  static async prepare(service: ServiceName, major = sourceMajor()): Promise<Followed> {
     return new Followed(await startManagedSource(service, major), await TestCluster.place(), major);
   }
 

@@ -48,6 +48,14 @@ export interface ManagedSource {
   allowGuard(slot: string): Promise<void>;
 }
 
+/** The version that SOURCE_MAJOR chooses, if it is set. versions.ts sets each older one in turn. */
+export function sourceMajor(): number | undefined {
+  const given = process.env['SOURCE_MAJOR'];
+  if (given === undefined) return undefined;
+  if (/^[1-9]\d$/.test(given)) return Number(given);
+  throw new Error(`SOURCE_MAJOR must be a major version of PostgreSQL, such as 16, not "${given}"`);
+}
+
 /** The programs of a major version: SOURCE_BINDIR_14 and the like, or those of conda-forge. */
 export async function bindirOf(major: number): Promise<string | undefined> {
   const { version, runAs } = await testPostgres();

@@ -1,6 +1,6 @@
 /**
  * The describing cases against a server of another major version, whose catalogs differ. The original is
- * still psql 18.
+ * still psql 18. SOURCE_MAJOR chooses the server's version. Default: the oldest that a cluster can have.
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -11,15 +11,12 @@ import { Instance } from '../../lab/servers/postgres-instance.js';
 import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
 import { MAJORS } from '../../src/engine/majors.js';
-import { bindirOf } from '../logical/source.js';
+import { bindirOf, sourceMajor } from '../logical/source.js';
 import { c } from './cases.js';
 import { CATALOG_CASES } from './cases18.js';
 import { assertSame } from './compare.js';
 import { DESCRIBE_CASES, SETUP } from './describe-cases.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
-
-/** test/logical/versions.ts sets each older version in turn. Default: the oldest that a cluster can have. */
-const SOURCE_MAJOR = Number(process.env['SOURCE_MAJOR']) || undefined;
 
 /** With libc alone, the locale columns that were renamed in 17 would be empty. Some builds lack ICU. */
 const HAS_ICU = "select from pg_collation where collname = 'und-x-icu'";
@@ -35,12 +32,13 @@ describe('psql with an older server', function () {
   let major: number;
 
   before(async () => {
-    const chosen = SOURCE_MAJOR === undefined ? undefined : await bindirOf(SOURCE_MAJOR);
+    const wanted = sourceMajor();
+    const chosen = wanted === undefined ? undefined : await bindirOf(wanted);
     const bindir = chosen ?? (await findPostgres(MAJORS[0])).bindir;
     const said = execFileSync(path.join(bindir, 'postgres'), ['--version'], { encoding: 'utf8' });
     const version = /\d[\d.]*/.exec(said)![0];
     major = parseInt(version, 10);
-    if (SOURCE_MAJOR !== undefined) assert.equal(major, SOURCE_MAJOR, `the version in ${bindir}`);
+    if (wanted !== undefined) assert.equal(major, wanted, `the version in ${bindir}`);
     const install = { ...(await findPostgres()), bindir, version };
     root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
     await giveTo(install, root);
