@@ -3,8 +3,11 @@
  * that joins and is added, refusals, and a removed node that serves no client any more.
  */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
+import net from 'node:net';
 import path from 'node:path';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import type { HistorySetting } from '../../src/cluster/hosts/members/history-window.js';
@@ -87,6 +90,35 @@ describe('aurora storage', function () {
       assert.match(await ok('storage', 'status', '3'), /^storage 3: running/);
     } finally {
       await fs.rename(away, second);
+    }
+    await ok('storage', 'start');
+  });
+
+  it('names each node that cannot start, also when silent or asked to move the WAL', async () => {
+    const away = path.join(dir, 'away');
+    for (const id of ['2', '3']) await ok('storage', 'stop', id);
+    const { port } = Cluster.use(root, ({ manifest }) => manifest.storageNodes.find(({ id }) => id === '3')!);
+    const holder = net.createServer((peer) => peer.destroy()).listen(port, '127.0.0.1');
+    await once(holder, 'listening');
+    await fs.rename(path.join(root, 'storage', '2'), away);
+    try {
+      await fails(
+        /storage node 2: its directory .*; storage node 3: port \d+ .* in use/,
+        'storage',
+        'start',
+        '-s',
+      );
+      await fails(
+        /storage node 2: its directory/,
+        'storage',
+        'start',
+        '2',
+        '--wal-dir',
+        path.join(dir, 'wal'),
+      );
+    } finally {
+      await fs.rename(away, path.join(root, 'storage', '2'));
+      await once(holder.close(), 'close');
     }
     await ok('storage', 'start');
   });

@@ -370,15 +370,7 @@ export async function startStorageNode(
   enough?: AbortSignal,
   isRestart = false,
 ): Promise<number> {
-  if (!existsSync(node.dir)) {
-    throw new DbError(
-      'CLUSTER_NODE_MISSING',
-      `storage node ${node.id}: its directory ${node.dir} does not exist`,
-      {
-        hint: `Mount its disk. If the data is lost, create the directory, and the node is rebuilt at its start; or run: aurora storage replace ${node.id}`,
-      },
-    );
-  }
+  assertNodeDirectory(node);
   recordWalDirectory(node.dir);
   const name = storageDaemonName(node.id);
   const tls = await memberTls(layout, volume, `node:${node.id}`, hostNames(node.host));
@@ -397,6 +389,19 @@ export async function startStorageNode(
     enough,
   );
   return pid;
+}
+
+/** Throws CLUSTER_NODE_MISSING. */
+export function assertNodeDirectory(node: StorageNodeInfo): void {
+  if (!existsSync(node.dir)) {
+    throw new DbError(
+      'CLUSTER_NODE_MISSING',
+      `storage node ${node.id}: its directory ${node.dir} does not exist`,
+      {
+        hint: `Mount its disk. If the data is lost, create the directory, and the node is rebuilt at its start; or run: aurora storage replace ${node.id}`,
+      },
+    );
+  }
 }
 
 /** The configuration of a storage node's daemon. */

@@ -1,5 +1,5 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../../engine/errors.js';
 import { recordUnwanted } from '../../../net/daemon/wanted-file.js';
 import { walDirectoryOf } from '../../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../../daemons/daemon-process.js';
@@ -7,7 +7,7 @@ import type { StartHooks } from '../../directory/lock.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
 import { moveWal } from '../../directory/move-wal.js';
 import { whileStartingHere } from '../../directory/new-place.js';
-import { startStorageNode } from '../../daemons/start.js';
+import { assertNodeDirectory, startStorageNode } from '../../daemons/start.js';
 import { storageDaemonName, storagePid, isStorageActive } from '../../directory/running.js';
 import { warnOfUnarchived } from '../../daemons/backup-warning.js';
 import { Cluster } from '../../directory/cluster.js';
@@ -72,7 +72,9 @@ export async function startStorageNodes(
       for (const node of chosen(manifest, id))
         await cancelPendingRestart(layout.run, storageDaemonName(node.id));
       if (walDir !== undefined)
-        for (const { id: nodeId, dir } of chosen(manifest, id)) {
+        for (const node of chosen(manifest, id)) {
+          assertNodeDirectory(node);
+          const { id: nodeId, dir } = node;
           const { volumeId } = manifest.cluster.firstVolume;
           await moveWal({ dir, nodeId, volumeId }, walDir, isStorageActive(layout, nodeId));
           progress?.(`storage node ${nodeId} keeps its WAL in ${walDirectoryOf(dir)}`);
@@ -85,12 +87,28 @@ export async function startStorageNodes(
           return startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
         }),
       );
-      const [first, ...others] = results.filter((result) => result.status === 'rejected');
-      for (const { reason } of others) progress?.(`warning: ${errorMessage(reason)}`);
-      if (first) throw first.reason;
+      assertAllStarted(due, results);
       return due.map((node) => node.id);
     });
   });
+}
+
+/** Throws an error with the code and hint of the first failure, which names each node that has failed. */
+function assertAllStarted(
+  nodes: readonly { id: string }[],
+  results: readonly PromiseSettledResult<number>[],
+): void {
+  const errors = results.flatMap((result, i) => {
+    if (result.status === 'fulfilled') return [];
+    if (!isDbError(result.reason)) throw result.reason;
+    const { message } = result.reason;
+    const name = `storage node ${nodes[i]!.id}`;
+    return { err: result.reason, line: message.startsWith(name) ? message : `${name}: ${message}` };
+  });
+  const first = errors[0]?.err;
+  if (!first) return;
+  const { hint, details, reaction } = first;
+  throw reworded(first, errors.map(({ line }) => line).join('; '), { hint, details, reaction });
 }
 
 /**
