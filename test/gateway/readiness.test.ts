@@ -30,6 +30,7 @@ describe("a gateway's own storage node", () => {
     const known: Record<string, unknown> = {};
     const clients = (['1', '2', '3'] as const).map((nodeId) => {
       const status = async () => ({
+        volumeId: 'v',
         membership: {},
         voter: true,
         rebuild: null,
@@ -77,6 +78,8 @@ describe("a gateway's own storage node", () => {
     assert.deepEqual(await problemsAfter(20), ['storage node 1: cannot write its WAL: EIO']);
     known['writeError'] = null;
     known['lacksLogIn'] = ['dev'];
+    assert.deepEqual(await problemsAfter(20), []);
+    known['lacksLogIn'] = ['v'];
     assert.match((await problemsAfter(20)).join(), /^storage node 1: has lost WAL of 1 branch, /);
     known['lacksLogIn'] = undefined;
     nodes['configuration'] = withOwn({ host: 'elsewhere', voter: true });
