@@ -22,6 +22,7 @@ import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/n
 import type { Restarts } from '../../net/daemon/restart-policy.js';
 import { lostAddress } from '../daemons/move-to-network.js';
 import { Cluster } from '../directory/cluster.js';
+import { BranchRegistry } from '../branches/registry/registry.js';
 import { clusterLayout, daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
 import { pointInTimeComputes, type PointInTimeCompute } from '../directory/point-in-time-records.js';
@@ -44,6 +45,7 @@ import {
   explainWaiting,
   missingBranches,
   missingCopies,
+  missingLogs,
   missingVotes,
   nodeHint,
   refusalHint,
@@ -190,7 +192,7 @@ export interface ClusterReport {
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */
   missingCopies: string[];
-  /** Storage nodes that have not finished joining or lack their vote or pages in branches, and hosts or backups that the settings of `aurora serve` name in vain. */
+  /** Storage nodes that have not finished joining or lack their vote, WAL or pages in branches, and hosts or backups that the settings of `aurora serve` name in vain. */
   shortfalls?: string[];
   /** Only in a spread cluster, while some node answers. */
   placement?: PlacementSummary;
@@ -273,11 +275,11 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   const primaryFirst = ({ role, state }: ComputeReport): number =>
     role !== 'primary' ? 2 : ['running', 'throttled', 'stalled'].includes(state) ? 0 : 1;
   computeReports.sort((a, b) => primaryFirst(a) - primaryFirst(b));
+  const home = volume.isBranch ? homeOfBranch(layout) : layout.root;
   const running = computeReports.some(({ state }) => state !== 'stopped');
   if (running) {
     const isCutOff =
       2 * live.filter(({ id }) => !pageNodes.includes(id)).length <= reports.length - pageNodes.length;
-    const home = volume.isBranch ? homeOfBranch(layout) : layout.root;
     for (const report of reports) {
       // A branch's directory does not know which nodes are this host's.
       const dir = manifest.cluster.storageNodes.find(({ id }) => id === report.id)?.dir ?? '';
@@ -303,9 +305,17 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
+  const nameOf = (id: string): string =>
+    BranchRegistry.use(home, ({ main, all }) => [main, ...all].find(({ volumeId }) => volumeId === id))
+      ?.name ?? `volume ${id}`;
   const shortfalls =
     live.length > 0
-      ? [...shortfallsOf(layout, reports), ...missingVotes(live), ...missingBranches(live)]
+      ? [
+          ...shortfallsOf(layout, reports),
+          ...missingVotes(live),
+          ...missingBranches(live),
+          ...missingLogs(live, nameOf),
+        ]
       : [];
   const restoring = restoringReport(live, manifest.cluster.storageNodes);
   return {

@@ -74,6 +74,13 @@ export function missingBranches(statuses: readonly NodeStatus[]): string[] {
   });
 }
 
+/** Names the branches of which nodes lack the beginning of the last WAL segment. The nodes know only their volumes. */
+export function missingLogs(statuses: readonly NodeStatus[], nameOf: (volumeId: string) => string): string[] {
+  return statuses.flatMap(({ id, lacksLogIn }) =>
+    lacksLogIn ? `storage node ${id} lacks WAL of: ${lacksLogIn.map(nameOf).join(', ')}` : [],
+  );
+}
+
 const checkHostHint = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**

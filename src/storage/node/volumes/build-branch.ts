@@ -105,8 +105,11 @@ async function copyLog(
   if (from.startLsn > begin)
     throw new DbError(
       'LOG_GONE',
-      `a branch at ${formatLsn(end)} needs WAL from ${formatLsn(begin)} on, but the WAL begins at ${formatLsn(from.startLsn)}`,
-      { reaction: 'retry' },
+      `a branch at ${formatLsn(end)} needs WAL from ${formatLsn(begin)} on, but the WAL begins at ${formatLsn(from.startLsn)} on storage node ${owner.nodeId}`,
+      {
+        reaction: 'retry',
+        hint: 'If "aurora status" reports lost WAL, do what it advises. Otherwise choose a later moment.',
+      },
     );
   const log = await LogStore.create(dir, owner, begin, [{ epoch: 0, startLsn: begin }]);
   try {
