@@ -3,7 +3,10 @@
  * nothing, status reports it, and afterwards the backups can be restored.
  */
 import assert from 'node:assert/strict';
+import { readdirSync, rmSync } from 'node:fs';
+import path from 'node:path';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
+import { GAPS } from '../../src/archive/format/names.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
 import { restoreCluster } from '../../src/cluster/create/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
@@ -65,6 +68,35 @@ describe('when backups run into trouble,', function () {
       const { node, archivedLsn } = await backup();
       return node === '1' && archivedLsn !== null;
     });
+  });
+
+  it('a node that has lost WAL leaves the archive to the others, and records no gap', async () => {
+    await cluster.sql('select pg_switch_wal()');
+    for (let i = 0; i < 10; i++)
+      await cluster.sql(`select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
+    const before = await end();
+    await archived('the beginning of the segment is archived', before);
+    await cluster.killStorage('1');
+    const log = path.join(cluster.storageNodes[0]!.dir, 'log');
+    const files = readdirSync(log).filter((name) => name.endsWith('.log'));
+    for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
+    await withStorageSettings(SETTINGS, () => cluster.startStorage('1'));
+    assert.equal((await cluster.withNode('1', (node) => node.status())).lacksLogIn?.length, 1);
+    assert.deepEqual((await cluster.status()).shortfalls, ['storage node 1 lacks WAL of: main']);
+
+    await cluster.sql('insert into item select i from generate_series(1, 1000) i');
+    const committed = await end();
+    await archived('the new commit is archived', committed);
+    const all = await restorable(await openCatalog(`s3://${server.bucket}/x`, null));
+    assert.ok(all.at(-1)!.end >= committed, 'it can be restored');
+    assert.deepEqual(
+      server.keys.filter((key) => key.includes(`/${GAPS}`)),
+      [],
+    );
+
+    await cluster.sql('select pg_switch_wal()');
+    await cluster.sql('insert into item values (0)');
+    await eventually('the first one makes them again', async () => (await backup()).node === '1');
   });
 
   it('an unreachable store blocks no commit and fills no disk, and a new base backup follows the gap', async () => {

@@ -93,6 +93,8 @@ export class BackupRun {
   private isRetentionDue = false;
   /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
+  /** Since when this node has lacked the WAL that the archive needs next; null: it has it. */
+  private lackingSinceMs: number | null = null;
   private markedLsn: Lsn = INVALID_LSN;
   private readonly archivedWaiters = new LsnWaiters();
 
@@ -193,12 +195,16 @@ export class BackupRun {
   }
 
   /**
-   * Archives the new WAL, and begins a base backup when one is due. Throws the same errors as VolumeStore.
+   * Archives the new WAL, and begins a base backup when one is due. If this node lacks the WAL that comes next, it does
+   * neither until `mayRecordGap` agrees. Throws the same errors as VolumeStore.
    */
-  async round(): Promise<void> {
+  async round(mayRecordGap: (needed: Lsn, waitedMs: number) => boolean): Promise<void> {
     const { signal } = this.stopping;
     const { place, archive } = this.opened;
     const begunMs = performance.now();
+    this.lackingSinceMs = this.lacksNextWal ? (this.lackingSinceMs ?? begunMs) : null;
+    if (this.lackingSinceMs !== null && !mayRecordGap(archive.neededLsn, begunMs - this.lackingSinceMs))
+      return;
     // Another cluster may have taken the backups over.
     if (this.hasFailed || archive.isDue(begunMs, TAIL_MS))
       await requireVolume(place, this.parts, this.settings);
@@ -216,9 +222,9 @@ export class BackupRun {
    * same errors as VolumeStore.
    */
   async finish(): Promise<string | null> {
-    const { place, store, archive, volume } = this.opened;
+    const { place, store, volume } = this.opened;
     // A gap is for the writer to record: another node may still have that WAL.
-    if (this.parts.log.startLsn > archive.neededLsn) return 'this node no longer has the WAL that they lack';
+    if (this.lacksNextWal) return 'this node no longer has the WAL that they lack';
     await this.upload(performance.now(), 0);
     // A survey of a volume that has run for long could take more time than a stop has.
     const newest = idsAmong(await store.names(BASES)).at(-1);
@@ -228,6 +234,10 @@ export class BackupRun {
         this.archivedLsn,
       );
     return baseLsn(newest) < (this.gap?.end ?? 0) ? 'no base backup has been taken since WAL was lost' : null;
+  }
+
+  private get lacksNextWal(): boolean {
+    return this.parts.log.startLsn > this.opened.archive.neededLsn;
   }
 
   private async upload(nowMs: number, tailMs: number): Promise<void> {

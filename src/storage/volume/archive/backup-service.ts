@@ -14,9 +14,9 @@ import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import { replaceFileNow } from '../../../engine/replace-file.js';
 import { orAfter, pollUntil } from '../../../net/time/waiting.js';
-import type { PeerStatus } from '../members/peer-status.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
+import { isTurnOf, mayRecordGap, queuePosition, type Candidate } from './writer-queue.js';
 
 export interface BackupParts extends RunParts {
   readonly dir: string;
@@ -211,7 +211,7 @@ export class BackupService {
           this.run ??= await BackupRun.begin(this.parts, settings, this.logger);
           if (this.settings === settings && !settings.volume)
             this.keep({ ...settings, volume: this.run.volume });
-          await this.run.round();
+          await this.run.round((needed, waitedMs) => this.mayRecordGap(needed, waitedMs));
           if (this.run.isContinued && !this.run.isStopped) this.recordOwner(this.parts.owner());
           this.recordArchived(this.run.archivedLsn);
           this.problem = this.run.problem;
@@ -274,51 +274,22 @@ export class BackupService {
   }
 
   private isOurTurn(): boolean {
-    const self = { id: this.parts.nodeId, status: this.parts.status() };
-    const { archived, settings } = this;
-    const needed = archived === null ? null : lsn(archived - (archived % settings!.form.segmentSize));
-    const place = queuePosition(self, this.parts.peers().connected, needed);
+    const { archived } = this;
+    const { segmentSize } = this.settings!.form;
+    const needed = archived === null ? null : lsn(archived - (archived % segmentSize));
+    const place = queuePosition(this.self, this.parts.peers().connected, needed, segmentSize);
     return place === 0 || isTurnOf(place, performance.now() - this.movedMs);
   }
-}
 
-interface Candidate {
-  readonly id: string;
-  readonly status: Pick<PeerStatus, 'voter' | 'logStart' | 'backup' | 'holdings' | 'membership'>;
-}
+  private mayRecordGap(needed: Lsn, waitedMs: number): boolean {
+    const { connected, all } = this.parts.peers();
+    const peerIds = all.map(({ id }) => id);
+    return mayRecordGap(this.self, connected, peerIds, needed, waitedMs);
+  }
 
-/** How long to wait for a node that is ahead in the queue, reports no problem, and archives nothing. */
-const STANDSTILL_MS = 30_000;
-
-/**
- * Returns the node's position in the queue; 0 writes. Each node computes it from the statuses of all. Two
- * nodes that write at once do no harm, so they need no agreement.
- */
-function queuePosition(self: Candidate, others: readonly Candidate[], needed: Lsn | null): number {
-  const rank = (node: Candidate): number =>
-    (needed !== null && node.status.logStart > needed ? 8 : 0) +
-    (node.status.voter ? 0 : 4) + // a learner
-    ((node.status.backup?.problem ?? null) === null ? 0 : 2) +
-    (isPageNode(node) ? 1 : 0);
-  const isBefore = (other: Candidate): boolean => {
-    const difference = rank(other) - rank(self);
-    return (
-      difference < 0 || (difference === 0 && other.id.localeCompare(self.id, 'en', { numeric: true }) < 0)
-    );
-  };
-  // A node with null has not received the settings yet, and soon will. Older releases have no such field.
-  return others.filter((other) => other.status.backup !== undefined && isBefore(other)).length;
-}
-
-/** A page node can write backups, but commits do not wait for its WAL, so it is more often behind. */
-function isPageNode({ id, status: { holdings, membership } }: Candidate): boolean {
-  const member = membership.configuration?.members.find((one) => one.id === id);
-  return holdings !== undefined && member?.voter === false;
-}
-
-/** `stillMs`: the time for which WAL has been waiting and nothing was archived. */
-function isTurnOf(place: number, stillMs: number): boolean {
-  return stillMs >= place * STANDSTILL_MS;
+  private get self(): Candidate {
+    return { id: this.parts.nodeId, status: this.parts.status() };
+  }
 }
 
 interface Kept {

@@ -58,7 +58,10 @@ export class LastSegment {
 }
 
 /** Whether a peer lacks the beginning of its last WAL segment, as far as its status tells. */
-export function hasIncompleteSegment({ status }: Peer, segmentSize: number): boolean {
+export function hasIncompleteSegment(
+  { status }: { readonly status: Pick<PeerStatus, 'logStart' | 'scl'> },
+  segmentSize: number,
+): boolean {
   return (
     status.logStart < status.scl && beginsAfterSegmentStart(status.logStart, status.scl - 1, segmentSize)
   );
