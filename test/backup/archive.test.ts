@@ -198,6 +198,23 @@ describe('the WAL archive', () => {
     assert.deepEqual(other.lastGap, { begin: MIB + 5000, end: 3 * MIB });
   });
 
+  it('finds its end after a gap, although no segment has been completed since', async () => {
+    const store = storeOf('tail-after-gap');
+    const log = new GrowingLog(lsn(MIB));
+    log.grow(5000);
+    const archive = await LogArchive.open(store, FORM, log);
+    while (await archive.step(0, 0));
+    log.grow(MIB);
+    log.start = lsn(MIB + 9000);
+    while (await archive.step(0, 0));
+    const archived = log.end();
+    log.grow(100);
+    const other = await LogArchive.open(store, FORM, log);
+    assert.equal(other.archivedLsn, archived);
+    while (await other.step(0, 0));
+    await sameLog(store, log, lsn(2 * MIB), log.end());
+  });
+
   it('is refilled with WAL that vanished from the store, as far as the node has it', async () => {
     const store = storeOf('refill');
     const log = new GrowingLog(lsn(MIB));

@@ -79,6 +79,11 @@ export class LogArchive {
         : ((await endOfArchive(store, form, first)) ??
           (await beginOfArchive(store, form, stored)) ??
           lsn(Math.max(first, wanted - (wanted % segmentSize))));
+    const gap = (await store.names(GAPS)).at(-1);
+    const lastGap = gap === undefined ? null : stretchOf(gap);
+    // After a gap, the archive may have only pieces so far.
+    if (reached < first && lastGap?.end === first && (await storedPieces(store, first, form)).length > 0)
+      reached = first;
     while (stored.has(reached)) reached = lsn(reached + segmentSize);
     const pieces = await storedPieces(store, reached, form);
     const archive = new LogArchive(
@@ -88,8 +93,7 @@ export class LogArchive {
       chainOf(reached, pieces).at(-1)?.end ?? reached,
       pieces,
     );
-    const gap = (await store.names(GAPS)).at(-1);
-    archive.lastGap = gap === undefined ? null : stretchOf(gap);
+    archive.lastGap = lastGap;
     return archive;
   }
 
