@@ -92,6 +92,14 @@ export class ClusterRecord {
       .filter(({ root }) => existsSync(clusterLayout(root).manifest));
   }
 
+  /** The name of a volume's branch; null if it has none, or this host does not know it yet. */
+  branchNameOf(volumeId: string): string | null {
+    if (volumeId === this.mainId) return MAIN;
+    if (!this.file.hasTable('branch')) return null;
+    const sql = `select name from branch where volume_id = ? and info ->> 'isGivenUp' is not 1`;
+    return (this.file.db.prepare(sql).pluck().get(volumeId) as string | undefined) ?? null;
+  }
+
   /** Throws as RecordFile.open when this host has no directory of that volume. */
   volume(volumeId: string): VolumeRecord {
     if (volumeId === this.file.info.volumeId) return this.firstVolume;

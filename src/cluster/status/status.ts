@@ -22,7 +22,6 @@ import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/n
 import type { Restarts } from '../../net/daemon/restart-policy.js';
 import { lostAddress } from '../daemons/move-to-network.js';
 import { Cluster } from '../directory/cluster.js';
-import { BranchRegistry } from '../branches/registry/registry.js';
 import { clusterLayout, daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
 import { pointInTimeComputes, type PointInTimeCompute } from '../directory/point-in-time-records.js';
@@ -275,11 +274,11 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   const primaryFirst = ({ role, state }: ComputeReport): number =>
     role !== 'primary' ? 2 : ['running', 'throttled', 'stalled'].includes(state) ? 0 : 1;
   computeReports.sort((a, b) => primaryFirst(a) - primaryFirst(b));
-  const home = volume.isBranch ? homeOfBranch(layout) : layout.root;
   const running = computeReports.some(({ state }) => state !== 'stopped');
   if (running) {
     const isCutOff =
       2 * live.filter(({ id }) => !pageNodes.includes(id)).length <= reports.length - pageNodes.length;
+    const home = volume.isBranch ? homeOfBranch(layout) : layout.root;
     for (const report of reports) {
       // A branch's directory does not know which nodes are this host's.
       const dir = manifest.cluster.storageNodes.find(({ id }) => id === report.id)?.dir ?? '';
@@ -305,9 +304,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
   explainRestore(awaited, reports, spread?.summary, nodes.home);
-  const nameOf = (id: string): string =>
-    BranchRegistry.use(home, ({ main, all }) => [main, ...all].find(({ volumeId }) => volumeId === id))
-      ?.name ?? `volume ${id}`;
+  const nameOf = (id: string): string => manifest.cluster.branchNameOf(id) ?? `volume ${id}`;
   const shortfalls =
     live.length > 0
       ? [
