@@ -349,7 +349,8 @@ export const ERROR_CODES = {
     COMPUTE_READ_ONLY: 'The change is not possible on a replica or a point-in-time compute.',
     COMPUTE_RESETS: 'The list of settings that were reset while stopped cannot be read.',
     COMPUTE_SETTINGS_IGNORED: 'A configuration file or setting was not applied (in logs only).',
-    COMPUTE_STOPPED: 'The work was abandoned, because the compute or session is stopping.',
+    COMPUTE_STOPPED:
+      'The work was abandoned, because the compute or session is stopping, or a time limit passed.',
     COMPUTE_STORAGE_TOO_OLD: 'A storage node runs a release that is too old for this compute.',
     COMPUTE_STORE_FILE: 'A file is too large for the volume, or could not be stored in it.',
     COMPUTE_SWEEPER: 'The compute could not free space in its cache.',

@@ -120,7 +120,7 @@ export class PostgresProcess {
         // As pg_ctl does: the pid file shows it, whatever the language and destination of PostgreSQL's log.
         poll = setInterval(() => {
           try {
-            if (signal?.aborted) reject(notWaitedFor());
+            if (signal?.aborted) reject(notWaitedFor(signal));
             else if (isReady(options.dataDir, server.pid)) resolve();
           } catch (cause) {
             reject(failed(`cannot tell whether postgres is ready: ${errorMessage(cause)}`, cause));

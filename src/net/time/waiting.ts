@@ -5,8 +5,11 @@ import { DbError } from '../../engine/errors.js';
 /** How long to wait for the last nodes once enough have answered. */
 const GRACE_MS = 200;
 
-export function notWaitedFor(): DbError {
-  return new DbError('COMPUTE_STOPPED', 'stopped waiting because of a shutdown', { reaction: 'usage' });
+/** The error of a wait that `signal` has ended. Its message distinguishes a time limit from a shutdown. */
+export function notWaitedFor(signal?: AbortSignal): DbError {
+  const isLate = signal?.reason instanceof DOMException && signal.reason.name === 'TimeoutError';
+  const cause = isLate ? 'no answer came in time' : 'of a shutdown';
+  return new DbError('COMPUTE_STOPPED', `stopped waiting because ${cause}`, { reaction: 'usage' });
 }
 
 /**
@@ -14,7 +17,7 @@ export function notWaitedFor(): DbError {
  * must do no harm when its result is no longer wanted.
  */
 export function untilStopped<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  return signal ? raceSignal(work, signal, notWaitedFor) : work;
+  return signal ? raceSignal(work, signal, () => notWaitedFor(signal)) : work;
 }
 
 /**
