@@ -1,8 +1,9 @@
 /** The library's gateway, and what becomes of the things that a program has made when it ends without closing them. */
 import assert from 'node:assert/strict';
-import { spawn, type ChildProcess } from 'node:child_process';
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { promises as fs } from 'node:fs';
+import { constants, promises as fs } from 'node:fs';
+import path from 'node:path';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
 import { ApiKeys } from '../../src/api/store/keys.js';
@@ -182,10 +183,18 @@ describe('a program that does not close what it has made', function () {
   });
 
   it('loses a cluster that it was still creating', async () => {
-    const { child } = await run('void aurora.createCluster({ storageNodes: 1 }); return null;');
-    await eventually('initdb runs', async () =>
-      (await processesWith(dir)).some((line) => /initdb/.test(line)),
-    );
+    // initdb is too brief to be found reliably among the processes, so it waits here for its password.
+    const fifo = path.join(dir, 'password');
+    execFileSync('mkfifo', ['-m', '644', fifo]);
+    const options = JSON.stringify({ storageNodes: 1, initdbArgs: [`--pwfile=${fifo}`] });
+    const { child } = await run(`void aurora.createCluster(${options}); return null;`);
+    const writer = await eventually('initdb asks for the password', () =>
+      fs.open(fifo, constants.O_WRONLY | constants.O_NONBLOCK).catch((err: NodeJS.ErrnoException) => {
+        if (err.code !== 'ENXIO') throw err; // no reader yet
+        return null;
+      }),
+    ).finally(() => fs.rm(fifo));
+    await writer.writeFile('secret\n').finally(() => writer.close());
     child.kill('SIGKILL');
     await eventually('nothing is left', isClean);
   });
