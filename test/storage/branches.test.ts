@@ -541,6 +541,8 @@ describe('storage: branches', function () {
       'the loss is recorded and repaired',
       () => writes > 3 && !branches.find('child')!.row.inRepair,
     );
+    // Two rebuilds can leave files of the same names and sizes, but an opening always makes a new MANIFEST.
+    await closed(tools[1]!, 'child');
     await volumes.with('child', () => void ([writes, refused] = [0, Infinity]));
     assert.deepEqual(await openedAfter(() => assert.ok(writes > 0)), ['child']);
     await whole('child', at(1));
