@@ -215,6 +215,38 @@ describe('the WAL archive', () => {
     await sameLog(store, log, lsn(2 * MIB), log.end());
   });
 
+  for (const [what, bytes] of Object.entries({ pieces: 5000, segments: 2 * MIB }))
+    it(`finds its end in the ${what} after a gap, from a node whose WAL begins inside the gap`, async () => {
+      const store = storeOf(`inside-gap-${what}`);
+      const log = new GrowingLog(lsn(MIB));
+      log.grow(5000);
+      const archive = await LogArchive.open(store, FORM, log);
+      while (await archive.step(0, 0));
+      log.grow(4 * MIB + bytes);
+      log.start = lsn(5 * MIB);
+      while (await archive.step(0, 0));
+      for (const start of [MIB + 9000, 3 * MIB, 4 * MIB, 4 * MIB + 1]) {
+        log.start = lsn(start);
+        assert.equal((await LogArchive.open(store, FORM, log)).archivedLsn, log.end(), `from ${start}`);
+      }
+    });
+
+  it('records no gap before there is WAL to archive after it', async () => {
+    const store = storeOf('postponed-gap');
+    const log = new GrowingLog(lsn(MIB));
+    log.grow(5000);
+    const archive = await LogArchive.open(store, FORM, log);
+    while (await archive.step(0, 0));
+    log.grow(MIB - 5000);
+    log.start = lsn(MIB + 9000);
+    assert.equal(await archive.step(0, 0), false);
+    assert.deepEqual([archive.archivedLsn, archive.lastGap], [MIB + 5000, null]);
+    log.grow(100);
+    while (await archive.step(0, 0));
+    assert.deepEqual(archive.lastGap, { begin: MIB + 5000, end: 2 * MIB });
+    await sameLog(store, log, lsn(2 * MIB), log.end());
+  });
+
   it('is refilled with WAL that vanished from the store, as far as the node has it', async () => {
     const store = storeOf('refill');
     const log = new GrowingLog(lsn(MIB));

@@ -270,7 +270,7 @@ describe('after a failed write', function () {
       try {
         backup ??= await BackupRun.begin(parts, settings, pino({ level: 'silent' }));
         backup.adopt(settings); // ends the pause after a failure
-        await backup.round(() => assert.fail('the node lacks WAL'));
+        await backup.round();
         await backup['tending'];
         if (backup.problem !== null) throw new Error(backup.problem);
         if (backup.found?.base && backup.archivedLsn === pages.appliedLsn) return await backup.end();

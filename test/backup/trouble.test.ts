@@ -16,6 +16,7 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { thorough } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
 /** WAL is dropped as soon as no lease, peer or archive needs it. */
@@ -70,7 +71,10 @@ describe('when backups run into trouble,', function () {
     });
   });
 
-  it('a node that has lost WAL leaves the archive to the others, and records no gap', async () => {
+  const gaps = (): string[] => server.keys.filter((key) => key.includes(`/${GAPS}`));
+
+  /** Begins a WAL segment, and takes its beginning from node 1 once it is archived. */
+  async function loseWal(): Promise<void> {
     await cluster.sql('select pg_switch_wal()');
     for (let i = 0; i < 10; i++)
       await cluster.sql(`select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
@@ -83,20 +87,40 @@ describe('when backups run into trouble,', function () {
     await withStorageSettings(SETTINGS, () => cluster.startStorage('1'));
     assert.equal((await cluster.withNode('1', (node) => node.status())).lacksLogIn?.length, 1);
     assert.deepEqual((await cluster.status()).shortfalls, ['storage node 1 lacks WAL of: main']);
+  }
 
+  it('a node that has lost WAL leaves the archive to the others, and records no gap', async () => {
+    await loseWal();
     await cluster.sql('insert into item select i from generate_series(1, 1000) i');
     const committed = await end();
     await archived('the new commit is archived', committed);
     const all = await restorable(await openCatalog(`s3://${server.bucket}/x`, null));
     assert.ok(all.at(-1)!.end >= committed, 'it can be restored');
-    assert.deepEqual(
-      server.keys.filter((key) => key.includes(`/${GAPS}`)),
-      [],
-    );
+    assert.deepEqual(gaps(), []);
 
     await cluster.sql('select pg_switch_wal()');
     await cluster.sql('insert into item values (0)');
     await eventually('the first one makes them again', async () => (await backup()).node === '1');
+  });
+
+  thorough('such a node records no gap, however long the others fail to write', async () => {
+    await loseWal();
+    server.faults = [{ kind: 'full', on: (method, key) => method === 'PUT' && !key.includes(`/${GAPS}`) }];
+    await cluster.sql('select pg_switch_wal()');
+    await cluster.sql('insert into item values (0)');
+    const problem = (): Promise<string> =>
+      cluster.withNode('1', async (node) => (await node.status()).backup?.problem ?? '');
+    await eventually(
+      'node 1 has its turn',
+      async () => gaps().length > 0 || /waits for/.test(await problem()),
+      200_000,
+    );
+    assert.deepEqual(gaps(), []);
+    server.faults = [];
+    const committed = await end();
+    await archived('the others continue', committed);
+    const [oldest] = await restorable(await openCatalog(`s3://${server.bucket}/x`, null));
+    assert.deepEqual([oldest!.end >= committed, gaps()], [true, []]);
   });
 
   it('an unreachable store blocks no commit and fills no disk, and a new base backup follows the gap', async () => {

@@ -27,15 +27,18 @@ describe('the writer of the backups', () => {
   });
 
   const mayAtOnceAndLater = (connected: Candidate[], peerIds = ['2', '3']): boolean[] =>
-    [0, LONG_MS].map((waitedMs) => mayRecordGap(damaged('1'), connected, peerIds, NEEDED, waitedMs));
+    [0, LONG_MS].map((stillMs) => mayRecordGap(damaged('1'), connected, peerIds, NEEDED, stillMs));
 
   it('records a gap at once if no node has the WAL', () => {
     assert.deepEqual(mayAtOnceAndLater([damaged('2'), damaged('3')]), [true, true]);
     assert.deepEqual(mayAtOnceAndLater([], []), [true, true]);
   });
 
-  it('waits a while for a node that has the WAL, or has not answered', () => {
-    assert.deepEqual(mayAtOnceAndLater([damaged('2'), whole('3')]), [false, true]);
+  it('records no gap while a connected node has the WAL', () => {
+    assert.deepEqual(mayAtOnceAndLater([damaged('2'), whole('3')]), [false, false]);
+  });
+
+  it('waits a while for a node that has not answered', () => {
     assert.deepEqual(mayAtOnceAndLater([damaged('2')]), [false, true]);
   });
 

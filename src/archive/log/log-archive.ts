@@ -81,9 +81,11 @@ export class LogArchive {
           lsn(Math.max(first, wanted - (wanted % segmentSize))));
     const gap = (await store.names(GAPS)).at(-1);
     const lastGap = gap === undefined ? null : stretchOf(gap);
-    // After a gap, the archive may have only pieces so far.
-    if (reached < first && lastGap?.end === first && (await storedPieces(store, first, form)).length > 0)
-      reached = first;
+    // Our WAL may begin anywhere in a gap. After it, the archive may have only pieces so far.
+    if (reached < first && lastGap && lastGap.end >= first) {
+      const { end } = lastGap;
+      if (stored.has(end) || (await storedPieces(store, end, form)).length > 0) reached = end;
+    }
     while (stored.has(reached)) reached = lsn(reached + segmentSize);
     const pieces = await storedPieces(store, reached, form);
     const archive = new LogArchive(
@@ -107,6 +109,19 @@ export class LogArchive {
     return this.segmentOf(this.reached);
   }
 
+  /** Whether this node no longer has the WAL that the archive needs next. */
+  get lacksNextWal(): boolean {
+    return this.source.begin() > this.neededLsn;
+  }
+
+  /**
+   * Whether there is WAL to archive after a gap. Until then a gap gains nothing, and the archive would claim WAL that
+   * does not exist yet.
+   */
+  get hasWalAfterGap(): boolean {
+    return this.source.end() > this.firstSegment;
+  }
+
   /** Whether the archive's end is known to match this node's WAL. */
   get isContinued(): boolean {
     return this.isOurs;
@@ -126,7 +141,10 @@ export class LogArchive {
   async step(nowMs: number, tailMs: number): Promise<boolean> {
     this.begunMs ??= nowMs;
     if (!this.isOurs && !(await this.continues(nowMs - this.begunMs))) return false;
-    if (this.source.begin() > this.neededLsn) await this.skip();
+    if (this.lacksNextWal) {
+      if (!this.hasWalAfterGap) return false;
+      await this.skip();
+    }
     const begin = this.neededLsn;
     const segmentEnd = lsn(begin + this.form.segmentSize);
     const end = this.source.end();
@@ -202,8 +220,7 @@ export class LogArchive {
    * segment.
    */
   private async skip(): Promise<void> {
-    const { segmentSize } = this.form;
-    const next = lsn(Math.ceil(this.source.begin() / segmentSize) * segmentSize);
+    const next = this.firstSegment;
     const gap = { begin: this.reached, end: next };
     await this.store.write(GAPS + stretchName(gap), Buffer.from('{}'), { ifAbsent: true });
     this.lastGap = gap;
@@ -221,6 +238,11 @@ export class LogArchive {
 
   private pieceName(segment: Lsn, piece: Stretch): string {
     return `${TAIL}${segmentName(segment, this.form)}/${stretchName(piece)}`;
+  }
+
+  /** The first segment whose beginning this node has. */
+  private get firstSegment(): Lsn {
+    return this.segmentOf(lsn(this.source.begin() + this.form.segmentSize - 1));
   }
 
   private segmentOf(at: Lsn): Lsn {

@@ -18,7 +18,7 @@ import { shortfall, surveyBackups } from '../../../archive/survey.js';
 import { readableFacts, recoverVolumeFacts, volumeGone } from '../../../archive/volumes.js';
 import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, errorMessage } from '../../../engine/errors.js';
-import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
+import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { fileVersions } from '../../../engine/pages/upkeep/retention.js';
@@ -93,8 +93,6 @@ export class BackupRun {
   private isRetentionDue = false;
   /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
-  /** Since when this node has lacked the WAL that the archive needs next; null: it has it. */
-  private lackingSinceMs: number | null = null;
   private markedLsn: Lsn = INVALID_LSN;
   private readonly archivedWaiters = new LsnWaiters();
 
@@ -129,7 +127,6 @@ export class BackupRun {
       wanted: () => firstWanted(parts, volume),
     });
     const files = settings.key === null ? await FileMarkers.open(store) : null;
-    if (!last) logger.info({ archived: formatLsn(archive.archivedLsn) }, 'this node makes the backups');
     return new BackupRun(parts, settings, { place, volume, store, archive, files }, stopping, logger);
   }
 
@@ -194,17 +191,17 @@ export class BackupRun {
     return isSame && !this.isStopped;
   }
 
-  /**
-   * Archives the new WAL, and begins a base backup when one is due. If this node lacks the WAL that comes next, it does
-   * neither until `mayRecordGap` agrees. Throws the same errors as VolumeStore.
-   */
-  async round(mayRecordGap: (needed: Lsn, waitedMs: number) => boolean): Promise<void> {
+  /** Whether this node lacks the WAL that comes next, and cannot or may not go on without it. */
+  mustWait(mayRecordGap: (needed: Lsn) => boolean): boolean {
+    const { lacksNextWal, hasWalAfterGap, neededLsn } = this.opened.archive;
+    return lacksNextWal && !(hasWalAfterGap && mayRecordGap(neededLsn));
+  }
+
+  /** Archives the new WAL, and begins a base backup when one is due. Throws the same errors as VolumeStore. */
+  async round(): Promise<void> {
     const { signal } = this.stopping;
     const { place, archive } = this.opened;
     const begunMs = performance.now();
-    this.lackingSinceMs = this.lacksNextWal ? (this.lackingSinceMs ?? begunMs) : null;
-    if (this.lackingSinceMs !== null && !mayRecordGap(archive.neededLsn, begunMs - this.lackingSinceMs))
-      return;
     // Another cluster may have taken the backups over.
     if (this.hasFailed || archive.isDue(begunMs, TAIL_MS))
       await requireVolume(place, this.parts, this.settings);
@@ -222,9 +219,9 @@ export class BackupRun {
    * same errors as VolumeStore.
    */
   async finish(): Promise<string | null> {
-    const { place, store, volume } = this.opened;
+    const { place, store, volume, archive } = this.opened;
     // A gap is for the writer to record: another node may still have that WAL.
-    if (this.lacksNextWal) return 'this node no longer has the WAL that they lack';
+    if (archive.lacksNextWal) return 'this node no longer has the WAL that they lack';
     await this.upload(performance.now(), 0);
     // A survey of a volume that has run for long could take more time than a stop has.
     const newest = idsAmong(await store.names(BASES)).at(-1);
@@ -234,10 +231,6 @@ export class BackupRun {
         this.archivedLsn,
       );
     return baseLsn(newest) < (this.gap?.end ?? 0) ? 'no base backup has been taken since WAL was lost' : null;
-  }
-
-  private get lacksNextWal(): boolean {
-    return this.parts.log.startLsn > this.opened.archive.neededLsn;
   }
 
   private async upload(nowMs: number, tailMs: number): Promise<void> {
@@ -311,7 +304,8 @@ export class BackupRun {
     }
   }
 
-  private async review(): Promise<void> {
+  /** Finds the newest complete base backup. Throws the same errors as VolumeStore. */
+  async review(): Promise<void> {
     await requireVolume(this.opened.place, this.parts, this.settings);
     await this.destination.review();
     this.reviewedMs = performance.now();

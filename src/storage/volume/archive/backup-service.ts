@@ -10,13 +10,13 @@ import { isRefusal } from '../../../archive/ownership.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
-import { lsn, type Lsn } from '../../../engine/lsn.js';
+import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import { replaceFileNow } from '../../../engine/replace-file.js';
 import { orAfter, pollUntil } from '../../../net/time/waiting.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
-import { isTurnOf, mayRecordGap, queuePosition, type Candidate } from './writer-queue.js';
+import { isTurnOf, mayRecordGap, queuePosition, STANDSTILL_MS, type Candidate } from './writer-queue.js';
 
 export interface BackupParts extends RunParts {
   readonly dir: string;
@@ -182,10 +182,7 @@ export class BackupService {
       url: settings?.place?.url ?? null,
       active: run !== null,
       archivedLsn: this.archived,
-      behindMs:
-        settings?.place && (isBehind || this.archived === null)
-          ? Math.round(performance.now() - this.movedMs)
-          : 0,
+      behindMs: settings?.place && (isBehind || this.archived === null) ? Math.round(this.stillMs) : 0,
       gap: run?.gap ?? null,
       ...(run?.found ?? { base: this.lastBase }),
       isOwner: this.isOwner,
@@ -207,15 +204,7 @@ export class BackupService {
       try {
         this.learnPosition();
         if (!this.isOurTurn() || !(this.run?.adopt(settings) ?? true)) await this.leave();
-        else {
-          this.run ??= await BackupRun.begin(this.parts, settings, this.logger);
-          if (this.settings === settings && !settings.volume)
-            this.keep({ ...settings, volume: this.run.volume });
-          await this.run.round((needed, waitedMs) => this.mayRecordGap(needed, waitedMs));
-          if (this.run.isContinued && !this.run.isStopped) this.recordOwner(this.parts.owner());
-          this.recordArchived(this.run.archivedLsn);
-          this.problem = this.run.problem;
-        }
+        else pause = await this.takeTurn(settings);
       } catch (err) {
         if (signal.aborted) break;
         if (this.settings !== settings) continue; // the run was stopped for the new settings, which is no failure
@@ -230,6 +219,30 @@ export class BackupService {
       await this.parts.pace.pause(pause, isDone ? IDLE_MODE_MS : pause, signal);
     }
     await this.leave();
+  }
+
+  /** Archives what is new, and returns the pause before the next round. */
+  private async takeTurn(settings: BackupSettings): Promise<number> {
+    const isFirst = this.run === null;
+    const run = (this.run ??= await BackupRun.begin(this.parts, settings, this.logger));
+    if (this.settings === settings && !settings.volume) this.keep({ ...settings, volume: run.volume });
+    if (run.mustWait((needed) => this.mayRecordGap(needed))) {
+      this.recordArchived(run.archivedLsn);
+      this.problem =
+        this.stillMs >= STANDSTILL_MS
+          ? `storage node ${this.parts.nodeId} lacks the WAL that the backups need next, and waits for a node that has it, or for a new WAL segment`
+          : null;
+      if (!this.lastBase) await run.review(); // or the status would say that there is none
+      // Another node may continue meanwhile, so the next round has to find the archive's end again.
+      await this.leave();
+      return PAUSE_MS;
+    }
+    if (isFirst) this.logger.info({ archived: formatLsn(run.archivedLsn) }, 'this node makes the backups');
+    await run.round();
+    if (run.isContinued && !run.isStopped) this.recordOwner(this.parts.owner());
+    this.recordArchived(run.archivedLsn);
+    this.problem = run.problem;
+    return ROUND_MS;
   }
 
   /** Durably, because a change of main asks for it as soon as the node has started. */
@@ -278,13 +291,18 @@ export class BackupService {
     const { segmentSize } = this.settings!.form;
     const needed = archived === null ? null : lsn(archived - (archived % segmentSize));
     const place = queuePosition(this.self, this.parts.peers().connected, needed, segmentSize);
-    return place === 0 || isTurnOf(place, performance.now() - this.movedMs);
+    return place === 0 || isTurnOf(place, this.stillMs);
   }
 
-  private mayRecordGap(needed: Lsn, waitedMs: number): boolean {
+  /** The time for which WAL has been waiting and nothing was archived. */
+  private get stillMs(): number {
+    return performance.now() - this.movedMs;
+  }
+
+  private mayRecordGap(needed: Lsn): boolean {
     const { connected, all } = this.parts.peers();
     const peerIds = all.map(({ id }) => id);
-    return mayRecordGap(this.self, connected, peerIds, needed, waitedMs);
+    return mayRecordGap(this.self, connected, peerIds, needed, this.stillMs);
   }
 
   private get self(): Candidate {

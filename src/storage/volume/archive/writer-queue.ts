@@ -9,8 +9,8 @@ export interface Candidate {
   readonly status: Pick<PeerStatus, 'voter' | 'logStart' | 'scl' | 'backup' | 'holdings' | 'membership'>;
 }
 
-/** How long to wait for a node that is ahead in the queue, reports no problem, and archives nothing. */
-const STANDSTILL_MS = 30_000;
+/** How long to wait for a node that is ahead in the queue and archives nothing, or that does not answer. */
+export const STANDSTILL_MS = 30_000;
 
 /**
  * Returns the node's position in the queue; 0 writes. Each node computes it from the statuses of all. Two
@@ -51,20 +51,20 @@ export function isTurnOf(place: number, stillMs: number): boolean {
 }
 
 /**
- * Whether a writer that has lacked the WAL from `needed` on for `waitedMs` may go on without it. Another node may still
- * have it, and a node that has just started has heard from none.
+ * Whether a writer that lacks the WAL from `needed` on may go on without it. A node that has it is waited for without a
+ * limit, because an outage of the store keeps it from writing for any length of time.
  */
 export function mayRecordGap(
   self: Candidate,
   connected: readonly Candidate[],
   peerIds: readonly string[],
   needed: Lsn,
-  waitedMs: number,
+  stillMs: number,
 ): boolean {
   const { configuration } = self.status.membership;
   const voters = configuration ? votersOf(configuration) : [self.id, ...peerIds];
   // Nothing is committed without a majority, so waiting for one delays no WAL.
   if (2 * [self, ...connected].filter(({ id }) => voters.includes(id)).length <= voters.length) return false;
-  const mayHaveIt = ({ status }: Candidate): boolean => status.logStart <= needed && status.scl > needed;
-  return (connected.length === peerIds.length && !connected.some(mayHaveIt)) || waitedMs >= STANDSTILL_MS;
+  if (connected.some(({ status }) => status.logStart <= needed && status.scl > needed)) return false;
+  return connected.length === peerIds.length || stillMs >= STANDSTILL_MS;
 }
