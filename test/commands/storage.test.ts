@@ -116,7 +116,10 @@ describe('aurora storage', function () {
         '--wal-dir',
         path.join(dir, 'wal'),
       );
+      await fs.writeFile(path.join(root, 'storage', '2'), '');
+      await fails(/storage node 2: .*Not a directory.*; storage node 3: port/, 'storage', 'start', '-s');
     } finally {
+      await fs.rm(path.join(root, 'storage', '2'), { force: true });
       await fs.rename(away, path.join(root, 'storage', '2'));
       await once(holder.close(), 'close');
     }

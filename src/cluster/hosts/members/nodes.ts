@@ -1,5 +1,5 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
-import { DbError, isDbError, reworded } from '../../../engine/errors.js';
+import { DbError, failureMessage, isDbError, reworded } from '../../../engine/errors.js';
 import { recordUnwanted } from '../../../net/daemon/wanted-file.js';
 import { walDirectoryOf } from '../../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../../daemons/daemon-process.js';
@@ -100,15 +100,16 @@ function assertAllStarted(
 ): void {
   const errors = results.flatMap((result, i) => {
     if (result.status === 'fulfilled') return [];
-    if (!isDbError(result.reason)) throw result.reason;
-    const { message } = result.reason;
+    const message = failureMessage(result.reason);
     const name = `storage node ${nodes[i]!.id}`;
     return { err: result.reason, line: message.startsWith(name) ? message : `${name}: ${message}` };
   });
-  const first = errors[0]?.err;
-  if (!first) return;
+  if (errors.length === 0) return;
+  const message = errors.map(({ line }) => line).join('; ');
+  const first = errors.map(({ err }) => err).find((err) => isDbError(err));
+  if (!first) throw new Error(message, { cause: errors[0]!.err });
   const { hint, details, reaction } = first;
-  throw reworded(first, errors.map(({ line }) => line).join('; '), { hint, details, reaction });
+  throw reworded(first, message, { hint, details, reaction });
 }
 
 /**
