@@ -24,6 +24,7 @@ import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
 import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../hosts/members/node-settings.js';
 import { assertNotFollowing } from '../status/mode.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import type { Journal, Replacement } from './journal.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/restore/take-over.js';
@@ -73,6 +74,7 @@ export async function changeMain(
   const nextDirectory = branchDirectory(layout, next.volumeId);
   await assertUnused(nextDirectory);
   const others = await OtherHosts.find(cluster);
+  await assertHasLastSegment(root, next);
   await stopComputes(nextDirectory);
   const reason =
     stopped?.reason ?? (following ? 'rewind' : next.keptAt === undefined ? 'restore' : 'undo-restore');
@@ -106,6 +108,22 @@ export async function changeMain(
   const exchanged = { journal, formerId, running, nodes, others, isPutAside, timeoutMs, progress };
   const startedAtMs = await completeChange(cluster, exchanged);
   return { ...taken, running: running.length > 0 || others?.isRunning === true, startedAtMs };
+}
+
+/** Refuses a branch that could not start: main would be down, and the branch too if it still runs. Throws LOG_GONE. */
+async function assertHasLastSegment(root: string, { name, volumeId }: Branch): Promise<void> {
+  const answers = await withNodes(root, { clientId: 'restore', volumeId }, (nodes) =>
+    nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS)),
+  );
+  const statuses = answers.flatMap(({ value }) => value ?? []);
+  if (statuses.length === 0 || statuses.some(({ lacksLogIn }) => !lacksLogIn?.includes(volumeId))) return;
+  throw new DbError(
+    'LOG_GONE',
+    `branch "${name}" cannot become main: all storage nodes that answer have lost WAL that it needs to start`,
+    {
+      hint: 'If its primary still runs, run "SELECT pg_switch_wal()" there, commit something, and try again.',
+    },
+  );
 }
 
 export type Patience = Pick<MainOptions, 'timeoutMs' | 'progress'>;
@@ -189,13 +207,13 @@ async function completeChange(cluster: Cluster, options: Exchanged): Promise<num
   const resume = async (): Promise<number> => {
     const startHere = (): Promise<void> => start(cluster, running, options);
     await (others?.resume({ running, start: startHere, asideDirectory, timeoutMs, progress }) ?? startHere());
-    const startedAtMs = performance.now();
-    if (!others) await restartNodes(cluster, nodes, timeoutMs);
-    return startedAtMs;
+    return performance.now();
   };
   // First, so that main commits nothing without backups.
   const [settings] = await Promise.allSettled([takeSettings(root, timeoutMs)]);
   const [resumed] = await Promise.allSettled([resume()]);
+  // Also if the server is late: gateways stay with the former main until the nodes name the new one.
+  const [restarted] = await Promise.allSettled([restartNodes(cluster, others ? [] : nodes, timeoutMs)]);
   if (!isPutAside) await putAside(asideDirectory, timeoutMs, progress);
   if (settings.status === 'fulfilled') {
     const closing = { timeoutMs: Math.min(timeoutMs, ARCHIVE_MS), warn: progress };
@@ -212,6 +230,7 @@ async function completeChange(cluster: Cluster, options: Exchanged): Promise<num
   await options.journal?.end();
   if (settings.status === 'rejected') throw withoutSettings(settings.reason);
   if (resumed.status === 'rejected') throw resumed.reason;
+  if (restarted.status === 'rejected') throw restarted.reason;
   return resumed.value;
 }
 

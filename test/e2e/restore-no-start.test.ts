@@ -1,0 +1,77 @@
+/** A restore in place to a branch whose server cannot start. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readdirSync, rmSync } from 'node:fs';
+import net from 'node:net';
+import path from 'node:path';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { keptStates, restoreInPlace } from '../../src/cluster/restore/in-place.js';
+import { aurora, type CliResult } from '../commands/cli.js';
+import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { withStorageSettings } from '../helpers/storage-settings.js';
+
+const MIB = 1024 * 1024;
+
+describe('a restore to a branch that cannot start', function () {
+  this.timeout(PATIENCE_MS * 3);
+  let cluster: TestCluster;
+
+  before(async () => {
+    cluster = await withStorageSettings({ logFileBytes: MIB }, () => TestCluster.start({ storageNodes: 1 }));
+  });
+  after(() => cluster?.destroy());
+
+  const run = (...args: string[]): Promise<CliResult> =>
+    aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
+  async function ok(...args: string[]): Promise<void> {
+    const { status, stderr } = await run(...args);
+    assert.equal(status, 0, stderr);
+  }
+  const sqlOn = (branch: string, sql: string): Promise<void> =>
+    ok('psql', 'postgres', '--branch', branch, '-c', sql);
+  const volumeOf = (name: string): string =>
+    BranchRegistry.use(cluster.layout.root, (registry) => registry.find(name)!.volumeId);
+
+  it('is refused before any server stops, if the branch has lost WAL', async () => {
+    await ok('branch', 'create', 'damaged');
+    await sqlOn('damaged', 'select pg_switch_wal()');
+    for (let i = 0; i < 4; i++)
+      await sqlOn('damaged', `select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
+    await ok('storage', 'stop', '1');
+    const log = path.join(cluster.storageNodes[0]!.dir, 'branches', volumeOf('damaged'), 'log');
+    const files = readdirSync(log).filter((name) => name.endsWith('.log'));
+    for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
+    await ok('storage', 'start', '1');
+
+    const { status, stderr } = await run('restore', '--to', 'damaged', '-t', '10');
+    assert.match(stderr, /branch "damaged" cannot become main: .* lost WAL/);
+    assert.deepEqual([status, keptStates(cluster.layout.root)], [1, []]);
+    await cluster.sql('create table still_main ()');
+
+    await sqlOn('damaged', 'select pg_switch_wal()');
+    await sqlOn('damaged', 'create table repaired ()');
+    await ok('restore', '--to', 'damaged');
+    await sqlOn('main', 'table repaired');
+  });
+
+  it('still makes the storage nodes name the new main, which is how gateways find it', async () => {
+    await ok('branch', 'create', 'next');
+    const volumeId = volumeOf('next');
+    const holder = net.createServer((peer) => peer.destroy());
+    const restored = restoreInPlace({
+      root: cluster.layout.root,
+      to: 'next',
+      timeoutMs: PATIENCE_MS,
+      stop: new AbortController().signal,
+      progress: (line) => {
+        if (line.startsWith('the previous state is kept')) holder.listen(cluster.port, '127.0.0.1');
+      },
+    });
+    await assert.rejects(restored, /in use/).finally(() => once(holder.close(), 'close'));
+    const { mainBranch } = await cluster.withNode('1', (node) => node.status());
+    assert.equal(mainBranch?.volumeId, volumeId);
+
+    await ok('start');
+    await sqlOn('main', 'table repaired');
+  });
+});
