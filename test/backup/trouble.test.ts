@@ -73,24 +73,26 @@ describe('when backups run into trouble,', function () {
 
   const gaps = (): string[] => server.keys.filter((key) => key.includes(`/${GAPS}`));
 
-  /** Begins a WAL segment, and takes its beginning from node 1 once it is archived. */
-  async function loseWal(): Promise<void> {
+  /** Begins a WAL segment, and takes its beginning from the first nodes once it is archived. */
+  async function loseWal(nodes = 1): Promise<void> {
     await cluster.sql('select pg_switch_wal()');
     for (let i = 0; i < 10; i++)
       await cluster.sql(`select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
     const before = await end();
     await archived('the beginning of the segment is archived', before);
-    await cluster.killStorage('1');
-    const log = path.join(cluster.storageNodes[0]!.dir, 'log');
-    const files = readdirSync(log).filter((name) => name.endsWith('.log'));
-    for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
-    await withStorageSettings(SETTINGS, () => cluster.startStorage('1'));
-    assert.equal((await cluster.withNode('1', (node) => node.status())).lacksLogIn?.length, 1);
-    assert.deepEqual((await cluster.status()).shortfalls, ['storage node 1 lacks WAL of: main']);
+    for (const { id, dir } of cluster.storageNodes.slice(0, nodes)) {
+      await cluster.killStorage(id);
+      const log = path.join(dir, 'log');
+      const files = readdirSync(log).filter((name) => name.endsWith('.log'));
+      for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
+      await withStorageSettings(SETTINGS, () => cluster.startStorage(id));
+      assert.equal((await cluster.withNode(id, (node) => node.status())).lacksLogIn?.length, 1);
+    }
   }
 
   it('a node that has lost WAL leaves the archive to the others, and records no gap', async () => {
     await loseWal();
+    assert.deepEqual((await cluster.status()).shortfalls, ['storage node 1 lacks WAL of: main']);
     await cluster.sql('insert into item select i from generate_series(1, 1000) i');
     const committed = await end();
     await archived('the new commit is archived', committed);
@@ -171,5 +173,19 @@ describe('when backups run into trouble,', function () {
     await startCluster({ root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
     assert.deepEqual(await copy.sql('select count(*)::int as n from item'), rows);
     await copy.amcheck();
+  });
+
+  it('the status says so if no node has the WAL, and a base backup follows in the next segment', async () => {
+    const before = gaps();
+    await loseWal(3);
+    await eventually('status tells', async () => /waits for/.test((await backup()).problem ?? ''));
+    assert.deepEqual(gaps(), before);
+    const lost = await end();
+    await cluster.sql('select pg_switch_wal()');
+    await cluster.sql('insert into item values (0)');
+    await eventually('a new base, and no problem', async () => {
+      const { problem, base } = await backup();
+      return problem === null && parseLsn(base?.lsn ?? '0/0') > lost;
+    });
   });
 });

@@ -148,6 +148,10 @@ export class BackupRun {
     return this.opened.archive.isContinued;
   }
 
+  get archive(): Pick<LogArchive, 'lacksNextWal' | 'hasWalAfterGap' | 'neededLsn'> {
+    return this.opened.archive;
+  }
+
   get archivedLsn(): Lsn {
     return this.opened.archive.archivedLsn;
   }
@@ -189,12 +193,6 @@ export class BackupRun {
     }
     if (isSame) this.settings = settings;
     return isSame && !this.isStopped;
-  }
-
-  /** Whether this node lacks the WAL that comes next, and cannot or may not go on without it. */
-  mustWait(mayRecordGap: (needed: Lsn) => boolean): boolean {
-    const { lacksNextWal, hasWalAfterGap, neededLsn } = this.opened.archive;
-    return lacksNextWal && !(hasWalAfterGap && mayRecordGap(neededLsn));
   }
 
   /** Archives the new WAL, and begins a base backup when one is due. Throws the same errors as VolumeStore. */

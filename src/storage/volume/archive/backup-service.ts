@@ -226,12 +226,14 @@ export class BackupService {
     const isFirst = this.run === null;
     const run = (this.run ??= await BackupRun.begin(this.parts, settings, this.logger));
     if (this.settings === settings && !settings.volume) this.keep({ ...settings, volume: run.volume });
-    if (run.mustWait((needed) => this.mayRecordGap(needed))) {
+    const { lacksNextWal, hasWalAfterGap, neededLsn } = run.archive;
+    if (lacksNextWal && !(hasWalAfterGap && this.mayRecordGap(neededLsn))) {
       this.recordArchived(run.archivedLsn);
-      this.problem =
-        this.stillMs >= STANDSTILL_MS
-          ? `storage node ${this.parts.nodeId} lacks the WAL that the backups need next, and waits for a node that has it, or for a new WAL segment`
-          : null;
+      // A short wait for another node is normal, as after a start.
+      const isLong = this.stillMs >= STANDSTILL_MS || this.mayRecordGap(neededLsn);
+      this.problem = isLong
+        ? `storage node ${this.parts.nodeId} lacks the WAL that the backups need next, and waits for a node that has it, or for a new WAL segment`
+        : null;
       if (!this.lastBase) await run.review(); // or the status would say that there is none
       // Another node may continue meanwhile, so the next round has to find the archive's end again.
       await this.leave();
