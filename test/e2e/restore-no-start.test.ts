@@ -7,7 +7,7 @@ import path from 'node:path';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { keptStates, restoreInPlace } from '../../src/cluster/restore/in-place.js';
 import { aurora, type CliResult } from '../commands/cli.js';
-import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 
 const MIB = 1024 * 1024;
@@ -17,7 +17,7 @@ describe('a restore to a branch that cannot start', function () {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await withStorageSettings({ logFileBytes: MIB }, () => TestCluster.start({ storageNodes: 1 }));
+    cluster = await withStorageSettings({ logFileBytes: MIB }, () => TestCluster.start());
   });
   after(() => cluster?.destroy());
 
@@ -32,30 +32,40 @@ describe('a restore to a branch that cannot start', function () {
   const volumeOf = (name: string): string =>
     BranchRegistry.use(cluster.layout.root, (registry) => registry.find(name)!.volumeId);
 
-  it('is refused before any server stops, if the branch has lost WAL', async () => {
+  it('is refused before any server stops, if the branch has lost WAL that the remaining node never had', async () => {
     await ok('branch', 'create', 'damaged');
+    await eventually('node 3 has the branch', () =>
+      cluster.withNode('3', async (node) => (await node.branches()).length > 0),
+    );
+    await ok('storage', 'stop', '3');
     await sqlOn('damaged', 'select pg_switch_wal()');
     for (let i = 0; i < 4; i++)
       await sqlOn('damaged', `select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
-    await ok('storage', 'stop', '1');
-    const log = path.join(cluster.storageNodes[0]!.dir, 'branches', volumeOf('damaged'), 'log');
-    const files = readdirSync(log).filter((name) => name.endsWith('.log'));
-    for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
-    await ok('storage', 'start', '1');
-
-    const { status, stderr } = await run('restore', '--to', 'damaged', '-t', '10');
-    assert.match(stderr, /branch "damaged" cannot become main: .* lost WAL/);
-    assert.deepEqual([status, keptStates(cluster.layout.root)], [1, []]);
-    await cluster.sql('create table still_main ()');
-
-    await sqlOn('damaged', 'select pg_switch_wal()');
-    await sqlOn('damaged', 'create table repaired ()');
-    await ok('restore', '--to', 'damaged');
-    await sqlOn('main', 'table repaired');
+    await ok('stop', '--branch', 'damaged');
+    for (const { id, dir } of cluster.storageNodes.slice(0, 2)) {
+      await ok('storage', 'stop', id);
+      const log = path.join(dir, 'branches', volumeOf('damaged'), 'log');
+      const files = readdirSync(log).filter((name) => name.endsWith('.log'));
+      for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
+      await ok('storage', 'start', id);
+    }
+    await cluster.sql('create table of_main ()');
+    const postmaster = cluster.postgresPid();
+    async function isRefused(hint: RegExp): Promise<void> {
+      const { status, stderr } = await run('restore', '--to', 'damaged', '-t', '10');
+      assert.match(stderr, /branch "damaged" cannot become main: it has lost WAL/);
+      assert.match(stderr, hint);
+      assert.deepEqual([status, keptStates(cluster.layout.root), cluster.postgresPid()], [1, [], postmaster]);
+    }
+    await isRefused(/do not answer \(3\)/);
+    await ok('storage', 'start', '3');
+    await isRefused(/aurora export --branch damaged/);
+    await ok('branch', 'delete', 'damaged');
   });
 
   it('still makes the storage nodes name the new main, which is how gateways find it', async () => {
     await ok('branch', 'create', 'next');
+    await sqlOn('next', 'create table of_next ()');
     const volumeId = volumeOf('next');
     const holder = net.createServer((peer) => peer.destroy());
     const restored = restoreInPlace({
@@ -68,10 +78,10 @@ describe('a restore to a branch that cannot start', function () {
       },
     });
     await assert.rejects(restored, /in use/).finally(() => once(holder.close(), 'close'));
-    const { mainBranch } = await cluster.withNode('1', (node) => node.status());
-    assert.equal(mainBranch?.volumeId, volumeId);
+    for (const { id } of cluster.storageNodes)
+      assert.equal((await cluster.withNode(id, (node) => node.status())).mainBranch?.volumeId, volumeId);
 
     await ok('start');
-    await sqlOn('main', 'table repaired');
+    await sqlOn('main', 'table of_next');
   });
 });

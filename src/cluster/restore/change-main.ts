@@ -23,6 +23,7 @@ import type { Cluster } from '../directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
 import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../hosts/members/node-settings.js';
+import { shellWord } from '../shell-word.js';
 import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import type { Journal, Replacement } from './journal.js';
@@ -116,12 +117,19 @@ async function assertHasLastSegment(root: string, { name, volumeId }: Branch): P
     nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS)),
   );
   const statuses = answers.flatMap(({ value }) => value ?? []);
-  if (statuses.length === 0 || statuses.some(({ lacksLogIn }) => !lacksLogIn?.includes(volumeId))) return;
+  const lacking = statuses.filter(({ lacksLogIn }) => lacksLogIn?.includes(volumeId));
+  // A node that is behind helps only if it can catch up from where the others' WAL begins.
+  const lostUpTo = Math.min(...lacking.map(({ logStart }) => logStart));
+  if (lacking.length === 0 || statuses.some((one) => !lacking.includes(one) && one.scl >= lostUpTo)) return;
+  const silent = answers.flatMap(({ id, value }) => (value ? [] : id));
   throw new DbError(
     'LOG_GONE',
-    `branch "${name}" cannot become main: all storage nodes that answer have lost WAL that it needs to start`,
+    `branch "${name}" cannot become main: it has lost WAL that it needs to start, and no storage node that answers has it`,
     {
-      hint: 'If its primary still runs, run "SELECT pg_switch_wal()" there, commit something, and try again.',
+      hint:
+        silent.length > 0
+          ? `Start the storage nodes that do not answer (${silent.join(', ')}), and try again.`
+          : `If its primary still runs, run "SELECT pg_switch_wal()" there, commit something, and try again. Otherwise save its data with: aurora export --branch ${shellWord(name)}`,
     },
   );
 }
@@ -214,6 +222,10 @@ async function completeChange(cluster: Cluster, options: Exchanged): Promise<num
   const [resumed] = await Promise.allSettled([resume()]);
   // Also if the server is late: gateways stay with the former main until the nodes name the new one.
   const [restarted] = await Promise.allSettled([restartNodes(cluster, others ? [] : nodes, timeoutMs)]);
+  if (restarted.status === 'rejected')
+    progress(
+      `warning: ${errorMessage(restarted.reason)}; gateways may stay with the former main until each storage node is restarted`,
+    );
   if (!isPutAside) await putAside(asideDirectory, timeoutMs, progress);
   if (settings.status === 'fulfilled') {
     const closing = { timeoutMs: Math.min(timeoutMs, ARCHIVE_MS), warn: progress };
@@ -332,6 +344,7 @@ async function restartNodes(
     if (!ids.includes(node.id)) continue;
     if (!(await endDaemon(layout.run, storageDaemonName(node.id), 'SIGTERM', STOP_MS)))
       throw new DbError('CLUSTER_TIMEOUT', `storage node ${node.id} does not shut down`);
-    await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
+    // A short limit for the server must not keep the other nodes from their restart.
+    await startStorageNode(layout, manifest, manifest.volume, node, Math.max(timeoutMs, STOP_MS));
   }
 }
