@@ -10,6 +10,7 @@ import { GAPS } from '../../src/archive/format/names.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
 import { restoreCluster } from '../../src/cluster/create/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
+import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { parseLsn } from '../../src/engine/lsn.js';
@@ -81,7 +82,8 @@ describe('when backups run into trouble,', function () {
     const before = await end();
     await archived('the beginning of the segment is archived', before);
     for (const { id, dir } of cluster.storageNodes.slice(0, nodes)) {
-      await cluster.killStorage(id);
+      // A kill would lose unflushed pages too, which the remaining WAL cannot bring back.
+      await stopStorageNodes(cluster.layout.root, id, PATIENCE_MS);
       const log = path.join(dir, 'log');
       const files = readdirSync(log).filter((name) => name.endsWith('.log'));
       for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
