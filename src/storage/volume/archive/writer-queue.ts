@@ -51,8 +51,8 @@ export function isTurnOf(place: number, stillMs: number): boolean {
 }
 
 /**
- * Whether a writer that lacks the WAL from `needed` on may go on without it. A node that has it is waited for without a
- * limit, because an outage of the store keeps it from writing for any length of time.
+ * Whether a node that lacks the WAL beginning at `needed` may record a gap. It never may while a connected node has
+ * that WAL, because an outage of the store can delay that node's upload for any length of time.
  */
 export function mayRecordGap(
   self: Candidate,
