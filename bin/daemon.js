@@ -18,13 +18,22 @@ if (!['storage', 'compute', 'reader'].includes(kind)) {
 const BUNDLE = path.join(import.meta.dirname, '..', 'dist', 'daemons', `${kind}.cjs`);
 
 let map;
+/** Returns null if the package was removed while this daemon runs. */
+function readMap() {
+  try {
+    return new SourceMap(JSON.parse(readFileSync(`${BUNDLE}.map`, 'utf8')));
+  } catch {
+    return null; // stack traces then name the bundle
+  }
+}
 /**
  * Node.js reads no source map of a script with code of its
  * own; it is read here, when the first stack trace is wanted.
  */
 function inSources(frame) {
   if (frame.getFileName() !== BUNDLE) return String(frame);
-  map ??= new SourceMap(JSON.parse(readFileSync(`${BUNDLE}.map`, 'utf8')));
+  if (map === undefined) map = readMap();
+  if (map === null) return String(frame);
   const line = frame.getLineNumber() - 1;
   const column = frame.getColumnNumber() - 1 - (line === 0 ? Module.wrapper[0].length : 0);
   const { originalSource, originalLine, originalColumn } = map.findEntry(line, column);

@@ -81,6 +81,7 @@ The API is the part of Neon's API v2 that CI jobs use, at /api/v2. The commands 
       rate: flags['max-rate'],
       log,
     };
+    await this.exitWithCluster(options.root);
     // The server accepts requests while it cleans up after a crash, so signals are kept until it has done that.
     const stopped = new Promise<void>((resolve) => {
       // A second signal ends the process at once.

@@ -173,6 +173,7 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
     const { flags, raw } = await this.parse(Gateway);
     if (flags['sql-port'] === undefined && workerRestarts() === null)
       this.warnOfIgnored(raw, ['sql-pool-size', 'sql-max-size'], 'without --sql-port');
+    if (flags.join === undefined) await this.exitWithCluster(this.requireCluster(flags.pgdata));
     if (workerRestarts() === null && isRestartOn()) {
       const warn = (line: string): void => this.printNotice(timed(`warning: ${line}`));
       const dir = flags.join === undefined ? this.requireCluster(flags.pgdata) : null;

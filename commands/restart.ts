@@ -3,6 +3,7 @@ import { clusterFlag, logFilePath } from '../src/cli/command.js';
 import {
   waitFlags,
   logFlag,
+  newBindirFlag,
   newPortFlag,
   serverOptionsFlag,
   silentFlag,
@@ -15,12 +16,13 @@ import { terminalProgress } from '../src/terminal/progress.js';
 export default class Restart extends ClusterCommand {
   static override summary = 'Stop a cluster and start it again.';
   static override description =
-    'A new port and the values in --options are checked before the stop, except for whether there is enough memory. Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C, the command finishes the restart but does not wait for the server. As with pg_ctl, --no-wait waits only for the stop, and without --options the running server keeps those that it was started with.';
+    "PostgreSQL's programs, the cluster's files, a new port and the values in --options are checked before the stop, except for whether there is enough memory. Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C, the command finishes the restart but does not wait for the server. As with pg_ctl, --no-wait waits only for the stop, and without --options the running server keeps those that it was started with.";
   static override examples = ['<%= config.bin %> restart -D ./aurora-data'];
   static override flags = {
     ...clusterFlag,
     mode: stopModeFlag({ default: 'fast' }),
     ...newPortFlag,
+    ...newBindirFlag,
     ...waitFlags,
     ...timeoutFlag('seconds to wait for each step'),
     ...logFlag,
@@ -37,6 +39,7 @@ export default class Restart extends ClusterCommand {
     const started = await cluster.restart({
       mode: flags.mode,
       port: flags.port ?? port,
+      pgBindir: flags['pg-bindir'],
       timeoutMs: flags.timeout * 1000,
       wait,
       logFile: logFilePath(flags.log),

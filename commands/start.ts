@@ -4,6 +4,7 @@ import { clusterFlag, logFilePath } from '../src/cli/command.js';
 import {
   waitFlags,
   logFlag,
+  newBindirFlag,
   newPortFlag,
   serverOptionsFlag,
   silentFlag,
@@ -27,6 +28,7 @@ export default class Start extends ClusterCommand {
   static override flags = {
     ...clusterFlag,
     ...newPortFlag,
+    ...newBindirFlag,
     ...networkFlags,
     ...waitFlags,
     ...timeoutFlag('seconds to wait; a server that takes longer continues to start'),
@@ -57,6 +59,7 @@ export default class Start extends ClusterCommand {
     const waits = flags.wait && !flags['dont-wait'];
     const started = await cluster.start({
       port: flags.port ?? port,
+      pgBindir: flags['pg-bindir'],
       network: networkOf(flags.listen, flags.advertise),
       keepsAdvertise: flags.advertise === undefined,
       superuser: flags.username,

@@ -16,7 +16,7 @@ const EXIT_CHECK_FAILED = 1;
 export default class Status extends ClusterCommand {
   static override summary = 'Show whether a cluster runs, and the state of its nodes and computes.';
   static override description =
-    'Exit status: 0 running, 3 not running, 4 no cluster in that directory. With --check, 1 when it runs but a copy is missing, commits are not possible, a page cannot be read, backups are configured but not being made, an instant restore cannot fetch its pages, or the commits of a followed server do not arrive. Tables leave out columns to fit 100 characters; "aurora compute status" and --json show all.';
+    'Exit status: 0 running, 3 not running, 4 no cluster in that directory. With --check, 1 when it runs but a copy is missing, commits are not possible, clients cannot query, a page cannot be read, backups are configured but not being made, an instant restore cannot fetch its pages, or the commits of a followed server do not arrive. Tables leave out columns to fit 100 characters; "aurora compute status" and --json show all.';
   static override examples = [
     '<%= config.bin %> status -D ./aurora-data',
     '<%= config.bin %> status -D ./aurora-data --json',
@@ -27,7 +27,7 @@ export default class Status extends ClusterCommand {
     ...clusterFlag,
     check: Flags.boolean({
       description:
-        'exit with status 1 when a copy is missing, commits are not possible, a page cannot be read, backups or an instant restore are failing, or following is interrupted',
+        'exit with status 1 when a copy is missing, commits or queries are not possible, a page cannot be read, backups or an instant restore are failing, or following is interrupted',
     }),
     dsn: Flags.boolean({ description: 'print only the connection string' }),
     env: Flags.boolean({
@@ -48,7 +48,10 @@ export default class Status extends ClusterCommand {
     if (!flags.dsn) this.warnOfIgnored(raw, ['to'], 'without --dsn');
     let report: ClusterReport;
     try {
-      report = await this.cluster(flags.pgdata).status({ cacheHits: !flags.dsn && !flags.env });
+      report = await this.cluster(flags.pgdata).status({
+        cacheHits: flags.check || (!flags.dsn && !flags.env),
+        isPatient: flags.check,
+      });
     } catch (err) {
       if (isDbError(err, 'CLUSTER_MISSING') || isDbError(err, 'CLUSTER_DENIED'))
         this.failureStatus = EXIT_NO_CLUSTER;
@@ -64,7 +67,8 @@ export default class Status extends ClusterCommand {
       !report.restoring?.problem &&
       !report.placement?.groupsLackingCopies &&
       report.computes.every(
-        ({ unreadable, follow }) => unreadable === null && (!follow || follow.state === 'streaming'),
+        ({ unreadable, cannotQuery, follow }) =>
+          unreadable === null && !cannotQuery && (!follow || follow.state === 'streaming'),
       );
     process.exitCode = !report.running ? EXIT_NOT_RUNNING : flags.check && !isWell ? EXIT_CHECK_FAILED : 0;
     return report;

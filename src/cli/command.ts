@@ -2,7 +2,7 @@
 import { accessSync, closeSync, constants, openSync } from 'node:fs';
 import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
-import { clusterDenied } from '../cluster/directory/layout.js';
+import { clusterDenied } from '../cluster/directory/owner.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
 import { DbError, errnoWords, errorMessage, failureMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
@@ -47,6 +47,13 @@ const LEAVES_CHANGE = /^(start|restart|stop|upgrade|storage:(start|stop|pool))$/
 /** Commands that only look, often at a cluster that is too ill to finish it. */
 const REPORTS_CHANGE = /^(status|top|logs|inspect:.*|storage:(status|list))$/;
 
+/**
+ * Commands that create no file in a cluster, so that root may run them on another account's. Some do so only at times,
+ * such as to start a branch, and are refused then (cluster/directory/lock.ts).
+ */
+const FOR_ANY_ACCOUNT =
+  /^((?!api:).*:(list|status|get|show)|(compute|storage):stop|inspect:.*|trace.*|backup:(check|start|verify)|config:(set|reset)|compute:suspend|branch:schema-diff|follow:verify|replica:remove|status|stop|reload|promote|top|logs|export|gateway|controldata|isready|psql|pg_.*|pgbench|(?!init).*(db|user))$/;
+
 const PARSING = /^Parsing (--[\w-]+)\s+/;
 
 /**
@@ -88,11 +95,14 @@ export abstract class AuroraCommand extends Command {
       cluster?: string;
       branch?: string;
       host?: string;
+      api?: string;
       'maintenance-db'?: string;
     };
     // Where -D names something else, such as the result of an export, --cluster names the cluster.
     const where = 'cluster' in (this.ctor.flags ?? {}) ? 'cluster' : 'pgdata';
     const dir = flags[where] ?? process.env['AURORA_HOME'];
+    if (dir && flags[where] && flags.api === undefined)
+      await (await managerOf(dir)).admitCommand({ createsFiles: !FOR_ANY_ACCOUNT.test(this.id ?? '') });
     if (flags.branch !== undefined) {
       const { assertNoServer } = await import('../psql/as-of.js');
       assertNoServer('--branch', { host: flags.host, dbname: flags['maintenance-db'] });
@@ -187,6 +197,11 @@ export abstract class AuroraCommand extends Command {
     throw new DbError('USAGE_OPTION', `unrecognized option "${option}"`, {
       hint: `Try "${this.program} --help" for more information.`,
     });
+  }
+
+  /** For a command that serves until it is stopped. The directory may be a branch's, which a reset replaces. */
+  protected async exitWithCluster(dir: string): Promise<void> {
+    await (await managerOf(dir)).exitWithDirectory((line) => this.printNotice(`${this.program}: ${line}`));
   }
 
   /** Writes a line to standard error, so that standard output has only the result that scripts read. */

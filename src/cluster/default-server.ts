@@ -2,6 +2,7 @@
 import { DbError } from '../engine/errors.js';
 import type { DefaultServer } from '../pgwire/client/options.js';
 import { Cluster } from './directory/cluster.js';
+import { offerInstallation } from './directory/installation.js';
 
 /**
  * Returns the address and superuser of the cluster that -D or AURORA_HOME names; null if none is named.
@@ -9,6 +10,7 @@ import { Cluster } from './directory/cluster.js';
  */
 export function defaultServer(dir: string | undefined): DefaultServer | null {
   if (!dir) return null;
+  offerInstallation(dir);
   return Cluster.use(dir, ({ manifest }) => {
     const { socketDir, superuser } = manifest.volume;
     const [compute] = manifest.computes;

@@ -53,7 +53,7 @@ import { type RunContext, knownQuorum } from './run/context.js';
 import { makeContext } from './run/make-context.js';
 import type { Activator } from './sleep/activator.js';
 import { Sleeper } from './sleep/sleeper.js';
-import { currentInstall } from './run/tried-postgres.js';
+import { renewPrograms } from './run/tried-postgres.js';
 
 /** The pauses between attempts to start PostgreSQL. */
 const PRIMARY_RETRY_MS = 1000;
@@ -95,6 +95,7 @@ export class ComputeDaemon {
     private readonly context: RunContext,
     private readonly control: ControlServer,
     private readonly activator: Activator,
+    private readonly checkPlace: () => void,
   ) {
     const { links, log, config } = context;
     const { name, role, electTimeoutMs } = config;
@@ -136,8 +137,16 @@ export class ComputeDaemon {
     });
   }
 
-  /** Prepares everything that needs no storage. Throws CLUSTER_*, USAGE_*. */
-  static async create(config: ComputeConfig, log: Logger, activator: Activator): Promise<ComputeDaemon> {
+  /**
+   * Prepares everything that needs no storage. `checkPlace` does not return if the compute's paths have become another
+   * cluster's. Throws CLUSTER_*, USAGE_*.
+   */
+  static async create(
+    config: ComputeConfig,
+    log: Logger,
+    activator: Activator,
+    checkPlace: () => void,
+  ): Promise<ComputeDaemon> {
     const { context, tls } = await makeContext(config, log, activator.exists);
     const { links } = context;
     const metrics = async (): Promise<Registry> => {
@@ -198,6 +207,7 @@ export class ComputeDaemon {
         (where, err) => refusals.refused(where, err),
       ),
       activator,
+      checkPlace,
     );
     answerQuestions(daemon.control, links, log);
     await daemon.control.listenOnSocket(controlSocketPath(config.socketDir, config.name));
@@ -310,6 +320,7 @@ export class ComputeDaemon {
 
   private async performSteps(): Promise<void> {
     for (;;) {
+      this.checkPlace();
       const { step } = this.lifecycle;
       if (step.kind === 'exit') {
         if (step.failure) throw step.failure.error;
@@ -347,7 +358,7 @@ export class ComputeDaemon {
         if (step.isFirst) await others.answered(signal);
         return answered((await this.sleeper.otherPrimarySleeps()) || others.hasPrimary());
       case 'start-primary':
-        context.install = await currentInstall(context.config, context.install);
+        await renewPrograms(context);
         this.run = await startWriter(this.owner, signal);
         return { type: 'started', epoch: this.run.epoch };
       case 'check-overtaken':
@@ -378,7 +389,7 @@ export class ComputeDaemon {
         return DONE;
       case 'start-replica': {
         const either = AbortSignal.any([signal, this.promotion.signal]);
-        context.install = await currentInstall(context.config, context.install);
+        await renewPrograms(context);
         const replica = await ReplicaRun.start(context, (after) => this.askCheckpoint(after), either);
         this.run = new ReplicaRole(this.owner, replica);
         return { type: 'started', epoch: this.run.epoch };

@@ -3,7 +3,8 @@
  * IPC channel, it tells its parent that it is ready, or why it is not. SIGTERM and SIGINT request a fast
  * shutdown, SIGQUIT an immediate one, and SIGHUP a reload.
  *
- * Exit status: 0 stopped or asleep, 1 could not start or continue, 3 fenced by another writer.
+ * Exit status: 0 stopped or asleep, 1 could not start or continue, 3 fenced by another writer. The daemon kills itself
+ * if the directory of its cluster or branch is moved, replaced or deleted.
  */
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -11,11 +12,13 @@ import { DbError, errorMessage } from '../engine/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
 import { isOwnPidRecorded, SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
+import { exitWithoutWriting, holdOwnDirectory } from '../net/daemon/held-directory.js';
 import { recordUnwanted } from '../net/daemon/wanted-file.js';
 import { loadComputeConfig, unknownComputeSettings, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
 import { endRemovals } from './dirs.js';
 import type { PointInTimeDaemon } from './point-in-time-daemon.js';
+import { endPostgresNow } from './postgres/former.js';
 import { Activator } from './sleep/activator.js';
 
 const EXIT_FAILED = 1;
@@ -25,38 +28,54 @@ const EXIT_FENCED = 3;
 export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o022); // PostgreSQL's account must read some of our files; no other account may write them
   cleanOwnEnvironment();
+  if (SPARE_VARIABLE in process.env && !(await isToldToBegin())) return EXIT_FAILED;
+  const home = holdOwnDirectory();
   const log = daemonLogger('compute', process.env['AURORA_LOG_LEVEL'] ?? 'info', {}, new LogOutput());
   logCrashes(log);
-  const activator = new Activator(log);
+  const activator = new Activator(log, home);
+  let daemon: ComputeDaemon | PointInTimeDaemon | undefined;
+  const checkPlace = (): void => {
+    const loss = home?.loss;
+    if (!loss) return;
+    log.fatal({ code: 'CLUSTER_MOVED' }, `${loss}: this compute exits`);
+    endPostgresNow(daemon?.status().postgresPid ?? null);
+    exitWithoutWriting();
+  };
+  home?.watch(checkPlace);
   const [configFile = ''] = args;
   // The order may have come from another host, or by a signal, so no command has recorded it here.
   const stayDown = (): void => recordUnwanted(path.dirname(configFile), path.basename(configFile, '.json'));
   try {
-    if (SPARE_VARIABLE in process.env && !(await isToldToBegin())) return EXIT_FAILED;
+    checkPlace();
     writeOwnPid();
     const config = activator.resumed(loadComputeConfig(configFile));
     log.level = config.logLevel;
     for (const name of unknownComputeSettings(config)) log.warn(`unknown setting "${name}" has no effect`);
     const start = async (config: ComputeConfig): Promise<ComputeDaemon | PointInTimeDaemon> =>
       config.past === null
-        ? (await import('./daemon.js')).ComputeDaemon.create(config, log, activator)
+        ? (await import('./daemon.js')).ComputeDaemon.create(config, log, activator, checkPlace)
         : (await import('./point-in-time-daemon.js')).PointInTimeDaemon.create(
             config,
             config.past,
             configFile,
             log,
           );
-    let daemon = await start(config);
-    for (const name of ['SIGTERM', 'SIGINT'] as const) process.on(name, () => daemon.stop('fast'));
-    process.on('SIGQUIT', () => daemon.stop('immediate'));
+    daemon = await start(config);
+    const stop = (mode: 'fast' | 'immediate') => (): void => {
+      checkPlace();
+      daemon!.stop(mode);
+    };
+    for (const name of ['SIGTERM', 'SIGINT'] as const) process.on(name, stop('fast'));
+    process.on('SIGQUIT', stop('immediate'));
     process.on('SIGHUP', () => {
-      daemon.reload().catch((err: unknown) => log.error({ err: errorMessage(err) }, 'reload failed'));
+      daemon!.reload().catch((err: unknown) => log.error({ err: errorMessage(err) }, 'reload failed'));
     });
     if (config.past?.session) endWithStarter(daemon);
     const onReady = (): void =>
-      void sendToStarter({ type: 'ready', pid: process.pid, past: daemon.status().past });
+      void sendToStarter({ type: 'ready', pid: process.pid, past: daemon!.status().past });
     for (let next = await daemon.serve(onReady); next; next = await daemon.serve(onReady))
       daemon = await start(next);
+    checkPlace();
     const isAsleep = daemon.status().state === 'asleep';
     if (!isAsleep) stayDown();
     await endRemovals();
@@ -64,6 +83,7 @@ export async function run(args: readonly string[]): Promise<number> {
     await (isAsleep ? activator.leaveAsleep() : activator.leaveForGood(0));
     return 0;
   } catch (err) {
+    checkPlace();
     const code = err instanceof DbError ? err.code : 'INTERNAL';
     log.fatal({ code, stack: err instanceof DbError ? undefined : (err as Error).stack }, errorMessage(err));
     if (code === 'EPOCH_FENCED') stayDown();

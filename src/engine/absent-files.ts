@@ -1,5 +1,5 @@
 /** Work on files that need not exist. */
-import { promises as fs, readFileSync } from 'node:fs';
+import { mkdirSync, promises as fs, readFileSync } from 'node:fs';
 import { hasErrno } from './errors.js';
 
 /** `alike`: the codes of other errors that count as absence, such as ENOTDIR. */
@@ -46,4 +46,16 @@ export function readJsonNow<T>(file: string): T | null {
 /** True also for a symbolic link whose target is missing. */
 export async function isThere(file: string): Promise<boolean> {
   return (await unlessAbsent(fs.lstat(file), null)) !== null;
+}
+
+/**
+ * Creates a directory unless it exists. Unlike a recursive mkdir, it fails if the parent is gone, and so never brings
+ * back a cluster's directory that somebody has moved or deleted.
+ */
+export function makeSubdirectory(directory: string, mode: number): void {
+  try {
+    mkdirSync(directory, { mode });
+  } catch (err) {
+    if (!hasErrno(err, 'EEXIST')) throw err;
+  }
 }

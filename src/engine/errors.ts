@@ -9,6 +9,7 @@
  *   usage    the caller's input is wrong: print message and hint, exit with a usage error
  *   bug      a broken invariant: crash, let the supervisor restart
  */
+import { withDirectoryNames } from './held-paths.js';
 import type { ErrorCode } from './error-codes.js';
 
 export type { ErrorCode };
@@ -86,7 +87,12 @@ export function failureMessage(err: unknown): string {
 
 /** Message of anything thrown, for logs and user output. */
 export function errorMessage(err: unknown): string {
-  return err instanceof Error ? err.message : String(err);
+  return withDirectoryNames(err instanceof Error ? err.message : String(err));
+}
+
+/** For a warning, which has no line for a hint. */
+export function withHint(err: unknown): string {
+  return isDbError(err) && err.hint ? `${err.message} (${err.hint})` : errorMessage(err);
 }
 
 /** Whether a system error has one of these codes. */

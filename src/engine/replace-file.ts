@@ -1,6 +1,7 @@
 /** Replaces a small file, so that a reader sees the old content or the new. Both functions throw the file system's error. */
 import { chmodSync, promises as fs, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { heldPath } from './held-paths.js';
 import { syncPath, syncPathNow } from './sync-path.js';
 
 export interface ReplaceOptions {
@@ -17,10 +18,11 @@ const PRIVATE = { mode: 0o600, flag: 'wx' };
 const draftOf = (file: string, isShared = false): string => `${file}.${isShared ? process.pid : 'new'}`;
 
 export async function replaceFile(
-  file: string,
+  name: string,
   content: string | Buffer,
   { mode, isDurable = true, isShared }: ReplaceOptions = {},
 ): Promise<void> {
+  const file = heldPath(name);
   const draft = draftOf(file, isShared);
   await fs.rm(draft, { force: true });
   await fs.writeFile(draft, content, PRIVATE);
@@ -32,10 +34,11 @@ export async function replaceFile(
 
 /** Blocks the thread until it is done. */
 export function replaceFileNow(
-  file: string,
+  name: string,
   content: string | Buffer,
   { mode, isDurable = true, isShared }: ReplaceOptions = {},
 ): void {
+  const file = heldPath(name);
   const draft = draftOf(file, isShared);
   rmSync(draft, { force: true });
   try {

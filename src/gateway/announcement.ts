@@ -2,9 +2,9 @@
  * The file with which a gateway for all branches tells the programs of its cluster where clients reach it. While it
  * runs, the URLs of branches lead there.
  */
-import { existsSync, mkdirSync, readdirSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, readIfThere } from '../engine/absent-files.js';
+import { jsonOrNull, makeSubdirectory, readIfThere } from '../engine/absent-files.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { runsWith } from '../net/daemon/pid-file.js';
 
@@ -34,7 +34,7 @@ const FILE_NAME = /^branches-gateway-.*\.json$/;
 export function announce(runDir: string, announcement: Announcement): () => void {
   const { host, port } = announcement.listen;
   const file = path.join(runDir, `branches-gateway-${encodeURIComponent(host)}-${port}.json`);
-  mkdirSync(runDir, { recursive: true });
+  makeSubdirectory(runDir, 0o700);
   const stored: Stored = {
     ...announcement,
     pid: process.pid,

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket, type RawData } from 'ws';
 import { DbError, errorMessage, isDbError, type ErrorCode } from '../engine/errors.js';
+import { withDirectoryNames } from '../engine/held-paths.js';
 import { everyTick, type Cancel } from './time/clock.js';
 import { Failure, Pages, decodeFrame, encodeFrame, isFrameOf, type Frame, type Message } from './messages.js';
 import { writePagesFrame } from './pages-frame.js';
@@ -202,9 +203,10 @@ function transportError(err: Error, peerName: string): DbError {
 
 /** Returns the body of a Failure. An error without a code is a bug here, and goes out as NODE_INTERNAL. */
 export function failureOf(err: unknown): { code: string; reaction: string; message: string; hint: string } {
+  const message = errorMessage(err);
   if (isDbError(err))
-    return { code: err.code, reaction: err.reaction, message: err.message, hint: err.hint ?? '' };
-  return { code: 'NODE_INTERNAL', reaction: 'retry', message: errorMessage(err), hint: '' };
+    return { code: err.code, reaction: err.reaction, message, hint: withDirectoryNames(err.hint ?? '') };
+  return { code: 'NODE_INTERNAL', reaction: 'retry', message, hint: '' };
 }
 
 const REACTIONS = ['retry', 'fence', 'corrupt', 'usage', 'bug'] as const;

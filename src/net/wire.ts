@@ -6,6 +6,7 @@
  * fields are views into the frame, not copies.
  */
 import { DbError } from '../engine/errors.js';
+import { jsonWithDirectoryNames } from '../engine/held-paths.js';
 import {
   readForeignLsn,
   readLsn,
@@ -109,7 +110,7 @@ export function json<T>(check: (value: unknown) => T = (value) => value as T): V
   return {
     kind: 'var',
     prefix: 4,
-    toBytes: (v) => Buffer.from(JSON.stringify(v), 'utf8'),
+    toBytes: (v) => Buffer.from(jsonWithDirectoryNames(JSON.stringify(v)), 'utf8'),
     fromBytes: (b) => {
       let value: unknown;
       try {

@@ -1,5 +1,4 @@
 /** The output of `aurora serve`: its own lines and those of its daemons, each with the name of its source. */
-import { errorMessage, isDbError } from '../engine/errors.js';
 import { printable } from '../engine/printable.js';
 
 export type Say = (line: string) => void;
@@ -22,8 +21,4 @@ export function withoutRepeats(say: Say): Say {
     if (line !== last) say(line);
     last = line;
   };
-}
-
-export function withHint(err: unknown): string {
-  return `${errorMessage(err)}${isDbError(err) && err.hint ? ` (${err.hint})` : ''}`;
 }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { spawnForCommands } from '../cluster/daemons/daemon-process.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { whileServing } from '../cluster/directory/lock.js';
+import { assertOwner } from '../cluster/directory/owner.js';
 import { makeDirectories } from '../cluster/directory/new-directory.js';
 import { isActive } from '../cluster/directory/running.js';
 import { isRemoved } from '../cluster/hosts/record/host-list.js';
@@ -21,10 +22,12 @@ import { settleDirectory, startDaemons, wantedNetwork } from './host/start.js';
 import { daemonsOf, Supervisor } from './host/supervise.js';
 import { Systemd } from './host/systemd.js';
 import { restoreModes } from './host/volume.js';
-import { withHint, type Output } from './output.js';
+import { withHint } from '../engine/errors.js';
+import { type Output } from './output.js';
 import type { ServeSettings } from './settings.js';
 import { leave, REMOVED } from './upkeep/follow-record.js';
 import { Upkeep } from './upkeep/upkeep.js';
+import { exitWithCluster } from '../net/daemon/held-directory.js';
 
 export class Host {
   private readonly stopping = new AbortController();
@@ -54,6 +57,7 @@ export class Host {
   async run(): Promise<void> {
     const { root, listen, httpPort } = this.settings;
     assertUsable(root);
+    assertOwner(clusterLayout(root));
     makeDirectories(ownDirectory(root), 0o700);
     await whileServing(clusterLayout(root), ownDirectory(root), async () => {
       const closers: (() => void)[] = [];
@@ -126,6 +130,7 @@ export class Host {
 
   private async runDaemons(self: string | null): Promise<void> {
     const { settings, output, gateway } = this;
+    exitWithCluster(clusterLayout(settings.root).root, output.say);
     const logs = new LogCopier(settings.root, output);
     await logs.begin();
     let endSpawning = (): void => undefined;

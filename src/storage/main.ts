@@ -6,21 +6,24 @@
  *   exit 2  a wrong argument, configuration or secret file; one line on standard error
  *   exit 70 a broken invariant while running
  *
- * A node that a command has started is restarted after any exit other than 0 and 2, by its watchdog.
+ * A node that a command has started is restarted after any exit other than 0 and 2, by its watchdog. A node kills
+ * itself if its own directory or its cluster's is moved, replaced or deleted.
  *
  * It serves once it has sent {type: 'ready', pid, port} to its parent (when forked with an IPC channel) and
  * written the same to `readyFile`; a failed start is reported as {type: 'failed', code, message, hint}.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { withDirectoryNames } from '../engine/held-paths.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
+import { exitWithoutWriting, HeldDirectory, holdOwnDirectory } from '../net/daemon/held-directory.js';
 import { writeOwnPid, PID_FILE_VARIABLE } from '../net/daemon/pid-file.js';
 import { loadStorageConfig, unknownStorageSettings } from './config.js';
-import { NODE_PID_FILE } from './directories.js';
+import { LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from './directories.js';
 import { StorageNode } from './node/node.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
 import { IDENTITY_FILE } from './identity.js';
@@ -44,7 +47,18 @@ export async function run(args: readonly string[]): Promise<number> {
   let logger: Logger | undefined;
   let watchdog: Watchdog | undefined;
   const pidFile = process.env[PID_FILE_VARIABLE];
-  const commands = pidFile === undefined ? null : new OwnCommands(path.dirname(pidFile));
+  const home = holdOwnDirectory();
+  const leave = (loss: string): never => {
+    logger?.fatal({ code: 'CLUSTER_MOVED' }, `${loss}: this node exits`);
+    return exitWithoutWriting();
+  };
+  const checkPlace = (): void => {
+    const loss = home?.loss;
+    if (loss) leave(loss);
+  };
+  checkPlace();
+  home?.watch(leave);
+  const commands = pidFile === undefined ? null : new OwnCommands(path.dirname(pidFile), checkPlace);
   const isRestart = pidFile !== undefined && deathsBefore() > 0;
   try {
     if (!isRestart) writeOwnPid();
@@ -60,26 +74,27 @@ export async function run(args: readonly string[]): Promise<number> {
       throw new DbError('USAGE_DIR', `the node is not restarted: its data in ${config.dir} is gone`, {
         hint: `Restore the directory and start the node, or run: aurora storage replace ${config.nodeId}`,
       });
-    if (pidFile !== undefined && isRestartOn()) watchdog = new Watchdog(pidFile, logger);
+    if (pidFile !== undefined && isRestartOn()) watchdog = new Watchdog(pidFile, logger, home);
     // Under systemd, a crash is detected by the file that a clean shutdown removes.
     const isAfterDeath = pidFile === undefined ? existsSync(path.join(config.dir, NODE_PID_FILE)) : isRestart;
-    node = await StorageNode.start(config, logger, commands);
-    countStart(config.dir, isAfterDeath, logger);
+    checkPlace();
+    mkdirSync(config.dir, { recursive: true, mode: 0o700 });
+    const own = new HeldDirectory(config.dir);
+    own.watch(leave);
+    node = await StorageNode.start({ ...config, dir: own.path }, logger, commands);
+    // A node whose files are all deleted would otherwise acknowledge WAL that is on no disk.
+    own.keepsOneOf([IDENTITY_FILE, LOG_DIRECTORY, WAL_LINK]);
+    countStart(own.path, isAfterDeath, logger);
     watchdog?.serving();
     await notifyReady(config.readyFile, node.port);
   } catch (err) {
     logger?.fatal({ err }, `cannot start: ${errorMessage(err)}`);
-    process.stderr.write(
-      `storage node: ${errorMessage(err)}${isDbError(err) && err.hint ? `. ${err.hint}` : ''}\n`,
-    );
+    const message = errorMessage(err);
+    const hint = isDbError(err) && err.hint ? withDirectoryNames(err.hint) : undefined;
+    process.stderr.write(`storage node: ${message}${hint ? `. ${hint}` : ''}\n`);
     const code = isDbError(err) ? err.code : 'INTERNAL';
     if (!isRestart || isStopped || code.startsWith('USAGE_')) await watchdog?.dismiss();
-    await sendToParent({
-      type: 'failed',
-      code,
-      message: errorMessage(err),
-      hint: isDbError(err) ? err.hint : undefined,
-    });
+    await sendToParent({ type: 'failed', code, message, hint });
     return code.startsWith('USAGE_') ? 2 : 1;
   }
   const alarm = commands && new ExpiryAlarm(commands, logger);
@@ -91,6 +106,7 @@ export async function run(args: readonly string[]): Promise<number> {
   };
   try {
     logger.info(`stopping on ${await Promise.race([signal, node.failure]).finally(stopCommands)}`);
+    checkPlace();
     await watchdog?.dismiss();
     await node.stop();
     return 0;

@@ -17,6 +17,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../engine/errors.js';
+import { withDirectoryNames } from '../engine/held-paths.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { LOG_DIRECTORY, WAL_LINK } from './directories.js';
 import { IDENTITY_FILE } from './identity.js';
@@ -140,7 +141,8 @@ export function recordedWalDirectory(nodeDir: string): string | null {
 
 /** No node's name begins with a dot. */
 function recordFile(nodeDir: string): string {
-  return path.join(path.dirname(nodeDir), `.${path.basename(nodeDir)}.wal-dir`);
+  const name = withDirectoryNames(nodeDir);
+  return path.join(path.dirname(name), `.${path.basename(name)}.wal-dir`);
 }
 
 function isWiped(nodeDir: string): boolean {

@@ -201,16 +201,19 @@ describe('a copied or moved cluster', function () {
     assert.deepEqual(told(root), { ...before, secret });
   });
 
-  it('recreates its sockets in the temporary directory, where a long path puts them, after that was cleared', async () => {
+  it('recreates the directory in which a long path puts its sockets, after that was removed', async () => {
     const root = copy(original, 'long'.repeat(30));
     const outside = (): string => path.dirname(told(root).directories.at(-1)!);
     await start(root);
     const first = outside();
     try {
-      assert.equal(path.dirname(first), os.tmpdir());
+      assert.ok(!first.startsWith(os.tmpdir()), 'it is not where cleaners delete old files');
       rmSync(first, { recursive: true });
       const { secret } = told(root);
-      assert.deepEqual(await start(root), []);
+      assert.match(
+        (await start(root)).join(),
+        /^note: the sockets are in "[^"]+", because the cluster's path is too long for them$/,
+      );
       assert.ok(existsSync(path.join(outside(), 'sockets')));
       assert.equal(told(root).secret, secret);
     } finally {

@@ -267,7 +267,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
     });
     if (process.getuid!() !== 0 || reachable.status !== 0) this.skip();
     const denied = /could not access directory ".*": Permission denied/;
-    const owner = /the account that the directory belongs to/;
+    const owner = /the account that the directory belongs to: sudo env AURORA_HOME=\S+ aurora /;
     const commands: Record<string, number> = {
       status: 4,
       isready: 3,

@@ -132,7 +132,7 @@ describe('the modules that a command loads', function () {
       args: () => ['psql', '-h', path.join(dir, 'nobody'), '-c', 'select 1'],
       unused: but('client'),
       files: 4,
-      modules: 225,
+      modules: 230,
       status: 2,
       says: /No such file or directory/,
     },
@@ -140,7 +140,7 @@ describe('the modules that a command loads', function () {
       args: () => ['controldata', '-D', path.join(dir, 'none')],
       unused: but('manifest', 'network'),
       files: 20, // SQLite has 13 or 15, by its release
-      modules: 250,
+      modules: 255,
       status: 1,
       says: /not an OpenAurora cluster/,
     },

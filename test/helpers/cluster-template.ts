@@ -87,11 +87,7 @@ async function copy(from: string, { root, port }: PlainCluster): Promise<void> {
       const taken = [port, ...nodes.map((node) => node.port)];
       nodes.push({ id, host, port: await freePort(host, taken), dir: storageDir(layout, id) });
     }
-    const directories = await makeComputeDirectories(
-      layout,
-      await testPostgres(),
-      path.basename(path.dirname(root)),
-    );
+    const directories = await makeComputeDirectories(layout, await testPostgres());
     const dir = path.join(directories.computes, 'primary');
     await fs.mkdir(dir, { mode: 0o711 });
     const createdAt = new Date().toISOString();

@@ -103,6 +103,13 @@ export const stopModeFlag = Flags.custom<StopMode>({
 });
 
 /** -p, for commands that start a server. */
+export const newBindirFlag = {
+  'pg-bindir': Flags.string({
+    description: "from now on, the directory of PostgreSQL's programs",
+    helpValue: 'DIR',
+  }),
+};
+
 export const newPortFlag = {
   port: Flags.integer({
     char: 'p',

@@ -218,6 +218,12 @@ const VARIABLES: readonly Variables[] = [
     about: 'Set by the commands: the log that such a daemon opens again after a rotation.',
   },
   {
+    names: ['AURORA_DAEMON_DIRECTORY', 'AURORA_INSTALLATION'],
+    kind: 'internal',
+    about:
+      'Set by the commands: the directory that such a daemon belongs to, and that of the links to the last installation that was used.',
+  },
+  {
     names: ['AURORA_SPARE'],
     kind: 'internal',
     about: 'Set by the commands: the compute of a new branch waits until its start is due.',
@@ -266,6 +272,12 @@ const VARIABLES: readonly Variables[] = [
     names: ['XDG_CACHE_HOME'],
     kind: 'foreign',
     about: 'Where the compiled library is kept, in a directory `openaurora` (default: `~/.cache`).',
+  },
+  {
+    names: ['XDG_DATA_HOME'],
+    kind: 'foreign',
+    about:
+      'Where a fetched PostgreSQL is kept, and the sockets of a cluster whose path is too long for them, in a directory `openaurora` (default: `~/.local/share`).',
   },
   {
     names: ['PGHOST', 'PGPORT', 'PGUSER', 'PGDATABASE', 'PGPASSWORD'],

@@ -149,6 +149,8 @@ function missingText(report: ClusterReport): string {
 
 function headline(report: ClusterReport): string {
   const { running, computes, cannotCommit, missingCopies, placement, volume } = report;
+  if (report.movedDaemons)
+    return `no server running; daemons from before the directory was moved are ending (PID: ${report.movedDaemons.join(', ')}), at once with "aurora stop"`;
   if (!running) return 'no server running';
   // Such nodes may well accept WAL from their own primary.
   if (report.storage.some(({ hint }) => hint === TOO_OLD_HINT)) return `the cluster runs ${TOO_OLD}`;
@@ -158,6 +160,7 @@ function headline(report: ClusterReport): string {
   if (first?.state === 'stopped' && hasQuorum)
     return 'the primary is not running, replicas are; start it with "aurora start", or make another one the primary with "aurora promote NAME"';
   if (cannotCommit !== null) return `cannot commit: ${cannotCommit}`;
+  if (first?.cannotQuery) return `clients cannot query: ${first.cannotQuery}`;
   const missing = placement?.groupsUnavailable ? ', but some pages are unavailable' : missingText(report);
   return `cluster is running (PID: ${orDash(first?.pid)})${missing}${first?.follow ? '; main is read-only' : ''}${first?.state === 'asleep' ? '; its primary is asleep, ready to wake' : ''}`;
 }

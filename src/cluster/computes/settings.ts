@@ -15,6 +15,7 @@ import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { withWriter, type Writer } from '../status/writer.js';
 import { runSql } from './run-sql.js';
+import { assertOwner } from '../directory/owner.js';
 
 /**
  * These appear on the command line only while the stored value is unusable, so the user may still change
@@ -254,6 +255,7 @@ export function resetAtNextStart(root: string, names: readonly string[]): Promis
     } finally {
       await fs.rm(directory, { recursive: true, force: true });
     }
+    assertOwner(layout);
     recordResets(layout.resets, names);
   });
 }

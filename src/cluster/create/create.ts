@@ -33,7 +33,7 @@ import { majorOfDirectory } from '../../storage/import/import-source.js';
 import { createNodes, openSourceCluster } from '../../storage/import/import.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
 import { withBindir } from '../directory/cluster-record.js';
-import { makeComputeDirectories } from '../directory/compute-directories.js';
+import { makeComputeDirectories, outsideNotice } from '../directory/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
 import { Manifest, type ClusterTls, type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js';
 import { checkWalDirectory, moveWal } from '../directory/move-wal.js';
@@ -324,7 +324,9 @@ async function fillCluster(
         await moveWal({ dir, nodeId: id, volumeId }, options.walDir);
         directory.add(walDirectoryOf(dir)!);
       }
-    const directories = await makeComputeDirectories(layout, install, volumeId.slice(0, 8));
+    const directories = await makeComputeDirectories(layout, install);
+    const notice = outsideNotice(directories);
+    if (notice !== null) say(notice);
     if (directories.outside !== null) directory.add(directories.outside);
     const computeDir = path.join(directories.computes, computeName);
     await fs.mkdir(computeDir, { mode: 0o711 });

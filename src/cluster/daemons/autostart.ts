@@ -4,7 +4,7 @@
  * or when its host went down, is started again.
  */
 import { controlSocketPath } from '../../compute/control/status.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { isDbError, withHint } from '../../engine/errors.js';
 import { inParallel } from '../../net/time/in-parallel.js';
 import { Cluster } from '../directory/cluster.js';
 import type { Autostart, Manifest } from '../directory/manifest.js';
@@ -45,8 +45,8 @@ export async function autostartBranches(
     } catch (err) {
       if (isDbError(err, 'CLUSTER_TIMEOUT')) progress?.(`branch "${branch.name}" is still starting`);
       // Another command may have started it meanwhile.
-      else if (!isDbError(err, 'CLUSTER_RUNNING'))
-        progress?.(`warning: branch "${branch.name}": ${errorMessage(err)}`);
+      else if (!isDbError(err, 'CLUSTER_RUNNING') || missingStart(branch.root))
+        progress?.(`warning: branch "${branch.name}": ${withHint(err)}`);
     }
   });
   return hasStarted;

@@ -2,11 +2,12 @@
  * Daemon processes: starting one and waiting until it is ready, signalling it, and waiting for it to exit.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { mkdirSync, openSync, closeSync, rmSync } from 'node:fs';
+import { openSync, closeSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
+import { makeSubdirectory } from '../../engine/absent-files.js';
 import { packageRoot } from '../../engine/package-root.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
@@ -20,8 +21,11 @@ import {
   writePid,
 } from '../../net/daemon/pid-file.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
+import { DIRECTORY_VARIABLE } from '../../net/daemon/held-directory.js';
+import { INSTALLATION_VARIABLE } from '../../net/daemon/installation.js';
 import { recordUnwanted, recordWanted } from '../../net/daemon/wanted-file.js';
 import { answerStarts, askService } from './service-link.js';
+import { clusterLayout, homeLayout } from '../directory/layout.js';
 import { pidFile, configFile, readPid, runningPid, watchdogPid } from '../directory/running.js';
 import { keepSpare, takeSpare } from './spare-process.js';
 
@@ -121,18 +125,21 @@ function entryPoint(kind: DaemonKind): string[] {
 type Spawned = Pick<DaemonSpec, 'kind' | 'name' | 'runDir' | 'logFile' | 'variables'>;
 
 function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProcess {
-  mkdirSync(path.dirname(spec.logFile), { recursive: true, mode: 0o700 });
+  const root = path.dirname(spec.runDir);
+  makeSubdirectory(path.dirname(spec.logFile), 0o700);
   const log = openSync(spec.logFile, 'a', 0o600);
   try {
     return spawn(process.execPath, [...entryPoint(spec.kind), config], {
       detached: true,
-      cwd: '/',
+      cwd: root,
       env: {
         ...(spec.kind === 'compute' ? {} : STORAGE_ENVIRONMENT),
         ...serverEnvironment(),
         ...spec.variables,
         [PID_FILE_VARIABLE]: pidFile(spec.runDir, spec.name),
         [LOG_FILE_VARIABLE]: spec.logFile,
+        [DIRECTORY_VARIABLE]: root,
+        [INSTALLATION_VARIABLE]: homeLayout(clusterLayout(root)).run,
         ...(isSpare && { [SPARE_VARIABLE]: '1' }),
       },
       stdio: ['ignore', log, log, 'ipc'],

@@ -1,35 +1,50 @@
-/** The checks of a restart's new options, made while a mistake in them still leaves the server running. */
+/** The checks of a restart, made while whatever they find still leaves the server running. */
 import { existsSync, realpathSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
+import { assertPageinAvailable } from '../../compute/pagein/build.js';
 import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { AT_LEAST_ONE } from '../../compute/run/start-settings.js';
+import { lastInstall } from '../../compute/run/tried-postgres.js';
 import { checkServerSettings } from '../../compute/settings/check.js';
 import { refusalOf } from '../../compute/settings/refusal.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../engine/errors.js';
+import { environmentSettings } from '../../net/daemon/environment.js';
+import { isRestartOn } from '../../net/daemon/restart-policy.js';
+import { poolOverrides } from '../../storage/config.js';
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
+import { assertSecret } from '../directory/file-trouble.js';
+import type { ClusterLayout } from '../directory/layout.js';
+import type { Manifest } from '../directory/manifest.js';
+import { assertOwner } from '../directory/owner.js';
 import { computePid } from '../directory/running.js';
 import { assertPortFree } from '../ports.js';
 import { lastStartOf, type LastStart } from './last-start.js';
-import type { StartOptions } from './start.js';
+import { assertNodeDirectory, type StartOptions } from './start.js';
+import { namedPrograms, unwritableForStart } from './start-needs.js';
 
 const UNCHANGED = 'The server was not stopped.';
 
-/** Throws CLUSTER_MISSING, CLUSTER_PORT_IN_USE, COMPUTE_PG_START. */
+/** Throws CLUSTER_MISSING, CLUSTER_PORT_IN_USE, COMPUTE_PG_START, and as checkNeeds(). */
 export function checkRestart(
   root: string,
-  { port, settings }: Pick<StartOptions, 'port' | 'settings'>,
+  { port, settings, pgBindir }: Pick<StartOptions, 'port' | 'settings' | 'pgBindir'>,
 ): Promise<void> {
-  return Cluster.use(root, async ({ layout, manifest: { computes, volume } }) => {
+  return Cluster.use(root, async ({ layout, manifest }) => {
+    const { computes, volume } = manifest;
     const [compute] = computes;
+    assertOwner(layout);
     // Otherwise there is nothing to lose, and the start makes these checks itself.
     if (!compute || computePid(layout, compute.name) === null) return;
+    const install = await checkNeeds(layout, manifest, pgBindir).catch((err: unknown) => {
+      if (!isDbError(err)) throw err;
+      throw reworded(err, err.message, { hint: `${UNCHANGED} ${err.hint ?? ''}`.trimEnd() });
+    });
     if (port !== undefined && port !== compute.port) {
       await assertPortFree(port, `${UNCHANGED} Choose another port.`);
       assertUnassigned(layout.root, port);
     }
     if (settings === undefined || Object.keys(settings).length === 0) return;
-    const install = await postgresOf(volume);
     const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
     const zero = AT_LEAST_ONE.find((name) => Number(settings[name]) === 0);
     const reason =
@@ -42,6 +57,33 @@ export function checkRestart(
         hint: UNCHANGED,
       });
   });
+}
+
+/**
+ * Checks what every start needs, and returns the programs that it will use. Throws USAGE_SECRET, USAGE_CONFIG,
+ * CLUSTER_DENIED, CLUSTER_NODE_MISSING, and as findPostgres() and usablePagein().
+ */
+async function checkNeeds(
+  layout: ClusterLayout,
+  manifest: Manifest,
+  pgBindir: string | undefined,
+): Promise<PgInstall> {
+  const { volume, storageNodes } = manifest;
+  assertSecret(layout);
+  const unwritable = unwritableForStart(layout, manifest);
+  if (unwritable) throw unwritable;
+  const missing = storageNodes.filter(({ dir }) => dir !== '' && !existsSync(dir));
+  if (missing.length > volume.copies - volume.writeQuorum) assertNodeDirectory(missing[0]!);
+  // The daemons would refuse these variables of this shell.
+  for (const variable of ['AURORA_STORAGE_SETTINGS', 'AURORA_COMPUTE_SETTINGS'])
+    environmentSettings(variable);
+  isRestartOn();
+  poolOverrides();
+  const install = await (pgBindir === undefined
+    ? (lastInstall(volume) ?? postgresOf(volume))
+    : namedPrograms(volume, pgBindir));
+  await assertPageinAvailable(install.bindir);
+  return install;
 }
 
 /** Finds missing libraries and certificates, and values that contradict each other. */

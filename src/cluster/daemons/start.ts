@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { redoVerifySetting } from '../../storage/config.js';
@@ -34,6 +34,7 @@ import { assertUnassigned } from '../directory/cluster-ports.js';
 import { linkSocket } from '../directory/socket-links.js';
 import { restoringNode, whyRestoreWaits } from './needed-backups.js';
 import { autostartBranches } from './autostart.js';
+import { storeBindir, unwritableForStart, warnOfMovedPrograms } from './start-needs.js';
 import { lastStartOf } from './last-start.js';
 
 export interface StartOptions {
@@ -52,6 +53,8 @@ export interface StartOptions {
   enough?: AbortSignal | undefined;
   /** The superuser's new name, if it was renamed. It is stored once a login with it has succeeded. */
   superuser?: string | undefined;
+  /** The directory of PostgreSQL's programs from now on, for all branches of this major version. */
+  pgBindir?: string | undefined;
   /** False: return once the compute's process runs; it continues to start by itself. */
   wait: boolean;
   /** PostgreSQL's log goes here instead of the compute's own directory. */
@@ -85,8 +88,14 @@ export interface Started {
  */
 export async function startCluster(options: StartOptions): Promise<Started> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
+    if (options.pgBindir !== undefined) await storeBindir(layout, manifest, options.pgBindir);
     const start = (): Promise<Started> =>
-      whileStartingHere(layout, options, () => startMissing(layout, manifest, options));
+      whileStartingHere(layout, options, () => startMissing(layout, manifest, options)).catch(
+        (err: unknown) => {
+          const isKnown = isDbError(err, 'CLUSTER_RUNNING') || (isDbError(err, 'CLUSTER_DENIED') && err.hint);
+          throw (isKnown ? null : unwritableForStart(layout, manifest)) ?? err;
+        },
+      );
     if (manifest.volume.isBranch) {
       assertHomeRuns(layout);
       return start();
@@ -167,6 +176,7 @@ async function startMissing(
         hint: `Check it with: aurora status -D ${shellWord(layout.root)}`,
       });
     }
+    await warnOfMovedPrograms(volume, options.progress);
     const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
     // A daemon that was killed a moment ago may have left a PostgreSQL that still holds the port.
     await evictFormerPostgres(current, volume.socketDir, compute.port, {
@@ -261,7 +271,7 @@ async function startReplicas(
   const isInterrupted = options.hooks?.signal?.aborted;
   for (const result of results)
     if (result.status === 'rejected' && !isInterrupted)
-      options.progress?.(`warning: ${(result.reason as Error).message}`);
+      options.progress?.(`warning: ${withHint(result.reason)}`);
   return results.some((result) => result.status === 'fulfilled');
 }
 
@@ -349,7 +359,7 @@ async function startStorage(
     throw failures.find((failure) => !isLate(failure))!.reason;
   for (const failure of failures)
     if (!options.enough?.aborted || !isLate(failure))
-      options.progress?.(`warning: ${(failure.reason as Error).message}`);
+      options.progress?.(`warning: ${withHint(failure.reason)}`);
   if (without((result) => result.status === 'rejected') < volume.writeQuorum) return 'late';
   return results.some((result) => result.status === 'fulfilled' || isLate(result)) ? 'started' : 'nothing';
 }

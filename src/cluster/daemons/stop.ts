@@ -2,11 +2,10 @@
  * Stops a cluster's daemons on this host, in one of PostgreSQL's three modes: computes first, then storage
  * nodes.
  */
-import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { recordAutostart } from './autostart.js';
@@ -14,7 +13,14 @@ import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon } from './daemon-process.js';
 import { forgetReader, readersIn } from '../directory/backup-readers.js';
-import { branchLayouts, type ClusterLayout } from '../directory/layout.js';
+import {
+  ENDED_MOVED,
+  endFormerDaemons,
+  findDaemons,
+  restorePidFiles,
+  type FoundDaemon,
+} from '../directory/find-daemons.js';
+import { branchLayouts, clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
 import { untilStopped } from '../../net/time/waiting.js';
@@ -28,6 +34,7 @@ import {
   isStorageActive,
 } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
+import { stopUnlisted } from './unlisted.js';
 import { warnOfUnlogged, type WarningOptions } from './unlogged-warning.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
@@ -55,12 +62,38 @@ export interface StopOptions extends Pick<WarningOptions, 'warn'> {
  * running, and CLUSTER_TIMEOUT if the server does not shut down in time (it continues to shut down, as with
  * pg_ctl).
  */
-export function stopCluster(options: StopOptions): Promise<void> {
-  return stopDaemons(options, false);
+export async function stopCluster(options: StopOptions): Promise<void> {
+  const found = findDaemons(clusterLayout(options.root));
+  const wereMoved = await endFormerDaemons(found);
+  if (wereMoved) options.progress?.(ENDED_MOVED);
+  restorePidFiles(found);
+  try {
+    await stopDaemons(options, false, found);
+  } catch (err) {
+    const isUnreadable = isWithoutManifest(err);
+    if (!isUnreadable && !isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
+    const ended = [
+      await stopUnlisted(found, 'compute', options),
+      await stopUnlisted(found, 'storage', options),
+    ];
+    if (!wereMoved && !ended.includes(true)) throw err;
+    if (isUnreadable) options.warn?.(`warning: ${withHint(err)}`);
+  }
 }
 
-/** `isWithCluster`: this is a branch that stops because its cluster does, and will start again with it. */
-async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promise<void> {
+function isWithoutManifest(err: unknown): boolean {
+  return isDbError(err, 'CLUSTER_MISSING') || isDbError(err, 'CLUSTER_MANIFEST');
+}
+
+/**
+ * `isWithCluster`: this is a branch that stops because its cluster does, and will start again with it. `processes` are
+ * all daemons that were found, of which the files may name only some.
+ */
+async function stopDaemons(
+  options: StopOptions,
+  isWithCluster: boolean,
+  processes: readonly FoundDaemon[] = [],
+): Promise<void> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
     const volume = manifest.volume;
     if (isWithCluster) await recordAutostart(manifest);
@@ -100,6 +133,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     if (options.wait) await Promise.all(past.map((compute) => forgetPointInTime(layout, compute)));
     await Promise.all(readersIn(layout.run).map((name) => endReader(layout, name)));
     if (found && !options.wait) return;
+    const hadUnlisted = await stopUnlisted(processes, 'compute', options);
     const nodes = manifest.storageNodes.filter((node) => isStorageActive(layout, node.id));
     if (nodes.length > 0)
       options.progress?.(
@@ -120,9 +154,10 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
       throw new DbError('CLUSTER_TIMEOUT', `storage node ${left.join(', ')} does not shut down`, {
         hint: 'Try again with "-m immediate".',
       });
+    const hadUnlistedNodes = await stopUnlisted(processes, 'storage', options);
     for (const { dir } of manifest.storageNodes) if (dir !== '') removePoolOf(dir);
     warnOfUnarchived({ layout, manifest }, nodes, options);
-    if (!found && nodes.length === 0)
+    if (!found && nodes.length === 0 && !hadUnlisted && !hadUnlistedNodes)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`);
   });
 }
@@ -220,10 +255,14 @@ async function hurryWithoutQuorum(
  */
 function runningBranches(home: ClusterLayout): string[] {
   return branchLayouts(home).flatMap((layout) => {
-    // A branch that is just being made, or deleted, has no manifest.
-    if (!existsSync(layout.manifest)) return [];
-    const names = Cluster.use(layout.root, ({ manifest }) => manifest.computes.map(({ name }) => name));
-    return names.some((name) => computePid(layout, name) !== null) ? layout.root : [];
+    try {
+      const names = Cluster.use(layout.root, ({ manifest }) => manifest.computes.map(({ name }) => name));
+      return names.some((name) => computePid(layout, name) !== null) ? layout.root : [];
+    } catch (err) {
+      // The branch is just being made or deleted, or has lost its manifest.
+      if (isWithoutManifest(err)) return [];
+      throw err;
+    }
   });
 }
 

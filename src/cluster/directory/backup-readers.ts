@@ -19,7 +19,9 @@ export const readerDirectory = (runDir: string, name: string): string => path.jo
 export function readersIn(runDir: string): string[] {
   return [
     ...new Set(
-      readdirSync(runDir).flatMap((file) => /^reader-[0-9a-f]{8}(?=$|\.json$|\.pid$)/.exec(file) ?? []),
+      unlessAbsentNow(() => readdirSync(runDir), []).flatMap(
+        (file) => /^reader-[0-9a-f]{8}(?=$|\.json$|\.pid$)/.exec(file) ?? [],
+      ),
     ),
   ];
 }

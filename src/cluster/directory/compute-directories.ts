@@ -1,11 +1,11 @@
 /** The directories for computes' caches and sockets. */
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { reachableBy } from '../../compute/postgres/account.js';
 import { giveTo, type PgInstall } from '../../compute/postgres/install.js';
 import type { ClusterLayout } from './layout.js';
 import type { ComputeInfo, VolumeInfo } from './manifest.js';
+import { isTemporary, makeOutsideDirectory } from './outside-directories.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 
 export interface ComputeDirectories {
@@ -19,21 +19,18 @@ export interface ComputeDirectories {
 /**
  * Creates the directories, and keeps existing files. They are normally inside the cluster's directory. If the
  * account that runs PostgreSQL cannot reach that (below /root, for example), or the path is too long for a
- * socket, they go into a private temporary directory whose name contains `name`.
+ * socket, they go into a private directory elsewhere.
  */
 export async function makeComputeDirectories(
   layout: ClusterLayout,
   install: PgInstall,
-  name: string,
 ): Promise<ComputeDirectories> {
   const { runAs } = install;
   // The account must be able to traverse the cluster's directory, but not to list it.
   if (runAs) await fs.chmod(layout.root, 0o711);
   const reachable = !runAs || (await canPass(runAs, layout.root));
   const fits = fitsSocketPaths(path.join(layout.root, 'sockets'));
-  const outside = reachable && fits ? null : path.join(os.tmpdir(), `aurora-${name}`);
-  // An existing directory of that name may belong to another user, so it is an error.
-  if (outside !== null) await fs.mkdir(outside, { mode: 0o711 });
+  const outside = reachable && fits ? null : await makeOutsideDirectory(layout, runAs);
   try {
     const sockets = path.join(outside ?? layout.root, 'sockets');
     await fs.mkdir(sockets, { recursive: true, mode: 0o700 });
@@ -46,6 +43,17 @@ export async function makeComputeDirectories(
     if (outside !== null) await fs.rm(outside, { recursive: true, force: true });
     throw err;
   }
+}
+
+/** Tells the user where the files are, unless that is the cluster's own directory. */
+export function outsideNotice({ computes, outside }: ComputeDirectories): string | null {
+  if (outside === null) return null;
+  const what = computes.startsWith(outside)
+    ? `the computes' files are in "${outside}", because PostgreSQL's account cannot reach the cluster's directory`
+    : `the sockets are in "${outside}", because the cluster's path is too long for them`;
+  return isTemporary(outside)
+    ? `warning: ${what}; keep cleaners of temporary files away from it`
+    : `note: ${what}`;
 }
 
 async function canPass(runAs: NonNullable<PgInstall['runAs']>, dir: string): Promise<boolean> {

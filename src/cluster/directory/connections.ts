@@ -5,6 +5,7 @@
 import { statSync } from 'node:fs';
 import type Database from 'better-sqlite3';
 import { openSqlite } from '../../engine/sqlite.js';
+import { keepSpareManifest } from './spare-copies.js';
 
 export interface Connection {
   readonly db: Database.Database;
@@ -29,8 +30,10 @@ export function connect(file: string, options: Database.Options = {}): Connectio
   return {
     db,
     close: () => {
-      if (!isClosed) keep(db, state);
+      if (isClosed) return;
       isClosed = true;
+      if (!db.inTransaction && wasWritten(file, state)) keepSpareManifest(file, db);
+      keep(db, state);
     },
   };
 }
@@ -39,6 +42,13 @@ export function connect(file: string, options: Database.Options = {}): Connectio
 function stateOf(file: string): string {
   const stat = statSync(file, { throwIfNoEntry: false });
   return stat ? `${file} ${stat.dev} ${stat.ino} ${stat.size} ${stat.ctimeMs}` : '';
+}
+
+/** Whether the file of that state is still there, and has changed. */
+function wasWritten(file: string, state: string): boolean {
+  const now = stateOf(file);
+  const sameFile = (one: string): string => one.split(' ').slice(0, -2).join(' ');
+  return now !== state && sameFile(now) === sameFile(state);
 }
 
 function openDurable(file: string, options: Database.Options): Database.Database {

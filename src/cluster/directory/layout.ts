@@ -2,7 +2,6 @@
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
 
 /** Paths below a cluster's directory (`aurora initdb -D DIR`). */
 export interface ClusterLayout {
@@ -57,6 +56,12 @@ export function homeOfBranch({ root }: Pick<ClusterLayout, 'root'>): string {
   return path.resolve(root, '..', '..');
 }
 
+/** The cluster's layout, given its own or that of one of its branches. It needs no manifest, which may be lost. */
+export function homeLayout(layout: ClusterLayout): ClusterLayout {
+  const isBranch = /\/branches\/[0-9a-f]{8}-[0-9a-f]{4}$/.test(layout.root);
+  return isBranch ? clusterLayout(homeOfBranch(layout)) : layout;
+}
+
 /** `directory`: VolumeInfo.storageFolder. */
 export function storageDir(layout: ClusterLayout, nodeId: string, directory = 'storage'): string {
   return path.join(layout.root, directory, nodeId);
@@ -64,12 +69,4 @@ export function storageDir(layout: ClusterLayout, nodeId: string, directory = 's
 
 export function daemonLogFile(layout: ClusterLayout, daemon: string): string {
   return path.join(layout.root, 'log', `${daemon}.log`);
-}
-
-/** Builds CLUSTER_DENIED. A cluster whose files cannot be read must not be reported as missing. */
-export function clusterDenied(root: string, cause: unknown): DbError {
-  return new DbError('CLUSTER_DENIED', `could not access directory "${root}": Permission denied`, {
-    hint: 'Run this as the account that the directory belongs to.',
-    cause,
-  });
 }

@@ -3,9 +3,11 @@ import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
+import { makeSubdirectory } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 import type { ClusterLayout } from './layout.js';
+import { assertOwner } from './owner.js';
 import { shellWord } from '../shell-word.js';
 
 const RETRY_MS = 25;
@@ -191,13 +193,15 @@ async function whileAlone<T>(
   }
 }
 
-/** The lock is held until the returned database is closed. */
+/** The lock is held until the returned database is closed. Throws CLUSTER_DENIED for any account but the owner. */
 async function lock(
   layout: ClusterLayout,
   file: string,
   otherwise: string,
   mayRetry: () => Promise<boolean>,
 ): Promise<Database.Database> {
+  assertOwner(layout);
+  makeSubdirectory(layout.run, 0o700);
   const db = openSqlite(path.join(layout.run, file), { timeout: 0 });
   try {
     for (;;) {

@@ -279,6 +279,11 @@ export class Manifest {
     this.file.update({ leaveOut: [...new Set([...(this.file.info.leaveOut ?? []), lsn])] });
   }
 
+  /** Brings the spare copy up to date. A change does that too, unless its command is killed first. */
+  keepSpare(): void {
+    this.file.keepSpare();
+  }
+
   close(): void {
     this.cluster.close();
     this.clusterFile.close();

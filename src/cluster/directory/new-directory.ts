@@ -20,6 +20,7 @@ import { DbError, errnoWords, hasErrno, isAbsent } from '../../engine/errors.js'
 import { syncPathNow } from '../../engine/sync-path.js';
 import { writePid, isAlive } from '../../net/daemon/pid-file.js';
 import { clusterLayout } from './layout.js';
+import { SPARE_DIRECTORY, spareHint } from './spare-copies.js';
 
 /** The pid file of the process that creates a cluster; removed once the cluster is complete. */
 const MAKER = 'initdb.pid';
@@ -36,6 +37,7 @@ const PARTS = [
   'compute',
   'sockets',
   'follow',
+  SPARE_DIRECTORY,
   '.probe',
 ];
 
@@ -170,7 +172,9 @@ export class NewClusterDirectory {
 /** Whether a command has begun to make a cluster here, and has not finished. */
 export function isUnfinishedCluster(root: string): boolean {
   const { run, manifest } = clusterLayout(root);
-  return existsSync(path.join(run, MAKER)) || (existsSync(run) && !existsSync(manifest));
+  return (
+    existsSync(path.join(run, MAKER)) || (existsSync(run) && !existsSync(manifest) && !spareHint(manifest))
+  );
 }
 
 /** Removes what a process that was killed has made of a cluster. The caller knows that no daemon has run in it. */

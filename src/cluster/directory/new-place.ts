@@ -10,37 +10,36 @@
  * A crash is safe at any line. The new secret goes into a new file, to which the manifest refers only after
  * the single transaction at the end. Until then, the next start repeats everything.
  */
-import { randomBytes } from 'node:crypto';
-import {
-  existsSync,
-  lstatSync,
-  promises as fs,
-  readdirSync,
-  readFileSync,
-  readlinkSync,
-  statSync,
-} from 'node:fs';
+import { existsSync, lstatSync, promises as fs, statSync } from 'node:fs';
 import path from 'node:path';
 import { anotherPin } from '../../archive/pins.js';
+import { controlSocketPath } from '../../compute/control/status.js';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
-import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
+import { chooseAccount } from '../../compute/postgres/account.js';
+import { hasPostgres, postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { markCopied } from '../../compute/primary/copied-marker.js';
 import { disownLogicalSource } from '../../compute/replication/logical-source.js';
 import { writeSource } from '../../compute/replication/source.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { renewSecret } from '../../net/security/secret.js';
 import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { isOfThisHost } from '../network.js';
 import { freePort, portIsFree } from '../ports.js';
+import { shellWord } from '../shell-word.js';
 import { unassignedPort } from './cluster-ports.js';
-import { makeComputeDirectories } from './compute-directories.js';
+import { makeComputeDirectories, outsideNotice } from './compute-directories.js';
+import { assertSecret } from './file-trouble.js';
+import { ENDED_MOVED, endFormerDaemons, findDaemons, restorePidFiles } from './find-daemons.js';
 import { clusterLayout, type ClusterLayout } from './layout.js';
 import { whileStarting, type StartTurn } from './lock.js';
 import { Manifest, type ComputeInfo, type StorageNodeInfo, type VolumeInfo } from './manifest.js';
+import { isTemporary, outsideParent } from './outside-directories.js';
+import { offerInstallation } from './installation.js';
 import { placeOf, realPath } from './place.js';
+import { computeDaemonName, computePid, runningPid, storageDaemonName } from './running.js';
+import { keepSpareSecret } from './spare-copies.js';
 
 type Say = (line: string) => void;
 
@@ -69,8 +68,7 @@ export function settleAsSameMember(layout: ClusterLayout, turn: StartTurn): Prom
 
 /**
  * Assigns new ports, directories and a secret if the cluster has been copied or moved. The caller holds the
- * start lock. Throws CLUSTER_RUNNING if a daemon from before a move is still running in the directory,
- * CLUSTER_SHARED, and what findPostgres throws.
+ * start lock. Throws USAGE_SECRET, CLUSTER_RUNNING, CLUSTER_SHARED, and what findPostgres throws.
  */
 async function settleInPlace(
   layout: ClusterLayout,
@@ -79,87 +77,118 @@ async function settleInPlace(
 ): Promise<void> {
   const manifest = Manifest.open(layout);
   try {
-    const { standing, volume, storageNodes, computes } = manifest;
-    const sockets = isOurs(layout, volume.socketDir);
-    if (standing === 'here' && volume.place && sockets) return;
-    // Paths that are still valid keep their prefix, which may be a link to the directory.
-    const root = (standing !== 'elsewhere' && manifest.storedRoot) || layout.root;
-    const place = { ...placeOf(layout), root };
-    const network =
-      standing === 'here' || isSameMember || !volume.network || (await isOfThisHost(volume.network))
-        ? volume.network
-        : undefined;
-    const home = { ...volume, network, place, computes, nodePorts: new Map<string, number>() };
-    if (volume.network && !network)
-      say(
-        `warning: this host is not ${volume.network.advertise}: the cluster is for this host alone until it is started with --listen`,
-      );
-    const running = daemonsInside(layout);
-    if (standing === 'elsewhere' && running.length > 0)
-      throw new DbError(
-        'CLUSTER_RUNNING',
-        `daemons still run in "${layout.root}" from before it was moved (PID: ${running.join(', ')})`,
-        { hint: `End them first: kill ${running.join(' ')}` },
-      );
-    // Running daemons prove that the cluster has not moved, even if the file system has renumbered the
-    // manifest's inode.
-    if (running.length > 0 || (standing === 'here' && sockets))
-      return manifest.settle({ ...home, renumber: false });
-    const original = standing === 'elsewhere' ? originalOf(layout, manifest.storedRoot) : null;
-    // A branch uses the secret and the nodes of its cluster, which has been adapted already.
-    const isCopy = standing !== 'here' && !volume.isBranch;
-    if (isCopy) {
-      assertOwnFiles(layout, storageNodes, original);
-      renamePins(storageNodes, say);
-    }
-    if (isCopy && isSameMember) say('the directory was copied or moved: this host takes its own place again');
-    else if (isCopy) {
-      say(
-        `the cluster was ${standing === 'elsewhere' ? `copied or moved here from ${manifest.storedRoot}` : 'copied'}: its storage nodes get other ports, and a secret of their own`,
-      );
-      manifest.markSecrets();
-      renewSecret(layout.secret);
-      for (const { id, dir, host } of storageNodes)
-        if (dir !== '')
-          home.nodePorts.set(
-            id,
-            await freePort(network?.listen ?? (volume.network ? '127.0.0.1' : host), home.nodePorts.values()),
-          );
-    }
-    // With other hosts the volume may still be the original's own.
-    if (original !== null && !volume.network) {
-      await markCopied(layout.copied);
-      // Two followers would take turns with one slot, and each would lose WAL to the other.
-      if (existsSync(layout.follow)) await writeSource(layout.follow, null);
-      await disownLogicalSource(layout.follow);
-      say(
-        'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
-      );
-    }
-    const { install, ...programs } = await postgresHere(volume, say);
-    const directories = await directoriesHere(layout, install, volume, computes);
-    const away = isCopy && !isSameMember ? storageNodes.filter(({ dir }) => dir === '') : [];
-    manifest.settle({
-      ...home,
-      ...programs,
-      socketDir: directories.sockets,
-      computes: await computesHere(
-        layout,
-        computes,
-        directories.computes,
-        original !== null && !isSameMember,
-        volume.isBranch === true,
-        say,
-      ),
-      renumber: away.length > 0,
-    });
-    for (const { id } of away)
-      say(
-        `warning: storage node ${id} on another host stays with the cluster that this one was copied from; if this one was moved, give it the file ${layout.secret} and start it again`,
-      );
+    assertSecret(layout);
+    offerInstallation(layout.root);
+    await settle(layout, manifest, say, isSameMember);
+    manifest.keepSpare();
+    if (!manifest.volume.isBranch) keepSpareSecret(layout);
   } finally {
     manifest.close();
   }
+}
+
+async function settle(
+  layout: ClusterLayout,
+  manifest: Manifest,
+  say: Say,
+  isSameMember: boolean,
+): Promise<void> {
+  const { standing, volume, storageNodes, computes } = manifest;
+  const isRunning = await reviewDaemons(layout, manifest, say);
+  if (isRunning && standing === 'elsewhere')
+    throw new DbError(
+      'CLUSTER_RUNNING',
+      `cluster "${layout.root}" runs under its former path, "${manifest.storedRoot}"`,
+      {
+        hint: `Stop it first: aurora stop -D ${shellWord(layout.root)}`,
+      },
+    );
+  const leavesTemporary = standing === 'here' && !isRunning && (await mayLeaveTemporary(layout, manifest));
+  const sockets = !leavesTemporary && isOurs(layout, volume.socketDir);
+  if (standing === 'here' && volume.place && sockets) return;
+  // Paths that are still valid keep their prefix, which may be a link to the directory.
+  const root = (standing !== 'elsewhere' && manifest.storedRoot) || layout.root;
+  const place = { ...placeOf(layout), root };
+  const network =
+    standing === 'here' || isSameMember || !volume.network || (await isOfThisHost(volume.network))
+      ? volume.network
+      : undefined;
+  const home = { ...volume, network, place, computes, nodePorts: new Map<string, number>() };
+  if (volume.network && !network)
+    say(
+      `warning: this host is not ${volume.network.advertise}: the cluster is for this host alone until it is started with --listen`,
+    );
+  // Running daemons prove that the cluster has not moved, even if the file system has renumbered the
+  // manifest's inode.
+  const isBusy = sockets || computes.some(({ name }) => computePid(layout, name) !== null);
+  if ((isRunning && isBusy) || (standing === 'here' && sockets))
+    return manifest.settle({ ...home, renumber: false });
+  if (leavesTemporary) await fs.rm(path.dirname(volume.socketDir), { recursive: true, force: true });
+  const original = standing === 'elsewhere' ? originalOf(layout, manifest.storedRoot) : null;
+  // A branch uses the secret and the nodes of its cluster, which has been adapted already.
+  const isCopy = standing !== 'here' && !isRunning && !volume.isBranch;
+  if (isCopy) {
+    assertOwnFiles(layout, storageNodes, original);
+    renamePins(storageNodes, say);
+  }
+  if (isCopy && isSameMember) say('the directory was copied or moved: this host takes its own place again');
+  else if (isCopy) {
+    say(
+      `the cluster was ${standing === 'elsewhere' ? `copied or moved here from ${manifest.storedRoot}` : 'copied'}: its storage nodes get other ports, and a secret of their own`,
+    );
+    manifest.markSecrets();
+    renewSecret(layout.secret);
+    for (const { id, dir, host } of storageNodes)
+      if (dir !== '')
+        home.nodePorts.set(
+          id,
+          await freePort(network?.listen ?? (volume.network ? '127.0.0.1' : host), home.nodePorts.values()),
+        );
+  }
+  // With other hosts the volume may still be the original's own.
+  if (original !== null && !volume.network) {
+    await markCopied(layout.copied);
+    // Two followers would take turns with one slot, and each would lose WAL to the other.
+    if (existsSync(layout.follow)) await writeSource(layout.follow, null);
+    await disownLogicalSource(layout.follow);
+    say(
+      'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
+    );
+  }
+  const { install, ...programs } = await postgresHere(volume, say);
+  const directories = await directoriesHere(layout, install, volume, computes, say);
+  const away = isCopy && !isSameMember ? storageNodes.filter(({ dir }) => dir === '') : [];
+  manifest.settle({
+    ...home,
+    ...programs,
+    socketDir: directories.sockets,
+    computes: await computesHere(
+      layout,
+      computes,
+      directories.computes,
+      original !== null && !isSameMember,
+      volume.isBranch === true,
+      say,
+    ),
+    renumber: away.length > 0,
+  });
+  for (const { id } of away)
+    say(
+      `warning: storage node ${id} on another host stays with the cluster that this one was copied from; if this one was moved, give it the file ${layout.secret} and start it again`,
+    );
+}
+
+/**
+ * Whether the computes' files are in the temporary directory, and can now have a better place. Edited settings files
+ * there must be stored first, by one more start.
+ */
+async function mayLeaveTemporary(layout: ClusterLayout, { volume, computes }: Manifest): Promise<boolean> {
+  const { socketDir, runAs } = volume;
+  if (isInside(layout, socketDir) || !isTemporary(path.dirname(socketDir)) || !isOurs(layout, socketDir))
+    return false;
+  if ((await outsideParent(await chooseAccount(runAs ?? undefined))) === null) return false;
+  const edits = computes.map(({ name, dir }) => findEdits(computeDirs(dir, socketDir, name).current, {}));
+  return (await Promise.all(edits)).every((found) => !found);
 }
 
 /**
@@ -194,7 +223,7 @@ async function postgresHere(
   { pgBindir, runAs, postgresMajor }: VolumeInfo,
   say: Say,
 ): Promise<Pick<VolumeInfo, 'pgBindir' | 'runAs'> & { install: PgInstall }> {
-  if (pgBindir !== null && !existsSync(path.join(pgBindir, 'postgres'))) {
+  if (pgBindir !== null && !hasPostgres(pgBindir)) {
     say(`warning: there is no PostgreSQL in ${pgBindir} here: the one that is found is used from now on`);
     pgBindir = null;
   }
@@ -221,14 +250,16 @@ async function directoriesHere(
   install: PgInstall,
   volume: VolumeInfo,
   computes: readonly ComputeInfo[],
+  say: Say,
 ): Promise<{ computes: string; sockets: string }> {
-  const name = `${volume.volumeId.slice(0, 8)}-${randomBytes(4).toString('hex')}`;
   // A cluster that was put back in its old location keeps the socket directory that its clients know.
   const known = !isInside(layout, volume.socketDir) && isOurs(layout, volume.socketDir);
   const directories =
     known && computes[0]
-      ? { computes: path.dirname(computes[0].dir), sockets: volume.socketDir }
-      : await makeComputeDirectories(layout, install, name);
+      ? { computes: path.dirname(computes[0].dir), sockets: volume.socketDir, outside: null }
+      : await makeComputeDirectories(layout, install);
+  const notice = volume.isBranch ? null : outsideNotice(directories);
+  if (notice !== null) say(notice);
   await emptyBut(directories.sockets, ['primary.json']);
   for (const compute of computes) {
     const dir = path.join(directories.computes, compute.name);
@@ -303,28 +334,26 @@ async function computesHere(
 }
 
 /**
- * Returns the pids of daemons that have files open in the cluster's directory. This works after a move too,
- * because the kernel reports the files' current paths.
+ * Ends the daemons from before a move, and returns whether others run in the directory. It restores their pid files, or
+ * the start would take them for stopped.
  */
-function daemonsInside(layout: ClusterLayout): number[] {
-  const root = placeOf(layout).path + path.sep;
-  return (
-    (existsSync(layout.run) ? readdirSync(layout.run) : [])
-      .filter((file) => file.endsWith('.pid'))
-      .map((file) => Number.parseInt(readFileSync(path.join(layout.run, file), 'utf8'), 10))
-      // In a new container, an old pid may be that of this process or of one of its threads.
-      .filter((pid) => !existsSync(`/proc/self/task/${pid}`))
-      .filter((pid) => openFiles(pid).some((file) => file.startsWith(root)))
-  );
-}
-
-function openFiles(pid: number): string[] {
-  const directory = `/proc/${pid}/fd`;
-  // The process may have exited, or belong to another account.
-  const ifThere = <T>(read: () => T): T | null => unlessAbsentNow(read, null, 'ESRCH', 'EACCES', 'EPERM');
-  return (ifThere(() => readdirSync(directory)) ?? []).flatMap(
-    (fd) => ifThere(() => readlinkSync(path.join(directory, fd))) ?? [],
-  );
+async function reviewDaemons(layout: ClusterLayout, manifest: Manifest, say: Say): Promise<boolean> {
+  const { volume, computes, standing } = manifest;
+  const isUnclear = ({ name }: ComputeInfo): boolean =>
+    computePid(layout, name) === null && existsSync(controlSocketPath(volume.socketDir, name));
+  // The search reads all of /proc, which a new or cleanly stopped branch is spared.
+  if (volume.isBranch && standing === 'here' && !computes.some(isUnclear))
+    return computes.some(({ name }) => computePid(layout, name) !== null);
+  const found = findDaemons(layout);
+  if (await endFormerDaemons(found)) say(ENDED_MOVED);
+  restorePidFiles(found);
+  const isHere = found.some((daemon) => daemon.standing === 'here' && daemon.layout === layout);
+  // Daemons of releases before 0.13 are found only by their pid files.
+  const names = [
+    ...computes.map(({ name }) => computeDaemonName(name)),
+    ...manifest.storageNodes.map(({ id }) => storageDaemonName(id)),
+  ];
+  return isHere || names.some((name) => runningPid(layout.run, name) !== null);
 }
 
 /**

@@ -13,7 +13,9 @@ import { shellWord } from '../shell-word.js';
 import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { connect, type Connection } from './connections.js';
 import { FORMAT, FORMAT_BRANCH, FORMAT_HOSTS, FORMAT_SPREAD, FORMATS } from './format.js';
-import { clusterDenied, storageDir, type ClusterLayout } from './layout.js';
+import { homeLayout, storageDir, type ClusterLayout } from './layout.js';
+import { clusterDenied } from './owner.js';
+import { keepSpareManifest, spareHint } from './spare-copies.js';
 import { placeOf, realPath, rebase, standingOf, type Standing } from './place.js';
 
 export class RecordFile {
@@ -81,7 +83,7 @@ export class RecordFile {
     } catch (cause) {
       if ((cause as NodeJS.ErrnoException).code === 'EACCES') throw clusterDenied(layout.root, cause);
       throw new DbError('CLUSTER_MISSING', `directory "${layout.root}" is not an OpenAurora cluster`, {
-        hint: `Create one with: aurora initdb -D ${shellWord(layout.root)}`,
+        hint: missingHint(layout),
         cause,
       });
     }
@@ -178,6 +180,10 @@ export class RecordFile {
     );
   }
 
+  keepSpare(): void {
+    keepSpareManifest(this.layout.manifest, this.db);
+  }
+
   hasTable(name: string): boolean {
     return this.db.prepare('select 1 from sqlite_master where name = ?').get(name) !== undefined;
   }
@@ -190,5 +196,19 @@ export class RecordFile {
 /** Wraps `cause` as CLUSTER_MANIFEST, unless it already has one of our codes. */
 export function unreadable({ manifest }: ClusterLayout, cause: unknown): DbError {
   if (cause instanceof DbError) return cause;
-  return new DbError('CLUSTER_MANIFEST', `could not read ${manifest}: ${errorMessage(cause)}`, { cause });
+  const isDamage = /no such table|not a database|malformed/.test(errorMessage(cause));
+  const hint = spareHint(manifest);
+  return new DbError('CLUSTER_MANIFEST', `could not read ${manifest}: ${errorMessage(cause)}`, {
+    cause,
+    ...(isDamage && hint && { hint }),
+  });
+}
+
+function missingHint(layout: ClusterLayout): string {
+  const home = homeLayout(layout);
+  const spare = spareHint(layout.manifest);
+  if (spare) return `Its cluster.db is missing. ${spare}`;
+  return home === layout
+    ? `Create one with: aurora initdb -D ${shellWord(layout.root)}`
+    : `If its branch still exists, this makes the directory again: aurora start -D ${shellWord(home.root)}`;
 }

@@ -8,7 +8,7 @@ import type { ComputeInfo, ComputeOptions } from '../directory/manifest.js';
 import type { StartedPointInTime } from '../point-in-time/start.js';
 import type { AnyCompute } from '../status/all-computes.js';
 import type { ClusterReport, ComputeReport } from '../status/status.js';
-import { announceBranch, begin, type OperationOptions, type Scope } from './operation.js';
+import { announceBranch, begin, findRunning, type OperationOptions, type Scope } from './operation.js';
 
 export interface StartComputeOptions extends OperationOptions {
   /** Fail with USAGE_ROLE if the compute has another role. */
@@ -133,6 +133,7 @@ export class Computes {
   async stop(name: string, options: StopComputeOptions = {}): Promise<void> {
     const { root, timeoutMs } = begin(this.scope, options);
     const { stopComputeNamed } = await import('../computes/computes.js');
+    await findRunning(root);
     await stopComputeNamed({ root, name, mode: options.mode ?? 'fast', timeoutMs, warn: options.warn });
     await announceBranch(root, options.warn);
   }

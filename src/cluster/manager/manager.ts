@@ -34,7 +34,14 @@ import { Databases } from './databases.js';
 import { Follow } from './follow.js';
 import { Hosts } from './hosts.js';
 import { Logs } from './logs.js';
-import { announceBranch, begin, type OperationOptions, type Scope } from './operation.js';
+import {
+  announceBranch,
+  begin,
+  findRunning,
+  type Operation,
+  type OperationOptions,
+  type Scope,
+} from './operation.js';
 import { Roles } from './roles.js';
 import { Settings } from './settings.js';
 import { Storage } from './storage.js';
@@ -52,7 +59,15 @@ export interface StartClusterOptions
     OperationOptions,
     Pick<
       StartOptions,
-      'port' | 'network' | 'keepsAdvertise' | 'superuser' | 'logFile' | 'settings' | 'redoVerify' | 'leaveOut'
+      | 'port'
+      | 'network'
+      | 'keepsAdvertise'
+      | 'superuser'
+      | 'pgBindir'
+      | 'logFile'
+      | 'settings'
+      | 'redoVerify'
+      | 'leaveOut'
     > {
   /** False: return as soon as the compute's process exists. Default: true. */
   readonly wait?: boolean;
@@ -68,7 +83,7 @@ export interface StopClusterOptions extends OperationOptions {
 export interface RestartOptions
   extends
     OperationOptions,
-    Pick<StartClusterOptions, 'port' | 'logFile' | 'settings' | 'wait'>,
+    Pick<StartClusterOptions, 'port' | 'pgBindir' | 'logFile' | 'settings' | 'wait'>,
     Pick<StopClusterOptions, 'mode'> {
   /** Called when the restart is cancelled, and so will be finished without waiting. */
   readonly onCancelled?: () => void;
@@ -131,6 +146,24 @@ export class ClusterManager {
     const found = await ensureRunning(root, name, options.onDirectory, cancellation);
     await announceBranch(found, options.warn);
     return new ClusterManager(found, this.scope);
+  }
+
+  /**
+   * Call it before a command's work. It lets the cluster's daemons fall back on this installation. Throws CLUSTER_DENIED
+   * if the command would create files in another account's cluster.
+   */
+  async admitCommand({ createsFiles }: { createsFiles: boolean }): Promise<void> {
+    if (!existsSync(this.root)) return;
+    const { clusterLayout } = await import('../directory/layout.js');
+    if (createsFiles) (await import('../directory/owner.js')).assertOwner(clusterLayout(this.root));
+    (await import('../directory/installation.js')).offerInstallation(this.root);
+  }
+
+  /** Ends this process when the cluster's directory is moved, replaced or deleted, after passing the reason to `say`. */
+  async exitWithDirectory(say: (line: string) => void): Promise<void> {
+    const { clusterLayout, homeLayout } = await import('../directory/layout.js');
+    const { root, manifest } = homeLayout(clusterLayout(this.root));
+    if (existsSync(manifest)) (await import('../../net/daemon/held-directory.js')).exitWithCluster(root, say);
   }
 
   /** Whether `root` is the directory of a branch other than main. False if it is no readable cluster. */
@@ -217,9 +250,11 @@ export class ClusterManager {
     const { startOrUndo } = await import('../daemons/interrupt.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');
     const wanted = { ...options, root, timeoutMs, wait, progress };
+    const hasRestored = await this.restoreBranchDirectories(operation);
     const started = await watchingStart(operation, () => startOrUndo(wanted, cancellation)).catch(
       async (err: unknown) => {
-        if (!isDbError(err, 'CLUSTER_RUNNING') || !(await this.finishReplacements(options))) throw err;
+        if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+        if (!(await this.finishReplacements(options)) && !hasRestored) throw err;
         return (await import('../daemons/start.js')).alreadyStarted(root);
       },
     );
@@ -247,10 +282,10 @@ export class ClusterManager {
   async restart(options: RestartOptions = {}): Promise<Started> {
     const operation = begin(this.scope, options);
     const { root, timeoutMs, progress, cancellation } = operation;
-    const { mode, port, logFile, wait = true } = options;
+    const { mode, port, pgBindir, logFile, wait = true } = options;
+    await findRunning(root);
     const settings = options.settings ?? (await import('../daemons/last-start.js')).runningOptions(root);
-    if (port !== undefined || options.settings)
-      await (await import('../daemons/restart-check.js')).checkRestart(root, options);
+    await (await import('../daemons/restart-check.js')).checkRestart(root, options);
     const { Interrupt } = await import('../daemons/interrupt.js');
     const { startCluster } = await import('../daemons/start.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');
@@ -267,7 +302,18 @@ export class ClusterManager {
         if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
         progress('server was not running; starting it anyway');
       }
-      const wanted = { root, port, timeoutMs, wait, enough: interrupt.signal, logFile, settings, progress };
+      await this.restoreBranchDirectories(operation);
+      const wanted = {
+        root,
+        port,
+        pgBindir,
+        timeoutMs,
+        wait,
+        enough: interrupt.signal,
+        logFile,
+        settings,
+        progress,
+      };
       const started = await watchingStart(operation, () => startCluster(wanted)).catch((err: unknown) => {
         if (!isDbError(err, 'COMPUTE_PG_START')) throw err;
         const hint = [err.hint, 'The server is stopped. Start it with: aurora start']
@@ -289,13 +335,18 @@ export class ClusterManager {
   }
 
   /**
-   * Reports on a cluster, running or not. `cacheHits` opens a session on each compute to get its hit ratio.
+   * Reports on a cluster, running or not. `cacheHits` opens a session on each compute, which gets its hit ratio and shows
+   * whether clients can query it. With `isPatient`, a compute that is slow to answer is asked again, and then counts as failing.
    */
-  async status({ cacheHits = false }: { cacheHits?: boolean } = {}): Promise<ClusterReport> {
+  async status({
+    cacheHits = false,
+    isPatient = false,
+  }: { cacheHits?: boolean; isPatient?: boolean } = {}): Promise<ClusterReport> {
     const { clusterStatus } = await import('../status/status.js');
+    const movedDaemons = await findRunning(this.root);
     const report = await clusterStatus(this.root);
-    if (cacheHits) await (await import('../status/server-counters.js')).askCacheHits(report, report.computes);
-    return report;
+    if (cacheHits) await (await import('../status/server-counters.js')).askServers(report, isPatient);
+    return movedDaemons.length > 0 ? { ...report, movedDaemons } : report;
   }
 
   /**
@@ -360,6 +411,12 @@ export class ClusterManager {
   /** Lists which volume was main from when to when, and why. */
   async mainHistory(): Promise<ShownPeriod[]> {
     return (await import('../restore/in-place.js')).shownHistory(this.root);
+  }
+
+  private async restoreBranchDirectories({ root, warn }: Operation): Promise<boolean> {
+    const volume = await this.volume();
+    if (!volume || volume.isBranch) return false;
+    return (await import('../branches/registry/branch-directory.js')).restoreDirectories(root, warn);
   }
 
   private async createOrUndo<Options extends ClusterOptions, Created>(

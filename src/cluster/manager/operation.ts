@@ -64,6 +64,15 @@ export async function announceBranch(root: string, warn: OperationOptions['warn'
   });
 }
 
+/** Restores the pid files that running daemons have lost. Returns the pids of daemons from before a move. */
+export async function findRunning(root: string): Promise<number[]> {
+  const { clusterLayout } = await import('../directory/layout.js');
+  const { findDaemons, restorePidFiles } = await import('../directory/find-daemons.js');
+  const found = findDaemons(clusterLayout(root));
+  restorePidFiles(found);
+  return found.filter(({ standing }) => standing === 'moved').map(({ pid }) => pid);
+}
+
 /** Throws INTERRUPTED. */
 export function assertNotCancelled(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw new DbError('INTERRUPTED', 'interrupted by the caller');

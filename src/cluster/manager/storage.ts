@@ -10,7 +10,7 @@ import type { HistorySetting, WantedHistory } from '../hosts/members/history-win
 import type { StorageList } from '../hosts/members/nodes.js';
 import type { PlacementSetting, WantedPlacement } from '../spread/configure.js';
 import type { StorageNodeReport } from '../status/status.js';
-import { begin, type OperationOptions, type Scope } from './operation.js';
+import { begin, findRunning, type OperationOptions, type Scope } from './operation.js';
 
 /** `timeoutMs` limits the whole change, which includes rebuilding a new node. */
 export interface MemberOptions extends OperationOptions {
@@ -68,6 +68,7 @@ export class Storage {
   /** Stops one node, or all on this host, and returns those that were running. */
   async stop(id?: string, options: OperationOptions = {}): Promise<string[]> {
     const { root, timeoutMs, progress, warn } = begin(this.scope, options);
+    await findRunning(root);
     return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress, warn);
   }
 

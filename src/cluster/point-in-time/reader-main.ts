@@ -18,6 +18,7 @@ import { formatLsn } from '../../engine/lsn.js';
 import { isoOfMicros, parseMoment } from '../../engine/moment.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { daemonLogger, logCrashes, LogOutput } from '../../net/daemon/daemon-log.js';
+import { exitWithoutWriting, holdOwnDirectory } from '../../net/daemon/held-directory.js';
 import { writeOwnPid } from '../../net/daemon/pid-file.js';
 import { STORAGE_DEFAULTS, storageConfig, type StorageConfigInput } from '../../storage/config.js';
 import { loadPageSource } from '../../storage/fetch/source-file.js';
@@ -73,8 +74,13 @@ export async function run([configFile = '']: readonly string[]): Promise<number>
   });
   process.on('SIGHUP', () => undefined);
   writeOwnPid();
+  const home = holdOwnDirectory();
   const log = daemonLogger('reader', process.env['AURORA_LOG_LEVEL'] || 'info', {}, new LogOutput());
   logCrashes(log);
+  home?.watch((loss) => {
+    log.fatal({ code: 'CLUSTER_MOVED' }, `${loss}: this reader exits`);
+    exitWithoutWriting();
+  });
   const [runDir, name] = [path.dirname(configFile), path.basename(configFile, '.json')];
   const config = JSON.parse(readFileSync(configFile, 'utf8')) as ReaderConfig;
   const serving = serve(config, readerDirectory(runDir, name), stopping.signal, log);

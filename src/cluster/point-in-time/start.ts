@@ -20,6 +20,7 @@ import { computesDirectory } from '../directory/compute-directories.js';
 import { clusterLayout, daemonLogFile } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
 import { whileStartingHere } from '../directory/new-place.js';
+import { assertOwner } from '../directory/owner.js';
 import {
   clearUpPointInTime,
   clearUpSessionDirectories,
@@ -119,6 +120,7 @@ export async function startNamedPointInTime(
  */
 export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
   const moment = parseMoment(options.asOf, new Date());
+  assertOwner(clusterLayout(options.root));
   const startIn = async (root: string): Promise<StartedPointInTime> => {
     // A kept state may not have been started since the cluster was moved, and then has no directory for sockets.
     if (root !== options.root)

@@ -2,6 +2,8 @@
 import type pg from 'pg';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
+import { errorMessage } from '../../engine/errors.js';
+import { shellWord } from '../shell-word.js';
 import type { ClusterReport, ComputeReport } from './status.js';
 
 export interface ServerSample {
@@ -14,8 +16,13 @@ export interface ServerSample {
   commitLatencyMs: number | null;
 }
 
-const CONNECT_MS = 2000;
-const QUERY_MS = 2000;
+/** For the connection, and again for the query. */
+const ANSWER_MS = 2000;
+const PATIENT_MS = 15_000;
+/** Errors of `pg` that say only that the server is slow. */
+const IS_SLOW = /timeout/i;
+/** The class of SQLSTATEs. */
+const INVALID_AUTHORIZATION = '28';
 
 /**
  * flush_lag is the time from the local flush to the synchronous standby's acknowledgement, and that standby
@@ -40,8 +47,14 @@ export class ServerSampler {
   /** PostgreSQL counts a commit for each of this sampler's logins and samples. */
   private ownCommits = 0;
 
+  /** Why the last sample failed. */
+  failure: unknown = null;
+
   /** `program`: the session's application_name. */
-  constructor(private readonly program: string) {}
+  constructor(
+    private readonly program: string,
+    private readonly timeoutMs = ANSWER_MS,
+  ) {}
 
   /**
    * Takes a sample. Null while PostgreSQL refuses connections: callers still show the rest of their report.
@@ -55,7 +68,8 @@ export class ServerSampler {
       // An open session would block CREATE DATABASE from a template, and DROP DATABASE of any other database.
       if (this.client.database !== 'postgres') await this.drop();
       return rows[0] ? { ...rows[0], commits: rows[0].commits - ownCommits } : null;
-    } catch {
+    } catch (err) {
+      this.failure = err;
       await this.drop();
       return null;
     }
@@ -79,8 +93,8 @@ export class ServerSampler {
       ...server,
       password: process.env['PGPASSWORD'],
       application_name: this.program,
-      connectionTimeoutMillis: CONNECT_MS,
-      query_timeout: QUERY_MS,
+      connectionTimeoutMillis: this.timeoutMs,
+      query_timeout: this.timeoutMs,
     };
     // The session is not tracked, so it does not keep a compute awake.
     const options = sessionOptions([...SUPERUSER_SESSION_SETTINGS, 'track_activities=off']);
@@ -95,20 +109,41 @@ export class ServerSampler {
   }
 }
 
-/**
- * Fills in `cacheHitRatio` for each of these computes that accepts a connection. This opens a session on
- * each.
- */
-export async function askCacheHits(
-  { socketDir, superuser }: Pick<ClusterReport, 'socketDir' | 'superuser'>,
-  computes: readonly ComputeReport[],
-): Promise<void> {
+type Asked = Pick<ClusterReport, 'socketDir' | 'superuser'>;
+
+/** Fills in `cacheHitRatio` if the compute accepts a connection, and returns the error otherwise. */
+async function askCompute(
+  { socketDir, superuser }: Asked,
+  compute: ComputeReport,
+  timeoutMs?: number,
+): Promise<string | null> {
+  if (compute.postgresPid === null || compute.elsewhere) return null;
+  const sampler = new ServerSampler('aurora status', timeoutMs);
+  const counted = await sampler.poll({ host: socketDir, port: compute.port, user: superuser });
+  await sampler.close();
+  const { blocksHit = 0, blocksRead = 0 } = counted ?? {};
+  if (blocksHit + blocksRead > 0) compute.cacheHitRatio = blocksHit / (blocksHit + blocksRead);
+  // The server has answered, but does not admit this account, such as root on another's cluster.
+  const isNotAdmitted = (sampler.failure as pg.DatabaseError | null)?.code?.startsWith(INVALID_AUTHORIZATION);
+  return sampler.failure === null || isNotAdmitted ? null : errorMessage(sampler.failure);
+}
+
+/** Fills in `cacheHitRatio` for each of these computes that accepts a connection. This opens a session on each. */
+export async function askCacheHits(report: Asked, computes: readonly ComputeReport[]): Promise<void> {
+  await Promise.all(computes.map((compute) => askCompute(report, compute)));
+}
+
+/** As askCacheHits() for all computes, and fills in `cannotQuery`. A slow answer counts only if `isPatient`. */
+export async function askServers(report: ClusterReport, isPatient: boolean): Promise<void> {
   const ask = async (compute: ComputeReport): Promise<void> => {
-    const sampler = new ServerSampler('aurora status');
-    const counted = await sampler.poll({ host: socketDir, port: compute.port, user: superuser });
-    await sampler.close();
-    const { blocksHit = 0, blocksRead = 0 } = counted ?? {};
-    if (blocksHit + blocksRead > 0) compute.cacheHitRatio = blocksHit / (blocksHit + blocksRead);
+    const serves = ['running', 'throttled'].includes(compute.state);
+    const failure = await askCompute(report, compute, isPatient && serves ? PATIENT_MS : undefined);
+    if (failure === null || !serves || (!isPatient && IS_SLOW.test(failure))) return;
+    compute.cannotQuery = failure;
+    compute.problem ??= `clients cannot query it: ${failure}`;
+    compute.hint ??= /too many clients/.test(failure)
+      ? 'Close some sessions, or raise max_connections.'
+      : `If that lasts, restart it: aurora restart -m immediate -D ${shellWord(report.directory)}`;
   };
-  await Promise.all(computes.filter((one) => one.postgresPid !== null && !one.elsewhere).map(ask));
+  await Promise.all(report.computes.map(ask));
 }

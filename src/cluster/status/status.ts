@@ -179,6 +179,8 @@ export interface ComputeReport {
   past: PointInTimeStatus | null;
   /** A read that the storage nodes cannot serve, however long one waits; null when there is none. */
   unreadable: string | null;
+  /** Why a session could not query this running compute. Absent if it could, or none was opened. */
+  cannotQuery?: string;
   problem: string | null;
   /** The command that helps, while the cluster runs. */
   hint: string | null;
@@ -187,6 +189,8 @@ export interface ComputeReport {
 export interface ClusterReport {
   directory: string;
   running: boolean;
+  /** The pids of daemons that were started before the directory was moved, and have not ended yet. */
+  movedDaemons?: number[];
   /** The reason why no commit is possible through this host; null when commits go through. */
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
-import { isOurs, ROOT_CACHES, homelessCache, userCache } from './machine.js';
+import { isOurs, ROOT_CACHES, homelessCache, userCache, userData } from './machine.js';
 import { reachableBy, type RunAs } from './account.js';
 
 /**
@@ -20,6 +20,11 @@ export async function keptDir(runAs: RunAs | null): Promise<string> {
     'CLUSTER_PG_UNREACHABLE',
     `account "${runAs.name}" can read neither ${ROOT_CACHES.join(' nor ')}`,
   );
+}
+
+/** As keptDir(), for files that a running server cannot do without: a user's cache may be cleaned at any time. */
+export async function lastingDir(runAs: RunAs | null): Promise<string> {
+  return (runAs ? null : userData()) ?? keptDir(runAs);
 }
 
 async function ownCache(): Promise<string> {

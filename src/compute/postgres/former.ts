@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { signalTo } from '../../net/daemon/pid-file.js';
+import { isAlive, signalTo } from '../../net/daemon/pid-file.js';
 import { retrying } from '../../net/time/waiting.js';
 import { titleOf } from './children.js';
 import { serverCommand, type PgInstall } from './install.js';
@@ -40,6 +40,18 @@ export async function evictFormerPostgres(
   for (const file of [path.join(current, 'postmaster.pid'), `${socket}.lock`]) await evict(file, log);
   if (!hasActivator) rmSync(socket, { force: true });
   rmSync(`${socket}.lock`, { force: true });
+}
+
+/**
+ * Stops a postmaster at once, for a daemon that must do nothing else any more. It blocks until that has exited, or for
+ * some seconds, so that whoever waits for the daemon finds the port free.
+ */
+export function endPostgresNow(pid: number | null): void {
+  if (pid === null) return;
+  signalTo(pid, 'SIGQUIT');
+  const neverSet = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  for (const deadline = performance.now() + SESSIONS_MS; isAlive(pid) && performance.now() < deadline;)
+    Atomics.wait(neverSet, 0, 0, ASK_MS);
 }
 
 /**

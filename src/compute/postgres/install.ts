@@ -1,11 +1,11 @@
 /** The PostgreSQL that a compute uses: how it is chosen, and how its server is started. */
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
 import { DEFAULT_MAJOR, majorOf, majorWith, type OfMajorVersion } from '../../engine/majors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { chooseAccount, otherGroups, type RunAs } from './account.js';
-import { keptDir, whereReachable } from './caches.js';
+import { lastingDir, whereReachable } from './caches.js';
 import { makeEnvironment } from './conda.js';
 import { condaTool, environmentIn, installAdvice, keptDirs, onPath, systemDirectories } from './machine.js';
 import { platformProblem } from './platform.js';
@@ -62,18 +62,37 @@ export async function findPostgres(options: FindOptions = {}): Promise<PgInstall
   return { bindir: runAs ? await whereReachable(bindir, runAs) : bindir, version, runAs };
 }
 
-/** Like findPostgres(), for a volume or a compute. */
-export function postgresOf(
+export function hasPostgres(bindir: string): boolean {
+  return existsSync(path.join(bindir, 'postgres'));
+}
+
+/**
+ * Like findPostgres(), for a volume or a compute. A version manager may have moved the programs that were named for it.
+ * Another installation of that version is then used, which a start warns of, but none is downloaded.
+ */
+export async function postgresOf(
   of: OfMajorVersion & { readonly pgBindir: string | null; readonly runAs: string | null },
   options: Pick<FindOptions, 'known' | 'mayFetch' | 'progress'> = {},
 ): Promise<PgInstall> {
   const { postgresMajor } = majorOf(of);
-  return findPostgres({
-    ...options,
-    postgresMajor,
-    bindir: of.pgBindir ?? undefined,
-    user: of.runAs ?? undefined,
-  });
+  const { pgBindir } = of;
+  const isGone = pgBindir !== null && !hasPostgres(pgBindir);
+  try {
+    return await findPostgres({
+      ...options,
+      ...(isGone ? { mayFetch: false } : { bindir: pgBindir ?? undefined }),
+      postgresMajor,
+      user: of.runAs ?? undefined,
+    });
+  } catch (err) {
+    if (!isDbError(err, 'CLUSTER_NO_POSTGRES') && !isDbError(err, 'CLUSTER_WRONG_POSTGRES')) throw err;
+    const message = isGone
+      ? `PostgreSQL ${postgresMajor} is no longer in ${pgBindir}, and no other was found`
+      : err.message;
+    // Most commands that need the programs have no option for them.
+    const hint = `Name the directory of its programs: aurora start --pg-bindir DIR. Or install it. ${installAdvice({ postgres: true, major: postgresMajor })}`;
+    throw reworded(err, message, { hint });
+  }
 }
 
 /** One variable cannot name the programs of all volumes. A directory that serves none is returned, to be reported. */
@@ -85,7 +104,8 @@ async function namedByVariable(major: number, known: Known): Promise<string | un
   return found && found.postgresMajor !== major ? undefined : bindir;
 }
 
-async function namedPostgres(bindir: string, known: Known, major: number): Promise<Programs> {
+async function namedPostgres(named: string, known: Known, major: number): Promise<Programs> {
+  const bindir = path.resolve(named); // its programs run in other directories
   const program = path.join(bindir, 'postgres');
   const version =
     known(program) ??
@@ -114,7 +134,7 @@ async function fetchPostgres(
 ): Promise<Programs> {
   const tool = condaTool();
   if (tool === null || !mayFetch) throw noPostgres(major, null);
-  const dir = await keptDir(runAs);
+  const dir = await lastingDir(runAs);
   progress?.(`fetching PostgreSQL ${major} from conda-forge into ${dir}, with ${path.basename(tool)}`);
   return namedPostgres(await makeEnvironment(tool, dir, major), unknown, major);
 }

@@ -33,16 +33,29 @@ const usualDirectories = (major) => [
 
 /** Names the cache directory of an account other than root. A system account may have no home to put it in. */
 export function userCache() {
-  const given = process.env['XDG_CACHE_HOME'];
-  if (given !== undefined) return path.join(given, 'openaurora');
+  return ownDirectory('XDG_CACHE_HOME', '.cache') ?? homelessCache();
+}
+
+/** Names the directory for such an account's files that no cleaner should delete; null: it can have none. */
+export function userData() {
+  return ownDirectory('XDG_DATA_HOME', '.local/share');
+}
+
+/**
+ * @param {string} variable
+ * @param {string} inHome
+ */
+function ownDirectory(variable, inHome) {
+  const given = process.env[variable];
+  if (given) return path.resolve(given, 'openaurora');
   try {
-    const usual = path.join(os.homedir(), '.cache', 'openaurora');
+    const usual = path.join(os.homedir(), inHome, 'openaurora');
     let existing = usual;
     while (!existsSync(existing)) existing = path.dirname(existing);
     if (existing !== usual) accessSync(existing, constants.W_OK);
     return usual;
   } catch {
-    return homelessCache();
+    return null;
   }
 }
 
@@ -59,9 +72,10 @@ export function isOurs(dir) {
   return uid === 0 || (uid !== undefined && uid === process.getuid?.());
 }
 
-/** Lists the cache directories that exist. Root's serves all accounts. */
+/** Lists the existing directories that may have fetched or compiled programs. Root's serves all accounts. */
 export function keptDirs() {
-  return (process.getuid?.() === 0 ? ROOT_CACHES : [userCache(), ...ROOT_CACHES.slice(0, 1)]).filter(isOurs);
+  if (process.getuid?.() === 0) return ROOT_CACHES.filter(isOurs);
+  return [userData() ?? [], userCache(), ROOT_CACHES.slice(0, 1)].flat().filter(isOurs);
 }
 
 /**

@@ -4,6 +4,7 @@ import { closeSync, openSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { heldPath } from '../../engine/held-paths.js';
 import { mustReopen } from '../../net/daemon/daemon-log.js';
 import { notWaitedFor } from '../../net/time/waiting.js';
 import { crashCause } from './crash-cause.js';
@@ -184,7 +185,11 @@ class ServerLog {
   problem: string | null = null;
   private fd: number | null = null;
 
-  constructor(private readonly file: string) {}
+  private readonly file: string;
+
+  constructor(file: string) {
+    this.file = heldPath(file);
+  }
 
   write(chunk: Buffer): void {
     try {

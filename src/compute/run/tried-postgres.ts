@@ -13,7 +13,7 @@ import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import type { ComputeConfig } from '../config.js';
 import { isBuilt, usablePagein } from '../pagein/build.js';
-import { postgresOf, type PgInstall } from '../postgres/install.js';
+import { hasPostgres, postgresOf, type PgInstall } from '../postgres/install.js';
 
 interface Tried {
   /** The program that ran the test, and its settings. */
@@ -78,6 +78,22 @@ export async function currentInstall(config: Wishes, { bindir, runAs }: PgInstal
   return noted?.bindir === bindir
     ? noted
     : postgresOf({ ...config, pgBindir: bindir, runAs: runAs?.name ?? null });
+}
+
+/**
+ * Checks a running daemon's programs before it starts one. If they have gone, with a cache or with a version of
+ * PostgreSQL, it finds or makes them again as at its own start. Throws as triedPostgres().
+ */
+export async function renewPrograms(context: {
+  readonly config: Wishes;
+  readonly log: Logger;
+  install: PgInstall;
+  pageinLibrary: string;
+}): Promise<void> {
+  const { config, log, install, pageinLibrary } = context;
+  if (hasPostgres(install.bindir) && isBuilt(pageinLibrary))
+    context.install = await currentInstall(config, install);
+  else Object.assign(context, await triedPostgres(config, log));
 }
 
 /** Copies the file to another socket directory, for a compute that is to use the same PostgreSQL. */

@@ -10,6 +10,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import type { HeldDirectory } from '../../net/daemon/held-directory.js';
 import { PID_FILE_VARIABLE, writePid } from '../../net/daemon/pid-file.js';
 import { heldBy, type ComputeConfig } from '../config.js';
 import { controlSocketPath, type ComputeStatus } from '../control/status.js';
@@ -38,7 +39,10 @@ export class Activator {
   private readonly wakeState = process.env[WOKEN_VARIABLE];
 
   /** Must be created before the daemon removes the name of its pid file from the environment. */
-  constructor(private readonly log: Logger) {
+  constructor(
+    private readonly log: Logger,
+    private readonly home: HeldDirectory | null = null,
+  ) {
     delete process.env[WOKEN_VARIABLE];
     if (this.wakeState === undefined) return;
     this.link = this.listenTo(new net.Socket({ fd: LINK_FD, readable: true, writable: true }));
@@ -137,12 +141,15 @@ export class Activator {
   private async start(config: ComputeConfig, library: string, wakeState: WakeState): Promise<void> {
     const { socketDir, name, metricsHost, metricsPort } = config;
     const daemon = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+    const { cwd, env } = this.home?.forSuccessor ?? {};
     const child = spawn(activatorProgram(library), daemon, {
       argv0: 'aurora-door',
       detached: true,
       stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
+      cwd,
       env: {
         ...process.env,
+        ...env,
         AURORA_DOOR_SOCKET: activatorSocketPath(socketDir, name),
         AURORA_DOOR_CONTROL: controlSocketPath(socketDir, name),
         AURORA_DOOR_METRICS_HOST: metricsHost,
@@ -174,7 +181,13 @@ export class Activator {
   }
 
   private writePid(): void {
-    if (this.pidFile !== undefined && this.pid !== null) writePid(this.pidFile, this.pid);
+    if (this.pidFile === undefined || this.pid === null) return;
+    try {
+      writePid(this.pidFile, this.pid);
+    } catch (err) {
+      // The commands that need the pid also find the process without this file.
+      this.log.warn({ err: errorMessage(err) }, "could not record the activator's pid");
+    }
   }
 
   private listenTo(link: net.Socket): net.Socket {

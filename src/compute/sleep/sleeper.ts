@@ -12,6 +12,7 @@ import { ASLEEP, ping } from '../../pgwire/ping.js';
 import type { Activity, ComputeStatus } from '../control/status.js';
 import type { RunDirs } from '../dirs.js';
 import type { Beacon } from '../failover/beacon.js';
+import { isBuilt, usablePagein } from '../pagein/build.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { notWhileFollowing } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
@@ -187,8 +188,12 @@ export class Sleeper {
     return { role: this.daemon.role(), volumeId: config.volumeId, configuration: links.configuration };
   }
 
-  private ensureActivator(): Promise<void> {
-    return this.activator.ensure(this.context.config, this.context.pageinLibrary, this.wakeState);
+  private async ensureActivator(): Promise<void> {
+    if (this.activator.exists) return;
+    const { config, install, pageinLibrary } = this.context;
+    // The cache directory may have been cleaned since the start.
+    const library = isBuilt(pageinLibrary) ? pageinLibrary : await usablePagein(install);
+    return this.activator.ensure(config, library, this.wakeState);
   }
 
   private running(): Server {

@@ -10,6 +10,7 @@ import {
   writeSync,
 } from 'node:fs';
 import path from 'node:path';
+import { heldPath, jsonWithDirectoryNames } from '../../engine/held-paths.js';
 import pino, { type DestinationStream, type Logger } from 'pino';
 import { isOfPolicy } from '../../engine/policies/stray-errors.js';
 import { LOG_FILE_VARIABLE } from './pid-file.js';
@@ -57,11 +58,12 @@ export class LogOutput implements DestinationStream {
   constructor(file = '-') {
     if (file !== '-') mkdirSync(path.dirname(file), { recursive: true });
     this.fd = file === '-' ? 1 : openSync(file, 'a');
-    this.file = file === '-' ? process.env[LOG_FILE_VARIABLE] : file;
+    const named = file === '-' ? process.env[LOG_FILE_VARIABLE] : file;
+    this.file = named && heldPath(named);
   }
 
   write(line: string): void {
-    const newest = Buffer.from(line);
+    const newest = Buffer.from(jsonWithDirectoryNames(line));
     if (this.bytes + newest.length <= BACKLOG_BYTES) {
       this.lines.push(newest);
       this.bytes += newest.length;

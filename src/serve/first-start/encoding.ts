@@ -4,10 +4,10 @@ import { inSession } from '../../cluster/computes/own-session.js';
 import { sql } from '../../cluster/computes/wire-sql.js';
 import { SQL_ASCII_HARM } from '../../cluster/create/initdb-warnings.js';
 import { defaultServer } from '../../cluster/default-server.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError, withHint } from '../../engine/errors.js';
 import { pause } from '../../engine/timers.js';
 import { untilStopped } from '../../net/time/waiting.js';
-import { withHint, type Say } from '../output.js';
+import { type Say } from '../output.js';
 
 const UTF8_LOCALE = 'C.UTF-8';
 /** For a system without that locale. */

@@ -10,9 +10,9 @@ import { clockWarning, fetchInvitation } from '../../cluster/hosts/join/fetch-in
 import { parseToken, unseal, type Invitation } from '../../cluster/hosts/join/token.js';
 import { nodeAddress, type Network } from '../../cluster/network.js';
 import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError, withHint } from '../../engine/errors.js';
 import { listen } from '../../gateway/gateway.js';
-import { withHint, type Say } from '../output.js';
+import { type Say } from '../output.js';
 import { pause } from '../../engine/timers.js';
 import type { TokenSettings } from '../settings.js';
 import { readUserText } from '../../engine/user-file.js';

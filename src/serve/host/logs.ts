@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { LogFileTail, logFiles, type LogFile } from '../../cluster/status/log-files.js';
-import { isDbError } from '../../engine/errors.js';
-import { withHint, withoutRepeats, type Output } from '../output.js';
+import { isDbError, withHint } from '../../engine/errors.js';
+import { withoutRepeats, type Output } from '../output.js';
 import { pause } from '../../engine/timers.js';
 
 const ROUND_MS = 250;

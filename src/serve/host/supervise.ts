@@ -9,11 +9,11 @@ import { Cluster } from '../../cluster/directory/cluster.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
 import { whileStartingHere } from '../../cluster/directory/new-place.js';
 import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { pause } from '../../engine/timers.js';
 import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
 import { isWanted, recordUnwanted, recordWanted, wantedIn } from '../../net/daemon/wanted-file.js';
-import { withHint, type Say } from '../output.js';
+import { type Say } from '../output.js';
 import { START_MS } from './start.js';
 
 const ROUND_MS = 1000;

@@ -5,8 +5,8 @@ import { shellWord } from '../../cluster/shell-word.js';
 import { withComputes } from '../../cluster/status/all-computes.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
-import { DbError, isDbError } from '../../engine/errors.js';
-import { withHint, type Say } from '../output.js';
+import { DbError, isDbError, withHint } from '../../engine/errors.js';
+import { type Say } from '../output.js';
 import type { BackupWish } from '../settings.js';
 
 /** Backups show that there was a cluster, whose volume is lost or not mounted. Throws CLUSTER_MISSING. */

@@ -13,10 +13,10 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { computeDaemonName } from '../../cluster/directory/running.js';
 import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
 import { hostsIn, isRemoved, ownHost, recordOwnHost } from '../../cluster/hosts/record/host-list.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError, withHint } from '../../engine/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { recordWanted, wantedIn } from '../../net/daemon/wanted-file.js';
-import { withHint, type Say } from '../output.js';
+import { type Say } from '../output.js';
 
 /** A command that could not announce its change does not tell this process, so it also looks without a cause. */
 const AGAIN_MS = 60_000;

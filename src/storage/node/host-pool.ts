@@ -9,6 +9,7 @@ import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
+import { withDirectoryNames } from '../../engine/held-paths.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';
 import type { Pool } from '../../engine/pages/pool/names.js';
@@ -83,7 +84,7 @@ export class HostPool implements Pool {
     this.takesAll = this.isKept || Boolean(config.fabric?.provider);
     this.directory = directory ?? defaultPoolDirectory();
     fs.mkdirSync(config.dir, { recursive: true, mode: 0o700 });
-    this.owner = fs.realpathSync(path.dirname(config.dir));
+    this.owner = fs.realpathSync(path.dirname(withDirectoryNames(config.dir)));
     const { dev, ino } = fs.statSync(this.owner, { bigint: true });
     this.ownerId = `${dev}:${ino}`;
     const name = createHmac('sha256', secret).update(`pool ${config.volumeId} ${this.owner}`).digest('hex');

@@ -6,7 +6,7 @@
 import { execFile, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { errorMessage } from '../../engine/errors.js';
-import { packageRoot } from '../../engine/package-root.js';
+import { commandProgram } from '../../net/daemon/installation.js';
 
 const COMMAND_MS = 900_000;
 
@@ -22,16 +22,24 @@ export class OwnCommands {
   private readonly running = new Set<ChildProcess>();
   private isStopped = false;
 
-  /** `runDir`: of the cluster whose command started this node. */
-  constructor(readonly runDir: string) {
+  /**
+   * `runDir`: of the cluster whose command started this node. `checkPlace` does not return if that path has become
+   * another cluster's.
+   */
+  constructor(
+    readonly runDir: string,
+    private readonly checkPlace: () => void = () => undefined,
+  ) {
     this.home = path.dirname(runDir);
   }
 
   run(args: readonly string[]): Promise<CommandResult> {
     if (this.isStopped) return Promise.resolve({ hasFailed: true, complaint: 'this node is stopping' });
-    const line = [path.join(packageRoot(), 'bin', 'run.js'), ...args, '-D', this.home];
+    this.checkPlace();
+    const [node, script] = commandProgram(this.runDir);
+    const line = [script, ...args, '-D', this.home];
     return new Promise((resolve) => {
-      const command = execFile(process.execPath, line, { timeout: COMMAND_MS }, (err, _, stderr) => {
+      const command = execFile(node, line, { timeout: COMMAND_MS }, (err, _, stderr) => {
         this.running.delete(command);
         resolve({ hasFailed: err !== null, complaint: stderr.trim() || (err ? errorMessage(err) : '') });
       });

@@ -12,6 +12,7 @@ import {
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { jsonWithDirectoryNames } from '../../engine/held-paths.js';
 import { listenOn } from '../../net/listen.js';
 import { metricsPage } from '../../net/metrics.js';
 import { nodeHealth, nodeProblems } from '../../net/node-problems.js';
@@ -133,7 +134,7 @@ function serveHttp(
   response
     .writeHead(health === 'unavailable' ? 503 : 200, { 'content-type': 'application/json' })
     .end(
-      `${JSON.stringify({ status: health, reasons, id, state, voter, learnerReason, ingestError, writeError, disk })}\n`,
+      `${jsonWithDirectoryNames(JSON.stringify({ status: health, reasons, id, state, voter, learnerReason, ingestError, writeError, disk }))}\n`,
     );
 }
 

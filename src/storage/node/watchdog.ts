@@ -10,14 +10,21 @@ import { once } from 'node:events';
 import { renameSync, rmSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { heldPath } from '../../engine/held-paths.js';
+import { DIRECTORY_VARIABLE, type HeldDirectory } from '../../net/daemon/held-directory.js';
+import { CHOOSE_INSTALLATION } from '../../net/daemon/installation.js';
 import { PID_FILE_VARIABLE, pidIn, watchdogFile, writePid } from '../../net/daemon/pid-file.js';
 import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
 
 const DEATHS_VARIABLE = 'AURORA_DEATHS';
-/** The last line that the node wrote counts. */
+/** The last line that the node wrote counts. The shell's working directory is the cluster's, wherever that is moved. */
 const SCRIPT = [
   `while read -r n s; do export ${DEATHS_VARIABLE}=$n; pause=$s; done`,
-  `[ -n "$pause" ] && command -p sleep "$pause" && [ -e "$${PID_FILE_VARIABLE}" ] && exec "$@"`,
+  '[ -n "$pause" ] || exit',
+  'while [ "$pause" -gt 0 ]; do pause=$((pause - 1))',
+  `command -p sleep 1 && [ . -ef "\${${DIRECTORY_VARIABLE}:-.}" ] && [ -e "$${PID_FILE_VARIABLE}" ] || exit; done`,
+  CHOOSE_INSTALLATION,
+  'exec "$@"',
 ].join('; ');
 /** A watchdog that was killed is not replaced at once: the node is often the next to be killed. */
 const REPLACE_MS = 10_000;
@@ -52,8 +59,9 @@ export class Watchdog {
   constructor(
     private readonly pidFile: string,
     private readonly logger: Logger,
+    private readonly home: HeldDirectory | null = null,
   ) {
-    this.file = watchdogFile(pidFile);
+    this.file = watchdogFile(heldPath(pidFile));
     if (this.deaths < DEATHS_MAX) this.start();
     else logger.error(`died ${this.deaths} times in a row: this is the last restart unless it succeeds`);
   }
@@ -83,12 +91,14 @@ export class Watchdog {
 
   private start(): void {
     const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+    const { cwd, env } = this.home?.forSuccessor ?? {};
     try {
       const shell = spawn('/bin/sh', ['-c', SCRIPT, 'aurora-successor', ...command], {
         argv0: 'aurora-successor',
         // A separate process group lets one signal end the shell and its `sleep`.
         detached: true,
-        env: { ...process.env, [PID_FILE_VARIABLE]: this.pidFile },
+        cwd,
+        env: { ...process.env, ...env, [PID_FILE_VARIABLE]: this.pidFile },
         stdio: ['pipe', 'inherit', 'inherit'],
       });
       shell.once('error', (err) => this.replace(err.message));

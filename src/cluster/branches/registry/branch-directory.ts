@@ -16,6 +16,8 @@ import { Cluster } from '../../directory/cluster.js';
 import { unassignedPort } from '../../directory/cluster-ports.js';
 import { makeComputeDirectories } from '../../directory/compute-directories.js';
 import { branchDirectory, clusterLayout, homeOfBranch, type ClusterLayout } from '../../directory/layout.js';
+import { whileChanging } from '../../directory/lock.js';
+import { spareHint } from '../../directory/spare-copies.js';
 import { Manifest, type VolumeInfo } from '../../directory/manifest.js';
 import { unlinkSockets } from '../../directory/socket-links.js';
 import type { VolumeRecord } from '../../directory/volume-record.js';
@@ -58,6 +60,36 @@ export async function ensureDirectory(home: string, volumeId: string): Promise<s
 }
 
 /**
+ * Makes the directories of branches again that somebody has deleted; their data is on the storage nodes. Returns whether
+ * there were any. A directory that has lost only its manifest is reported instead, because it has a spare copy.
+ */
+export async function restoreDirectories(home: string, warn: (line: string) => void): Promise<boolean> {
+  const findLost = (): { name: string; volumeId: string; layout: ClusterLayout }[] =>
+    BranchRegistry.use(home, (registry) =>
+      registry.all
+        .filter(({ name, state }) => name !== MAIN && state === 'ready')
+        .map((branch) => ({ ...branch, layout: clusterLayout(registry.directory(branch)) }))
+        .filter(({ layout }) => !existsSync(layout.manifest)),
+    );
+  if (findLost().length === 0) return false;
+  return whileChanging(clusterLayout(home), async () => {
+    let hasMade = false;
+    for (const { name, volumeId, layout } of findLost()) {
+      const hint = spareHint(layout.manifest);
+      if (hint) warn(`warning: branch "${name}" has lost its cluster.db. ${hint}`);
+      else {
+        await ensureDirectory(home, volumeId);
+        warn(
+          `warning: the directory of branch "${name}" was missing. The branch keeps its data, but has a new port, and its computes have the default settings`,
+        );
+        hasMade = true;
+      }
+    }
+    return hasMade;
+  });
+}
+
+/**
  * Creates a branch's directory. Like one that `aurora join` creates, it has a compute, and lists storage
  * nodes that it does not start itself.
  */
@@ -79,7 +111,7 @@ export async function makeDirectory(
   await fs.mkdir(root, { mode: 0o711 });
   await fs.mkdir(layout.run, { mode: 0o700 });
   await linkToHome(layout, home);
-  const directories = await makeComputeDirectories(layout, install, volumeId.slice(0, 8));
+  const directories = await makeComputeDirectories(layout, install);
   const dir = path.join(directories.computes, compute);
   await fs.mkdir(dir, { mode: 0o711 });
   await copyTried(volume.socketDir, directories.sockets);

@@ -110,7 +110,7 @@ export async function makeJoinedDirectory(
     for (const [name, text] of Object.entries(authority))
       await replaceFile(path.join(layout.tls, path.basename(name)), text);
     await (await CertificateAuthority.open(layout.tls)).issue('tool', []);
-    const directories = await makeComputeDirectories(layout, install, shared.volumeId.slice(0, 8));
+    const directories = await makeComputeDirectories(layout, install);
     if (directories.outside !== null) directory.add(directories.outside);
     const { generation, members, writeQuorum, readQuorum } = configuration;
     const volume: VolumeInfo = {

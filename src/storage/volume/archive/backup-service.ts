@@ -9,6 +9,7 @@ import type { Owner } from '../../../archive/format/volume.js';
 import { isRefusal } from '../../../archive/ownership.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
+import { withDirectoryNames } from '../../../engine/held-paths.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
@@ -330,7 +331,7 @@ export function loadBackupSettings(dir: string): BackupSettings | null {
   try {
     const kept = JSON.parse(readFileSync(file, 'utf8')) as Kept;
     const settings = parseBackupSettings(kept.settings);
-    if (kept.dir === dir || !settings.place) return settings;
+    if (kept.dir === withDirectoryNames(dir) || !settings.place) return settings;
     const offReason = `the storage node was copied or moved from ${kept.dir}, and two must not write to one archive: run "aurora backup configure" again, with --to or --off`;
     return { ...settings, place: null, key: null, offReason, movedFrom: kept.dir };
   } catch (cause) {
@@ -341,5 +342,6 @@ export function loadBackupSettings(dir: string): BackupSettings | null {
 
 /** Durable on return. */
 export function saveBackupSettings(dir: string, settings: BackupSettings): void {
-  replaceFileNow(path.join(dir, SETTINGS_FILE), JSON.stringify({ dir, settings } satisfies Kept));
+  const kept: Kept = { dir: withDirectoryNames(dir), settings };
+  replaceFileNow(path.join(dir, SETTINGS_FILE), JSON.stringify(kept));
 }

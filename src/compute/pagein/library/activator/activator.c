@@ -16,6 +16,7 @@
 
 #include "clients.h"
 #include "pages.h"
+#include "place.h"
 #include "../sleep/passing.h"
 
 #define ORDER_MAX 65536
@@ -138,6 +139,7 @@ static void become_daemon(int link, pid_t activator)
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
+    for (char **word = command + 1; *word; word++) *word = (char *) place_installed(*word);
     command[0] = (char *) daemon_program(&pages);
     if (command[0] && getppid() == activator && dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0)
         execv(command[0], command);
@@ -212,7 +214,7 @@ static void daemon_ended(void)
         is_stopping = true;
         exit_status = 1;
     }
-    if (is_stopping) return;
+    if (is_stopping || place_is_lost()) return;
     if (daemon_.verdict == RUNS && ++deaths < DEATHS_MAX) {
         log_line("error", "the daemon has died: starting it again");
         wake();
@@ -333,11 +335,12 @@ enum {
     AT_CLIENTS = AT_LISTENERS + PASSED_MAX
 };
 
-/* Waits for the next events and handles them. Without clients there is no timeout. */
+/* Waits for the next events and handles them. A daemon that runs checks the directory itself. */
 static void turn(void)
 {
     static struct pollfd entries[AT_CLIENTS + CLIENTS_MAX];
-    int timeout_ms = -1, fds[AT_CLIENTS] = {signals, daemon_.link, own_socket, metrics_socket};
+    int timeout_ms = daemon_.pid == 0 ? PLACE_CHECK_MS : -1;
+    int fds[AT_CLIENTS] = {signals, daemon_.link, own_socket, metrics_socket};
     for (int i = 0; i < CALLERS_MAX; i++) fds[AT_CALLERS + i] = callers[i].fd;
     for (int i = 0; i < PASSED_MAX; i++)
         fds[AT_LISTENERS + i] = !is_open && i < listeners.count ? listeners.fds[i] : -1;
@@ -355,6 +358,12 @@ static void turn(void)
     if (entries[AT_LINK].revents) read_orders();
     if (clients_may_pass(is_open)) signal_postmaster();
     if (daemon_.pid != 0 || is_stopping) return;
+    if (place_is_lost()) {
+        log_line("fatal", "the compute's directory was moved, replaced or deleted: the activator exits");
+        is_stopping = true;
+        exit_status = 1;
+        return;
+    }
     if (clients_check()) {
         was_checked();
         clients_answer_checks(wake_problem(&pages));
@@ -375,6 +384,7 @@ static bool prepare(void)
     daemon_.link = LINK_FD;
     daemon_.pid = getppid();
     prctl(PR_SET_NAME, "aurora-door");
+    place_hold();
     for (int i = 0; i < CALLERS_MAX; i++) callers[i].fd = -1;
 
     static const int numbers[] = {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGPIPE};
@@ -393,14 +403,20 @@ static bool prepare(void)
     return signals >= 0 && bound == 0 && listen(own_socket, SOMAXCONN) == 0;
 }
 
-static void leave(void)
+static void remove_sockets(void)
 {
     struct sockaddr_un address;
     unlink(own_path);
     unlink(control_path);
-    accept_clients();
     for (int i = 0; i < listeners.count; i++)
         if (unix_address_of(listeners.fds[i], &address)) unlink(address.sun_path);
+}
+
+static void leave(void)
+{
+    /* The sockets of those names may be another cluster's by now. */
+    if (!place_is_lost()) remove_sockets();
+    accept_clients();
     passing_close(&listeners);
     clients_refuse("the database system is shutting down", GOODBYE_MS);
     static struct pollfd entries[CLIENTS_MAX];

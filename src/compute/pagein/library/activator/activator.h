@@ -8,7 +8,7 @@
  * activator has no part in any session. While it is shut, it accepts the clients and keeps them waiting.
  *
  * Its arguments are the command that starts the daemon. Commands recognize a compute's process by those
- * arguments. The daemons that it starts inherit its environment.
+ * arguments. The daemons that it starts inherit its environment, and its working directory (place.h).
  *
  * An activator outlives an upgrade and then starts a daemon of the new release. So this protocol, the one in
  * sleep/passing.h and the names of the environment variables must stay compatible. The process name, the

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "clients.h"
+#include "place.h"
 
 #define TEXT_MAX 4096
 #define UP_METRIC "aurora_compute_up "
@@ -44,7 +45,8 @@ static const char *moment(struct timespec at)
 const char *daemon_program(const struct pages *pages)
 {
     static char path[PATH_MAX];
-    if (faccessat(AT_FDCWD, pages->program, X_OK, 0) == 0) return pages->program;
+    const char *installed = place_installed(pages->program);
+    if (faccessat(AT_FDCWD, installed, X_OK, 0) == 0) return installed;
     for (const char *next = getenv("PATH"); next && *next;) {
         int length = strcspn(next, ":");
         snprintf(path, sizeof path, "%.*s/%s", length, next, basename(pages->program));
@@ -68,7 +70,7 @@ const char *wake_problem(const struct pages *pages)
     for (const char *next = pages->needs; next && *next;) {
         int length = strcspn(next, "\n");
         snprintf(path, sizeof path, "%.*s", length, next);
-        if (faccessat(AT_FDCWD, path, R_OK, 0) < 0) return lacking(path);
+        if (faccessat(AT_FDCWD, place_installed(path), R_OK, 0) < 0) return lacking(path);
         next += length + (next[length] == '\n');
     }
     return pages->problem;
@@ -138,7 +140,7 @@ void log_line(const char *level, const char *message)
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     /* Open the log by name each time, because it may have been rotated. */
-    const char *file = getenv("AURORA_LOG_FILE");
+    const char *file = place_is_lost() ? NULL : getenv("AURORA_LOG_FILE");
     int fd = file ? open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
     dprintf(fd < 0 ? 1 : fd, "{\"level\":\"%s\",\"time\":%s,\"component\":\"door\",\"pid\":%d,\"msg\":%s}\n",
             level, moment(now), getpid(), quoted(message));
