@@ -103,6 +103,7 @@ export const SOAKS = {
   hostile: tests({ SEED: '1', HOSTILE_SECONDS: '300' }, 'e2e/hostile.test'),
   hour: { program: 'test/soak/hour.ts' },
   logical: { program: 'test/logical/soak.ts' },
+  mishaps: { program: 'test/mishaps/soak.ts' },
   mixed: { program: 'test/chaos/soak.ts' },
   past: tests({ TEST_TIMEOUT_MS: '1200000', WORKLOADS: 'each' }, 'e2e/point-in-time-lsn.test'),
   policies: { env: { POLICIES: '1' }, program: 'test/answers/soak.ts' },
