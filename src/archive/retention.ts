@@ -42,19 +42,22 @@ import { readableFacts } from './volumes.js';
  */
 const UNNAMED_MS = 86_400_000;
 
+/** At a full destination such a base backup cannot get far, and its objects keep the WAL from being archived. */
+const UNNAMED_IF_FULL_MS = 60_000;
+
 export interface Removed {
   bases: number;
   objects: number;
 }
 
 /**
- * Keeps everything needed to restore to any point in time since `now - retentionMs`. Throws the errors of
- * VolumeStore.
+ * Keeps everything needed to restore to any point in time since `now - retentionMs`. `isFull`: the destination is,
+ * and the caller is not writing a base backup. Throws the errors of VolumeStore.
  */
 export async function applyRetention(
   store: VolumeStore,
   form: SegmentForm & Partial<Pick<VolumeFacts, 'volumeId' | 'lineage'>>,
-  { retentionMs, now }: { retentionMs: number; now: Date },
+  { retentionMs, now, isFull = false }: { retentionMs: number; now: Date; isFull?: boolean },
 ): Promise<Removed> {
   const removed: Removed = { bases: 0, objects: 0 };
   const { ids: all, whole, broken } = await surveyBackups(store, form);
@@ -86,9 +89,10 @@ export async function applyRetention(
         removed.objects += 1;
       }
   };
+  const unnamedMs = isFull ? UNNAMED_IF_FULL_MS : UNNAMED_MS;
   const inUse = new Set([...ids, ...pinned]);
-  await remove(BASES, (name, age) => !inUse.has(name.split('/')[1]!) && age > UNNAMED_MS);
-  if (named) await remove(PACKS, (name, age) => !named.has(name) && age > UNNAMED_MS);
+  await remove(BASES, (name, age) => !inUse.has(name.split('/')[1]!) && age > unnamedMs);
+  if (named) await remove(PACKS, (name, age) => !named.has(name) && age > unnamedMs);
   const needed = Math.min(...kept.map(logBegin));
   if (neededAncestors(form, whole, windowBeginMs).length === 0)
     await removeLog(store, form, needed - (needed % form.segmentSize), removed);

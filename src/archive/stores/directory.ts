@@ -108,6 +108,17 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
+  /** A change of the mode, even to the same one, is dated by the file system. */
+  async now(name: string): Promise<Date> {
+    const file = this.fileOf(name);
+    try {
+      await fs.chmod(file, (await fs.stat(file)).mode);
+      return (await fs.stat(file)).ctime;
+    } catch (err) {
+      throw this.failed(err, name);
+    }
+  }
+
   /** Lists the names below `directory` in S3's order, in which a directory's name includes its slash. */
   private async *walk(directory: string, prefix: string, after: string): AsyncGenerator<string, void> {
     const at = path.join(this.root, directory);

@@ -41,6 +41,8 @@ export interface ObjectStore {
   list(prefix: string, after?: string): AsyncGenerator<StoredObject[], void>;
   /** Deleting a missing object is not an error. */
   delete(name: string): Promise<void>;
+  /** The time by the store's clock, which needs no free space. `name`: an object that the caller has written. */
+  now?(name: string): Promise<Date>;
 }
 
 export function noObject(url: string, name: string, details: Record<string, unknown> = {}): DbError {

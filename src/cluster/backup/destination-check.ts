@@ -13,13 +13,24 @@ const CHECK_MS = 30_000;
 
 /**
  * A new destination must work for every node that answers, since any may get to write. One that `isInUse` must work
- * for some node, and the others are named in the notes. Throws BACKUP_*.
+ * for some node, and the others are named in the notes. It may be full. Throws BACKUP_*.
  */
 export async function checkDestination(
   nodes: NodeClients,
   place: StorePlace,
   isInUse: boolean,
 ): Promise<StoreCheck> {
+  try {
+    return await tryOut(nodes, place, isInUse);
+  } catch (err) {
+    // A shorter retention is the way to free it.
+    if (!isInUse || !isDbError(err, 'BACKUP_STORE_FULL')) throw err;
+    const note = `${err.message}; the storage nodes delete the backups that have expired, but keep the newest base backup`;
+    return { url: openStore(place).url, notes: [note] };
+  }
+}
+
+async function tryOut(nodes: NodeClients, place: StorePlace, isInUse: boolean): Promise<StoreCheck> {
   const store = openStore(place, BRIEFLY);
   const { url, notes } = await checkStore(store);
   const marker = `check-${randomBytes(8).toString('hex')}`;

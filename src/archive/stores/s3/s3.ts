@@ -137,6 +137,12 @@ export class S3Store implements ObjectStore {
     }
   }
 
+  /** The server refuses a request that is signed with a wrong time, and then tells its own. */
+  async now(name: string): Promise<Date> {
+    await this.head(name);
+    return new Date(Date.now() + this.clockOffsetMs);
+  }
+
   async delete(name: string): Promise<void> {
     await this.ask({ method: 'DELETE', name }, [404]);
   }

@@ -17,7 +17,7 @@ import type { ObjectStore } from '../../../archive/stores/object-store.js';
 import { shortfall, surveyBackups } from '../../../archive/survey.js';
 import { readableFacts, recoverVolumeFacts, volumeGone } from '../../../archive/volumes.js';
 import { backoffMs } from '../../../engine/backoff.js';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import type { PageStore } from '../../../engine/pages/store.js';
@@ -91,6 +91,8 @@ export class BackupRun {
   /** Number of consecutive base backups that were written but still could not be restored. */
   private inVain = 0;
   private isRetentionDue = false;
+  /** When a full destination was last searched for expired backups. */
+  private clearedMs = -Infinity;
   /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
   private markedLsn: Lsn = INVALID_LSN;
@@ -187,7 +189,7 @@ export class BackupRun {
     );
     if (isSame && settings.version !== this.settings.version) {
       // New settings may follow a repair, so the destination is reviewed at once.
-      this.pausedUntilMs = -Infinity;
+      this.pausedUntilMs = this.clearedMs = -Infinity;
       if (this.reviewedMs !== null) this.reviewedMs = -Infinity;
       this.problem = null;
     }
@@ -204,7 +206,12 @@ export class BackupRun {
     if (this.hasFailed || archive.isDue(begunMs, TAIL_MS))
       await requireVolume(place, this.parts, this.settings);
     this.hasFailed = true;
-    await this.upload(begunMs, TAIL_MS);
+    try {
+      await this.upload(begunMs, TAIL_MS);
+    } catch (err) {
+      await this.makeRoomAfter(err);
+      throw err;
+    }
     this.hasFailed = false;
     const now = performance.now();
     if (signal.aborted || this.tending || now < this.pausedUntilMs || !archive.isContinued) return;
@@ -297,8 +304,29 @@ export class BackupRun {
       this.failedBases++;
       this.problem = `the last ${what} failed: ${errorMessage(err)}`;
       this.logger.error({ err }, `backup: ${this.problem}`);
+      this.writer = null;
+      await this.makeRoomAfter(err);
     } finally {
       this.writer = null;
+    }
+  }
+
+  /** Removes the expired backups if `cause` is a full destination, which gets no base backup that would do so. */
+  private async makeRoomAfter(cause: unknown): Promise<void> {
+    const { place, store, archive } = this.opened;
+    if (!isDbError(cause, 'BACKUP_STORE_FULL') || !archive.isContinued) return;
+    if (performance.now() - this.clearedMs < AGAIN_MS) return;
+    this.clearedMs = performance.now();
+    try {
+      await requireVolume(place, this.parts, this.settings);
+      const stored = await place.now?.(`${this.parts.volumeId}/${VOLUME_OBJECT}`);
+      const now = new Date(Math.min(Date.now(), stored?.getTime() ?? 0));
+      const { retentionMs } = this.settings;
+      const removed = await applyRetention(store, this.volume, { retentionMs, now, isFull: !this.writer });
+      if (removed.objects + removed.bases > 0) this.logger.info({ ...removed }, 'old backups removed');
+    } catch (err) {
+      if (!this.isStopped)
+        this.logger.error({ err }, `backup: old backups are not removed: ${errorMessage(err)}`);
     }
   }
 
