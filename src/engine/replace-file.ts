@@ -1,5 +1,5 @@
-/** Replaces a small file, so that a reader sees the old content or the new. Both functions throw the file system's error. */
-import { chmodSync, promises as fs, renameSync, rmSync, writeFileSync } from 'node:fs';
+/** Replaces a small file, so that a reader sees the old content or the new. The functions throw the file system's error. */
+import { chmodSync, promises as fs, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { heldPath } from './held-paths.js';
 import { syncPath, syncPathNow } from './sync-path.js';
@@ -30,6 +30,11 @@ export async function replaceFile(
   if (isDurable) await syncPath(draft);
   await fs.rename(draft, file);
   if (isDurable) await syncPath(path.dirname(file));
+}
+
+/** Leaves a draft as large as `file`. The next replacement deletes it first, and so finds space on a full disk. */
+export function keepRoomToReplace(file: string): void {
+  writeFileSync(draftOf(file), Buffer.alloc(statSync(file).size, ' '), { mode: PRIVATE.mode });
 }
 
 /** Blocks the thread until it is done. */

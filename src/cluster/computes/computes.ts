@@ -6,6 +6,7 @@ import { pollUntil } from '../../net/time/waiting.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';
 import { type ComputeInfo, type ComputeOptions } from '../directory/manifest.js';
+import { useSpareSpace } from '../directory/spare-space.js';
 import { whileStartingHere } from '../directory/new-place.js';
 import { assertUnassigned, unassignedPort } from '../directory/cluster-ports.js';
 import { portIsFree } from '../ports.js';
@@ -127,6 +128,7 @@ export async function removeReplica(options: {
     const known = isSpread ? await withComputes({ layout, manifest }, async (_, all) => all) : [compute];
     assertReplica(computeNamed<Pick<ComputeInfo, 'name' | 'role'>>(known, compute.name));
     await stopCompute(layout, manifest.volume, compute, { ...options, wait: true });
+    useSpareSpace(layout);
     manifest.removeCompute(compute.name);
     forgetDaemon(layout.run, computeDaemonName(compute.name));
     await fs.rm(compute.dir, { recursive: true, force: true });

@@ -17,6 +17,7 @@ import { clearUpPointInTime } from '../directory/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
 import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
 import { whileStartingHere } from '../directory/new-place.js';
+import { keepSpareSpace } from '../directory/spare-space.js';
 import { hostSettings } from '../directory/host-settings.js';
 import { keptPoolSettings } from '../directory/pool-settings.js';
 import { bindHost, listenAddresses, withFormerAdvertise, type Network } from '../network.js';
@@ -100,6 +101,7 @@ export async function startCluster(options: StartOptions): Promise<Started> {
       assertHomeRuns(layout);
       return start();
     }
+    keepSpareSpace(layout);
     const { timeoutMs, enough, progress } = options;
     const startBranches = (wait: boolean): Promise<boolean> =>
       autostartBranches(manifest, { wait, progress, signal: options.hooks?.signal }, (root, settings) =>

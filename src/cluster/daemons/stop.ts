@@ -35,6 +35,7 @@ import {
 } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
 import { stopUnlisted } from './unlisted.js';
+import { hasLessFree, useSpareSpace } from '../directory/spare-space.js';
 import { warnOfUnlogged, type WarningOptions } from './unlogged-warning.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
@@ -44,6 +45,8 @@ const ASK_IMMEDIATE_MS = 2000;
 const IMMEDIATE_MS = 10_000;
 /** Time that a stopping primary gets to reconnect to the storage nodes of other hosts. */
 const NO_QUORUM_MS = 2000;
+/** With the default reserve, a storage node whose disk has less free may be refusing WAL. */
+const FULL_BYTES = 80 * 1024 * 1024;
 /** The longest that replicas wait for the primary's stop. It is less than they would need to take over. */
 const PRIMARY_FIRST_MS = 3000;
 
@@ -96,6 +99,7 @@ async function stopDaemons(
 ): Promise<void> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
     const volume = manifest.volume;
+    useSpareSpace(layout);
     if (isWithCluster) await recordAutostart(manifest);
     else manifest.setAutostart(undefined);
     // Also those that are dead now, and would be restarted.
@@ -119,15 +123,17 @@ async function stopDaemons(
         `stopping ${running.length > 1 ? `the computes ${running.map((c) => c.name).join(', ')}` : 'the compute'} (${options.mode})`,
       );
     await warnOfLoss({ layout, manifest }, options);
-    const hurries =
-      options.wait && options.mode === 'fast' && manifest.storageNodes.some(({ dir }) => dir === '');
+    const full = manifest.cluster.storageNodes.flatMap(({ id, dir }) =>
+      dir !== '' && hasLessFree(dir, FULL_BYTES) ? id : [],
+    );
+    const mayLackQuorum = full.length > 0 || manifest.storageNodes.some(({ dir }) => dir === '');
+    const hurries = options.wait && options.mode === 'fast' && mayLackQuorum;
+    const nodeIds = { voters: votersOf(manifest.configuration), full };
     const stopped = new AbortController();
     await Promise.all([
       stopInOrder(layout, volume, running, options).finally(() => stopped.abort()),
       ...(hurries
-        ? running.map(({ name }) =>
-            hurryWithoutQuorum(volume, votersOf(manifest.configuration), name, stopped.signal, options),
-          )
+        ? running.map(({ name }) => hurryWithoutQuorum(volume, nodeIds, name, stopped.signal, options))
         : []),
     ]);
     if (options.wait) await Promise.all(past.map((compute) => forgetPointInTime(layout, compute)));
@@ -208,35 +214,41 @@ export async function stopInOrder(
 }
 
 /**
- * Turns the fast stop of a primary into an immediate one if the other hosts have already stopped, because its
- * shutdown checkpoint would wait for their storage nodes forever. Nothing is lost: every acknowledged commit
+ * Turns the fast stop of a primary into an immediate one if the other hosts have already stopped, or the nodes' disks are
+ * `full`, because its shutdown checkpoint would wait for the storage nodes forever. Nothing is lost: every acknowledged commit
  * is already on a write quorum.
  */
 async function hurryWithoutQuorum(
   { socketDir, writeQuorum }: VolumeInfo,
-  voters: readonly string[],
+  { voters, full }: Record<'voters' | 'full', readonly string[]>,
   name: string,
   stopped: AbortSignal,
   { progress }: Pick<StopOptions, 'progress'>,
 ): Promise<void> {
   const socket = controlSocketPath(socketDir, name);
+  let committed: string | null = null;
   for (let lacked = false; ;) {
     await sleep(NO_QUORUM_MS, undefined, { signal: stopped }).catch((err: unknown) => {
       if (!stopped.aborted) throw err;
     });
     if (stopped.aborted) return;
     try {
-      const { role, storage } = await controlRequest<ComputeStatus>(
+      const { role, storage, commitLsn } = await controlRequest<ComputeStatus>(
         socket,
         'GET',
         '/status',
         ASK_IMMEDIATE_MS,
       );
-      const up = storage.filter(({ id, connected }) => connected && voters.includes(id)).length;
+      // Nodes with a smaller reserve may still accept WAL.
+      const refusing = committed === null || committed === commitLsn ? full : [];
+      committed = commitLsn;
+      const up = storage.filter(
+        ({ id, connected }) => connected && voters.includes(id) && !refusing.includes(id),
+      ).length;
       const lacks = role === 'primary' && up < writeQuorum;
       if (lacks && lacked) {
         progress?.(
-          `${up} of ${voters.length} storage nodes are left: the primary stops without a last checkpoint`,
+          `${up} of ${voters.length} storage nodes ${full.length > 0 ? 'accept WAL' : 'are left'}: the primary stops without a last checkpoint`,
         );
         await controlRequest(socket, 'POST', '/stop?mode=immediate', ASK_IMMEDIATE_MS);
         return;

@@ -12,6 +12,7 @@ import { closeBackups } from './close-backups.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp, whileChanging, whileNaming } from '../../directory/lock.js';
+import { keepSpareSpace, useSpareSpace } from '../../directory/spare-space.js';
 import { configureHistory } from '../../hosts/members/history-window.js';
 import { shellWord } from '../../shell-word.js';
 import { withComputes } from '../../status/all-computes.js';
@@ -41,6 +42,7 @@ export interface DeleteBranchOptions {
  */
 export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<ShownBranch> {
   const home = homeOf(root);
+  useSpareSpace(clusterLayout(home));
   await syncBranches(home);
   return Cluster.use(home, ({ layout }) =>
     whileChanging(layout, async () => {
@@ -56,6 +58,7 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
       const shown = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
       await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
       await removeExpired(home, progress);
+      keepSpareSpace(layout);
       return shown;
     }),
   );
@@ -94,8 +97,10 @@ export async function deleteExpired(home: string, warn: (line: string) => void):
   const layout = clusterLayout(home);
   let deleted: string[] = [];
   try {
-    if (expired(home).length > 0)
+    if (expired(home).length > 0) {
+      useSpareSpace(layout);
       deleted = await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
+    }
     // Older releases keep no marker.
     await whileNaming(layout, async () => recordNextExpiry(home));
   } catch (err) {
@@ -308,10 +313,11 @@ async function emptyBranch(home: string, branch: Branch): Promise<void> {
   await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'deleting' }]));
   const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
   await stopComputes(root);
-  await dropDatabases(root);
+  // The drop is a commit, which nodes on a full disk accept only once there is space.
   await configureHistory(root, NO_HISTORY);
   const computes = Cluster.use(root, ({ manifest }) => manifest.computes);
   for (const { dir } of computes) await fs.rm(dir, { recursive: true, force: true });
+  await dropDatabases(root);
   await changeBranches(home, (registry) => registry.giveUp(volumeId));
 }
 

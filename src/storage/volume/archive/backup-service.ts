@@ -13,7 +13,7 @@ import { withDirectoryNames } from '../../../engine/held-paths.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
-import { replaceFileNow } from '../../../engine/replace-file.js';
+import { keepRoomToReplace, replaceFileNow } from '../../../engine/replace-file.js';
 import { orAfter, pollUntil } from '../../../net/time/waiting.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
@@ -67,6 +67,7 @@ export class BackupService {
       this.settings = loadBackupSettings(parts.dir);
       this.problem = this.settings?.offReason ?? null;
       if (this.settings) forgetLastUpload(parts.dir);
+      if (this.settings) this.keepRoom();
     } catch (err) {
       if (!isDbError(err, 'NODE_BACKUP_FILE')) throw err;
       this.problem = err.message;
@@ -262,6 +263,16 @@ export class BackupService {
   private keep(settings: BackupSettings): void {
     saveBackupSettings(this.parts.dir, settings);
     this.settings = settings;
+    this.keepRoom();
+  }
+
+  /** Turning the backups off frees WAL, so it must work on a full disk. */
+  private keepRoom(): void {
+    try {
+      keepRoomToReplace(path.join(this.parts.dir, SETTINGS_FILE));
+    } catch (err) {
+      this.logger.warn({ err }, `backup: no space is kept for new settings: ${errorMessage(err)}`);
+    }
   }
 
   private async leave(): Promise<void> {
