@@ -294,6 +294,8 @@ export interface GcStatus {
   window?: HistoryWindow;
   /** The range of history in which computes can start; null if not known yet. */
   history?: HistoryKept | null;
+  /** What needs the oldest WAL. Absent from older releases. */
+  walHolder?: WalHolder;
   /** Passes over the whole store since the node started. */
   passes: number;
   /**
@@ -304,6 +306,8 @@ export interface GcStatus {
   disk: DiskUse;
   lastError: string | null;
 }
+
+export type WalHolder = 'history' | 'leases' | 'backups' | 'slots' | 'peers';
 
 /** How much history all nodes keep. The higher version wins. */
 export interface HistoryWindow {
@@ -319,6 +323,8 @@ export interface HistoryKept {
   since: number;
   /** Bytes of WAL written since then. Page versions take about as much space again. */
   bytes: number;
+  /** When the node last gave up history for lack of space, in milliseconds since 1970. Absent if the window is whole. */
+  shortenedAtMs?: number | undefined;
 }
 
 /** The node's disk usage and the free space, as measured a few seconds ago. */

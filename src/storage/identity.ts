@@ -59,6 +59,13 @@ export interface LastScrub {
   readonly comparedLsn: Lsn;
 }
 
+/** History before `lsn` was given up for lack of disk space. */
+export interface Shortened {
+  readonly lsn: Lsn;
+  /** In milliseconds since 1970. */
+  readonly atMs: number;
+}
+
 /** The stored list of branches; see branch-row.ts. */
 export interface BranchMemory {
   load(): BranchRow[];
@@ -328,6 +335,14 @@ export class Identity {
     return {
       load: () => (this.get.get('historyWindow') ? this.read<HistoryWindow>('historyWindow') : null),
       save: (window) => this.write('historyWindow', window),
+    };
+  }
+
+  /** An older release ignores it. */
+  get shortened(): Memory<Shortened> {
+    return {
+      load: () => (this.get.get('shortened') ? this.read<Shortened>('shortened') : null),
+      save: (shortened) => this.write('shortened', shortened),
     };
   }
 

@@ -213,6 +213,36 @@ describe('old WAL of a storage node', function () {
     assert.ok(service.counters.versionsRemoved >= blocks, `${service.counters.versionsRemoved} removed`);
   });
 
+  it('is given up for disk space up to the oldest lease, also for an absent peer, and the window grows back', async () => {
+    const retention = { timeMs: 3_600_000, bytes: 100 * MIB, leaseMs: 1000, peerMs: PEER_MS };
+    const limits = { isHeld: () => false, isShort: () => true, pace: new Pace(), leasesLostMs: -Infinity };
+    const window = { current: { version: 1, ...retention } };
+    const service = new GcService(
+      { ...parts(), ...limits, window, dir: directory.root, logDir: directory.root },
+      retention,
+      STORAGE_DEFAULTS.vacuum,
+      pino({ level: 'silent' }),
+    );
+    peers = [{ ...peer('away', null), client: null }];
+    const leased = lsn(START + 6 * MIB);
+    service.lease({ name: 'compute', lsn: leased }, false);
+    try {
+      assert.equal(service.giveUp(3 * MIB), 3 * MIB);
+      await service.passed();
+      about((log.startLsn - START) / MIB, 3);
+      service.giveUp(100 * MIB);
+      await service.passed();
+      assert.deepEqual([pages.horizon, service.spare.bytes], [leased, 0]);
+      assert.notEqual(service.shortenedAtMs, null);
+      service.lease({ name: 'compute', lsn: leased }, true);
+      assert.equal(service.target(), leased, 'nothing more goes by itself');
+      retention.bytes = MIB;
+      assert.equal(service.shortenedAtMs, null, 'the window begins later anyway');
+    } finally {
+      await service.stop();
+    }
+  });
+
   it('is kept for longer as soon as a command extends the window', () => {
     const retention = { timeMs: 1000, bytes: RETAINED, leaseMs: 1, peerMs: PEER_MS };
     const limits = { isHeld: () => false, isShort: () => false, pace: new Pace() };

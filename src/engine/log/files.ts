@@ -47,6 +47,8 @@ export interface FileLocation {
  * (settle()).
  */
 export class LogFiles {
+  /** Ends files before they have their usual size. */
+  smallerBytes = Infinity;
   private fd: number | null = null;
   /** All files, oldest first, each with the end of the WAL when it was created (null if unknown). */
   private readonly begun: { readonly sequence: number; readonly startLsn: Lsn | null }[];
@@ -63,7 +65,7 @@ export class LogFiles {
     private readonly fs: LogFs,
     private readonly dir: string,
     private readonly owner: LogOwner,
-    private readonly fileBytes: number,
+    private readonly usualBytes: number,
     private sequence: number,
     private offset: number,
     /** Called when a file has been closed permanently, with its final offset. */
@@ -76,6 +78,10 @@ export class LogFiles {
     // A file from before a restart is never appended to: its tail may hold a torn write, which the next
     // file's header excludes permanently.
     this.mustRoll = true;
+  }
+
+  private get fileBytes(): number {
+    return Math.min(this.usualBytes, this.smallerBytes);
   }
 
   /** The position after the last frame that is written and synced. */

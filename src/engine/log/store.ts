@@ -396,6 +396,11 @@ export class LogStore {
     return this.reader.scrub(stop, dutyPercent);
   }
 
+  /** Ends files at this size, if that is less than `fileBytes`. A file that is lent keeps its limit. */
+  limitFiles(bytes: number): void {
+    this.files.smallerBytes = bytes;
+  }
+
   /** Whether dropBefore(at) would remove anything. */
   hasFilesBefore(at: Lsn): boolean {
     const first = this.files.firstFor(at);

@@ -17,10 +17,14 @@ const REFUSED_MS = 3000;
  */
 const IDLE_INTERVALS = 10;
 
+/** A full node resumes only at this many reserves, or each freed block would start and stop it. */
+export const RESUME_RESERVES = 1.25;
+
 interface Space {
   readonly dir: string;
   readonly freeBytes: number;
   readonly totalBytes: number;
+  readonly lacksInodes: boolean;
 }
 
 /**
@@ -33,6 +37,10 @@ export class DiskGuard implements Disk {
   freeBytes: number | null = null;
   /** Times that the disk became full. */
   timesFull = 0;
+  /** The WAL that the volumes have written since the node started. */
+  writtenBytes = 0;
+  /** Called after each measurement. */
+  onChecked: () => void = () => undefined;
   private isFull = false;
   /** The latest measurement of each directory, the least free space first. */
   private spaces: Space[] = [];
@@ -63,6 +71,16 @@ export class DiskGuard implements Disk {
     );
   }
 
+  /** The free space, unless a write was refused lately although it had an inode: a quota does not show there. */
+  get usableBytes(): number {
+    const isRefused = performance.now() - this.refusedAtMs < 2 * REFUSED_MS;
+    return isRefused && !this.lacksInodes ? 0 : (this.freeBytes ?? Infinity);
+  }
+
+  private get lacksInodes(): boolean {
+    return this.spaces.some(({ lacksInodes }) => lacksInodes);
+  }
+
   /** The disk of the node's own directory, which has the pages. Null before the first check. */
   get ofPages(): Space | null {
     return this.spaces.find(({ dir }) => dir === this.dirs[0]) ?? null;
@@ -76,7 +94,7 @@ export class DiskGuard implements Disk {
       this.freeBytes === null
         ? ''
         : `${mib(this.freeBytes)} are free${where}, ${mib(this.config.reserveBytes)} are kept in reserve`;
-    return [free, this.refusal].filter(Boolean).join('; ');
+    return [free, this.lacksInodes && 'no inodes are free', this.refusal].filter(Boolean).join('; ');
   }
 
   /** Resolves when it is known whether the disk is full. */
@@ -96,6 +114,7 @@ export class DiskGuard implements Disk {
   }
 
   countWrite(bytes: number): void {
+    this.writtenBytes += bytes;
     this.takenBytes += bytes;
     if (this.takenBytes < this.config.reserveBytes / 8 || this.checking) return;
     this.check().catch((err: unknown) => this.logger.error({ err }, `disk: ${errorMessage(err)}`));
@@ -121,10 +140,10 @@ export class DiskGuard implements Disk {
       this.spaces = (await Promise.all(this.dirs.map(spaceOf))).sort((a, b) => a.freeBytes - b.freeBytes);
       const free = (this.freeBytes = this.spaces[0]!.freeBytes);
       const { reserveBytes } = this.config;
-      // Resume only at a quarter more than the reserve, or each freed block would start and stop the node.
       if (free < reserveBytes) this.become(true);
-      else if (free >= reserveBytes * 1.25 && performance.now() - this.refusedAtMs >= REFUSED_MS)
+      else if (free >= reserveBytes * RESUME_RESERVES && performance.now() - this.refusedAtMs >= REFUSED_MS)
         this.become(false);
+      this.onChecked();
     } catch (err) {
       this.logger.error(
         { err },
@@ -154,8 +173,13 @@ export class DiskGuard implements Disk {
 }
 
 async function spaceOf(dir: string): Promise<Space> {
-  const { bavail, blocks, bsize } = await fs.statfs(dir);
-  return { dir, freeBytes: bavail * bsize, totalBytes: blocks * bsize };
+  const { bavail, blocks, bsize, files, ffree } = await fs.statfs(dir);
+  return {
+    dir,
+    freeBytes: bavail * bsize,
+    totalBytes: blocks * bsize,
+    lacksInodes: files > 0 && ffree === 0,
+  };
 }
 
 function mib(bytes: number): string {

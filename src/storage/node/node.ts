@@ -130,6 +130,7 @@ export class StorageNode implements NodeServices, ReportingNode {
         memory,
         missingVotes: this.missingVotes,
         pool,
+        disk,
         pace: this.pace,
         idleMs: config.branches.idleMs,
         scrub: config.scrub,

@@ -86,6 +86,8 @@ export interface VolumeOptions {
   readonly config: StorageConfig;
   /** See StorageNode.home. */
   readonly isHome?: boolean;
+  /** See GcParts. */
+  readonly leasesLostMs?: number | undefined;
   /** Ingest awaits it between two slices. Default: the next turn of the event loop. */
   readonly turn?: (() => Promise<void>) | undefined;
   /** The parent's pages, which a rebuild shares instead of copying them. Throws PAGE_NOT_APPLIED. */
@@ -204,7 +206,7 @@ export class Volume {
         `this node has lost the WAL before ${formatLsn(log.startLsn)}, which a compute needs to start`,
       );
 
-    this.history = this.makeHistory(peers, holders);
+    this.history = this.makeHistory(peers, holders, options);
     this.backup = this.makeBackup(peers);
     this.sessions = this.makeSessions();
   }
@@ -338,7 +340,7 @@ export class Volume {
     );
   }
 
-  private makeHistory(peers: () => Peers, holders: Holders): History {
+  private makeHistory(peers: () => Peers, holders: Holders, { leasesLostMs }: VolumeOptions): History {
     const { config, stores, logReader, ingest, membership } = this;
     const { disk, pace, lacksWindow: followsPeers } = this.node;
     const archiveNeeds = (): Lsn | null => this.backup.neededLsn();
@@ -356,6 +358,7 @@ export class Volume {
         archiveNeeds,
         groupsNeed,
         followsPeers,
+        leasesLostMs,
       },
       this.logger,
     );

@@ -84,10 +84,14 @@ export class Rewriter {
     if (!this.isStopped) this.onError(err); // closing cancels a compaction
   };
 
+  private async hasSpaceFor(bytes: number): Promise<boolean> {
+    const { bavail, bsize } = await statfs(this.dir);
+    return bavail * bsize >= bytes * SPACE_NEEDED;
+  }
+
   /** Returns false if the disk lacks the space. */
   private async rewrite(liveBytes: number): Promise<boolean> {
-    const { bavail, bsize } = await statfs(this.dir);
-    if (bavail * bsize < liveBytes * SPACE_NEEDED) return false;
+    if (!(await this.hasSpaceFor(liveBytes))) return false;
     if (!this.isStopped) await this.rows.rewrite(() => this.isStopped);
     return true;
   }
@@ -99,9 +103,14 @@ export class Rewriter {
         const kept = rows.count('estimate-num-keys');
         const { live, garbage } = rows.bytes;
         const { deletedRows } = this;
-        const isRewritten = await this.rewrite(((live + garbage) * kept) / (kept + deletedRows));
-        // Without space for a rewrite, an ordinary compaction still frees the rows that are not in blob files.
-        if (!isRewritten && !this.isStopped) await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        const share = kept / (kept + deletedRows);
+        if (!(await this.rewrite((live + garbage) * share))) {
+          // An ordinary compaction still frees the rows that are not in blob files, and the oldest quarter of those. One
+          // that fills the disk would stop the store, so it waits for the next deletion.
+          const compacted = rows.count('live-sst-files-size') + rows.count('live-blob-file-size') / 4;
+          if (!(await this.hasSpaceFor(compacted * share)) || this.isStopped) return;
+          await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        }
         if (!this.isStopped) this.count(-deletedRows);
       }
     } finally {

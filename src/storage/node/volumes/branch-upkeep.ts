@@ -1,7 +1,8 @@
 /**
  * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
  * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
- * starts the repair of branches that lack files, pages or a vote, and opens closed branches for their scrub.
+ * starts the repair of branches that lack files, pages or a vote, opens closed branches for their scrub, and gives up
+ * history when the disk is nearly full.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -14,8 +15,10 @@ import type { ScrubConfig } from '../../config.js';
 import type { BranchMemory } from '../../identity.js';
 import type { ConnectedPeer } from '../../volume/members/peers.js';
 import type { Volume } from '../../volume/volume.js';
+import type { DiskGuard } from '../disk-guard.js';
 import type { HostPool } from '../host-pool.js';
 import type { Branch, Branches } from './branches.js';
+import { HistoryTrimmer } from './history-trimmer.js';
 import { isOrphan, needsRebuild } from './missing-pages.js';
 import type { MissingVotes } from './missing-votes.js';
 import type { Volumes } from './volumes.js';
@@ -28,6 +31,7 @@ export interface UpkeepParts {
   readonly memory: BranchMemory;
   readonly missingVotes: MissingVotes;
   readonly pool: Pick<HostPool, 'noteUse'>;
+  readonly disk: DiskGuard;
   readonly pace: Pace;
   readonly idleMs: number;
   readonly scrub: ScrubConfig;
@@ -53,12 +57,19 @@ export class BranchUpkeep {
   private isForgetful: boolean;
   private wokenMs = -Infinity;
   private readonly errors = new Map<string, string>();
+  private readonly trimmer: HistoryTrimmer;
   private stopping = false;
 
   constructor(
     private readonly parts: UpkeepParts,
     private readonly logger: Logger,
   ) {
+    const { id: homeId, config } = parts.home;
+    const { reserveBytes } = config.disk;
+    this.trimmer = new HistoryTrimmer(
+      { ...parts, homeId, reserveBytes, now: () => performance.now() },
+      logger,
+    );
     this.isForgetful = parts.memory.isForgetful();
     parts.home.peers.on('update', () => {
       if (!this.stopping) this.learning ??= this.learn().finally(() => (this.learning = null));
@@ -69,12 +80,14 @@ export class BranchUpkeep {
     const { pace, idleMs } = this.parts;
     const within = (ms: number): number => Math.min(ms, idleMs / 4);
     this.stopChecks = pace.every(within(CHECK_MS_MAX), within(IDLE_MODE_MS_MAX), () => this.check());
+    this.parts.disk.onChecked = () => void this.trimmer.check();
     this.check();
   }
 
   async stop(): Promise<void> {
     this.stopping = true;
     this.stopChecks?.();
+    await this.trimmer.stop();
     await this.learning;
     await this.repairing;
     await this.resuming;

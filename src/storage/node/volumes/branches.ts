@@ -52,6 +52,10 @@ export interface Branch {
   files: 'unchecked' | 'changed' | 'complete';
   /** Volume.lacksLog, as of its last closing. */
   lacksLog: boolean;
+  /** How often this process has closed it. */
+  closings: number;
+  /** When this process learned of it, or last closed it while it had leases; by performance.now(). */
+  leasesLostMs: number;
 }
 
 /**
@@ -283,6 +287,8 @@ export class Branches {
       use: new DirectoryUse(...this.directoriesOf(volumeId)),
       files: 'complete',
       lacksLog: false,
+      closings: 0,
+      leasesLostMs: performance.now(),
     };
     branch.row = row;
     this.byId.set(volumeId, branch);
@@ -303,6 +309,7 @@ export class Branches {
           row,
           dir: this.directoryOf(volumeId),
           budget,
+          leasesLostMs: branch.leasesLostMs,
           parent: parent ? { pages: parent.pages, shared: () => this.shareAgain(branch, parent) } : undefined,
           knownLog: made && performance.now() - made.atMs < JUST_MADE_MS ? made.log : undefined,
         });
@@ -314,6 +321,8 @@ export class Branches {
   /** A copy that lacks something keeps its outdated listing, so that the node's next start opens it. */
   private async close(branch: Branch, volume: Volume): Promise<void> {
     await volume.drain();
+    branch.closings += 1;
+    if (volume.history.gc.leases.list(performance.now()).length > 0) branch.leasesLostMs = performance.now();
     const hasAllFiles = await volume.pages.parts.db.hasAllFiles().catch((err: unknown) => {
       this.logger.warn(
         { err, branch: volume.id },

@@ -22,6 +22,8 @@ export interface BranchOpening {
   readonly parent: { readonly pages: PageStore; shared(): SharedParent } | undefined;
   /** See StoreOptions. */
   readonly knownLog: Recovered | undefined;
+  /** See GcParts. */
+  readonly leasesLostMs: number;
 }
 
 /** Resolves with the started volume; the caller closes it. */
@@ -49,7 +51,7 @@ export function branchOpener(
     full: { limits: {}, turn: undefined },
     small: { limits: smallLimits(nodeConfig), turn: () => queue.next() },
   };
-  return async ({ row, dir, budget, parent, knownLog }) => {
+  return async ({ row, dir, budget, parent, knownLog, leasesLostMs }) => {
     const { limits, turn } = budgets[budget];
     // A node has one address for all of its volumes.
     const routes = Object.fromEntries(members().map(({ id, host, port }) => [id, { host, port }]));
@@ -72,7 +74,7 @@ export function branchOpener(
     );
     const volume = await giveStores(
       stores,
-      () => new Volume(stores, { config, turn, sharedParent: parent?.shared }, node, logger),
+      () => new Volume(stores, { config, turn, leasesLostMs, sharedParent: parent?.shared }, node, logger),
     );
     volume.start();
     return volume;

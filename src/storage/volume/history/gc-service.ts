@@ -13,18 +13,19 @@ import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector, STEP_KEYS } from '../../../engine/pages/upkeep/garbage-collector.js';
 import { modeOf } from '../../../engine/quorum/index.js';
-import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.js';
+import type { DiskUse, HistoryWindow, GcStatus, WalHolder } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
 import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
 import { Rests } from '../giving-way.js';
-import type { Memory } from '../../identity.js';
+import type { Memory, Shortened } from '../../identity.js';
 import type { ConnectedPeer, Peer } from '../members/peers.js';
 import { Leases, type Lease } from './leases.js';
 import type { LogTimes } from './moments.js';
+import { Shortening } from './shortening.js';
 import { firstWithLog, logOfStart } from './start-log.js';
 
-export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
+export interface GcParts extends Omit<LogRetentionParts, 'starts' | 'givenUp'> {
   readonly dir: string;
   readonly logDir: string;
   readonly times: LogTimes;
@@ -35,9 +36,24 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   isShort(): boolean;
   /** The LSN from which the clusters that follow this volume need its history; Infinity without any. */
   followersNeed?(): number;
-  /** Whether this is the first opening of a new volume, so that no holder has to renew a lease. */
-  readonly isNew?: boolean;
+  /** The LSN from which slots and followers read, even if the disk is nearly full; Infinity without any. */
+  consumersNeed?(): number;
+  /** Null before the disk was measured. */
+  freeBytes?(): number | null;
+  readonly shortened?: Memory<Shortened>;
+  /** When leases on this volume may last have been lost, by `now`; -Infinity: never. Default: at this opening. */
+  readonly leasesLostMs?: number | undefined;
   readonly pace: Pace;
+}
+
+/** The history that only the window keeps. */
+export interface SpareHistory {
+  /** The time at which it begins, in microseconds since 1970; 0 if unknown. */
+  readonly since: number;
+  /** In bytes of WAL. */
+  readonly bytes: number;
+  /** There is none only because the holders of leases have yet to come back. */
+  readonly isWaiting?: boolean;
 }
 
 type Work = 'round' | 'pass' | 'times';
@@ -54,6 +70,16 @@ const IDLE_SHARE_OF_RETENTION = 1 / 20;
 const IDLE_SHARE_OF_LEASE = 1 / 2;
 /** Pause before checking again whether page versions may be removed. */
 const HELD_MS = 50;
+const MIB = 1024 * 1024;
+/** Even on a full disk, slots, followers and peers keep this much WAL: one that merely lags would have to start over. */
+const LAG_BYTES = 64 * MIB;
+/** The newest history is never given up: its WAL segment stays anyway. */
+const NEWEST_BYTES = MIB;
+/** WAL is removed in whole files, so they are small while the disk has less than this free. */
+const SMALL_FILES_BELOW = 512 * MIB;
+const SMALL_FILE_BYTES = 8 * MIB;
+/** While history is given up for space, a pass begins after this much WAL, and takes this share of the thread. */
+const URGENT = { passBytes: 8 * MIB, dutyPercent: 50 };
 
 /**
  * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the
@@ -76,9 +102,13 @@ export class GcService {
   private readonly stepKeys = new StepSize(STEP_KEYS / 16, STEP_KEYS);
   private readonly logRetention: LogRetention;
   private readonly time: RunningTime;
+  private readonly shortening: Shortening;
+  /** History was given up for space up to here since this opening. */
+  private urgentLsn = INVALID_LSN;
   private readonly stopping = new AbortController();
   private running: Promise<unknown> = Promise.resolve();
   private latestRound: Promise<void> = Promise.resolve();
+  private isInRound = false;
   private passing: Promise<void> | null = null;
   private updatingTimes: Promise<void> | null = null;
   /** The start time and horizon of the latest pass. */
@@ -96,10 +126,15 @@ export class GcService {
     const now = parts.now();
     this.diskUse = new VolumeDiskUse(parts.dir, parts.logDir);
     this.openFiles = new OpenFilesWatch(logger);
-    this.leases = new Leases(retention.leaseMs, parts.isNew ? -Infinity : now);
+    this.leases = new Leases(retention.leaseMs, parts.leasesLostMs ?? now);
+    this.shortening = new Shortening(parts.shortened, logger);
     this.vacuum = new GarbageCollector(parts.pages);
     this.starts = new StartHorizon(parts);
-    this.logRetention = new LogRetention({ ...parts, starts: this.starts }, retention, logger);
+    this.logRetention = new LogRetention(
+      { ...parts, starts: this.starts, givenUp: () => this.shortening.lsn },
+      retention,
+      logger,
+    );
     this.time = new RunningTime(parts.pages, retention, now);
   }
 
@@ -111,6 +146,7 @@ export class GcService {
   async stop(): Promise<void> {
     this.stopping.abort();
     await this.running;
+    await this.latestRound;
     await this.passing;
   }
 
@@ -118,6 +154,40 @@ export class GcService {
   async passed(): Promise<void> {
     await this.latestRound;
     await this.passing;
+  }
+
+  /** Resolves when it is known where the history begins. */
+  async measured(): Promise<void> {
+    await this.latestRound;
+    await this.updatingTimes;
+  }
+
+  get spare(): SpareHistory {
+    const { pages, now } = this.parts;
+    const since = this.kept?.since ?? 0;
+    if (!this.config.enabled || pages.appliedLsn === INVALID_LSN) return { since, bytes: 0 };
+    const consumers = Math.max(this.parts.consumersNeed?.() ?? Infinity, pages.appliedLsn - LAG_BYTES);
+    const end = Math.min(this.heldFrom(true), consumers, pages.appliedLsn - NEWEST_BYTES);
+    return { since, bytes: Math.max(0, end - this.spareFrom), isWaiting: this.leases.isWaiting(now()) };
+  }
+
+  private get spareFrom(): number {
+    return Math.max(this.starts.lsn, this.windowStart, this.shortening.lsn);
+  }
+
+  /** Gives up the oldest `bytes` of the spare history at most, and begins to remove them. Returns their number. */
+  giveUp(bytes: number): number {
+    const given = Math.min(bytes, this.spare.bytes);
+    if (given === 0 || this.stopping.signal.aborted) return 0;
+    this.urgentLsn = lsn(this.spareFrom + given);
+    this.shortening.raise(this.urgentLsn);
+    void this.nextRound();
+    return given;
+  }
+
+  /** When history was last given up for space, in milliseconds since 1970; null once the window is whole again. */
+  get shortenedAtMs(): number | null {
+    return this.shortening.atMs(this.windowStart);
   }
 
   /** History before it is not kept. */
@@ -150,12 +220,20 @@ export class GcService {
         lsn: this.kept.lsn,
         since: this.kept.since,
         bytes: Math.max(0, this.parts.pages.appliedLsn - this.kept.lsn),
+        shortenedAtMs: this.shortenedAtMs ?? undefined,
       },
+      walHolder: this.walHolder,
       passes: this.vacuum.counters.passes,
       leases: this.leases.list(this.parts.now()),
       disk: this.disk,
       lastError: this.errors.round ?? this.errors.pass ?? this.errors.times,
     };
+  }
+
+  private get walHolder(): WalHolder {
+    const { holder } = this.logRetention;
+    const isLeased = this.leases.lowest(this.parts.now(), true) <= this.spareFrom;
+    return holder === 'history' && isLeased ? 'leases' : holder;
   }
 
   /** Takes, renews or ends a lease. Throws USAGE_LEASE, LEASE_ENDED. */
@@ -178,11 +256,19 @@ export class GcService {
    * WAL as well as pages.
    */
   target(withLog = false): Lsn {
-    const now = this.parts.now();
-    const { appliedLsn } = this.parts.pages;
-    const point = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
+    return lsn(Math.min(Math.max(this.windowStart, this.shortening.lsn), this.heldFrom(withLog)));
+  }
+
+  private get windowStart(): number {
+    const { pages, now } = this.parts;
+    return Math.max(this.time.keptFrom(now()), pages.appliedLsn - this.retention.bytes, 0);
+  }
+
+  /** The LSN from which history is needed, whatever the window is. */
+  private heldFrom(withLog: boolean): number {
+    const { pages, now } = this.parts;
     const followed = this.parts.followersNeed?.() ?? Infinity;
-    return lsn(Math.min(point, this.leases.lowest(now, withLog), followed, this.replicasNeed(), appliedLsn));
+    return Math.min(this.leases.lowest(now(), withLog), followed, this.replicasNeed(), pages.appliedLsn);
   }
 
   /** A replica starts from a checkpoint, and cannot ask a server that the volume follows for a new one. */
@@ -195,9 +281,18 @@ export class GcService {
   private async run(): Promise<void> {
     const { signal } = this.stopping;
     while (!signal.aborted) {
-      await (this.latestRound = this.watched('round', () => this.round()));
+      await this.nextRound();
       await this.parts.pace.pause(this.config.intervalMs, this.idleMs, signal);
     }
+  }
+
+  /** Joins the round that is in progress, or begins one. */
+  private nextRound(): Promise<void> {
+    if (this.isInRound) return this.latestRound;
+    this.isInRound = true;
+    return (this.latestRound = this.watched('round', () => this.round()).finally(
+      () => (this.isInRound = false),
+    ));
   }
 
   private get idleMs(): number {
@@ -220,9 +315,10 @@ export class GcService {
   }
 
   private async round(): Promise<void> {
-    const { pages, now } = this.parts;
+    const { log, pages, now } = this.parts;
+    log.limitFiles((this.parts.freeBytes?.() ?? Infinity) < SMALL_FILES_BELOW ? SMALL_FILE_BYTES : Infinity);
     if (pages.appliedLsn === 0) return; // a learner without pages
-    this.time.observe(now());
+    if (pages.isWritable) this.time.observe(now());
     this.beginTimes();
     await this.measure();
     if (this.config.enabled) await this.collect();
@@ -237,8 +333,10 @@ export class GcService {
   private async collect(): Promise<void> {
     const { pages } = this.parts;
     if (this.parts.isShort()) this.endPointInTime();
-    pages.raiseHorizon(this.target());
     this.starts.raise(this.target(true));
+    // A store that a full disk has stopped works again only when there is space, and removing WAL needs none.
+    if (!pages.isWritable) return this.logRetention.drop();
+    pages.raiseHorizon(this.target());
     this.parts.times.trim(this.starts.lsn);
     this.beginTimes();
     if (this.errors.pass !== null || this.isDue())
@@ -258,9 +356,16 @@ export class GcService {
   /** Whether the horizon has moved far enough since the last pass began, or at all for long enough. */
   private isDue(): boolean {
     if (this.vacuum.isDue) return true;
-    const ahead = this.parts.pages.horizon - this.begun.horizon;
+    const { pages } = this.parts;
+    const ahead = pages.horizon - this.begun.horizon;
     const waited = this.parts.now() - this.begun.atMs >= this.config.passMs;
+    if (this.isUrgent && ahead > 0 && (ahead >= URGENT.passBytes || pages.isDiskFull())) return true;
     return ahead > 0 && (ahead >= this.config.passBytes || waited);
+  }
+
+  /** Whether page versions were given up for space that no pass has begun to remove. */
+  private get isUrgent(): boolean {
+    return this.urgentLsn > this.begun.horizon;
   }
 
   /**
@@ -272,6 +377,7 @@ export class GcService {
     const { pages, now } = this.parts;
     const before = { ...this.vacuum.counters };
     const begunMs = now();
+    const wasUrgent = this.isUrgent;
     for (let done = false; !done && !signal.aborted;) {
       if (this.parts.isHeld()) {
         await sleep(HELD_MS, undefined, { signal }).catch(() => undefined);
@@ -287,11 +393,15 @@ export class GcService {
       const tookMs = now() - sliceBegun;
       this.busyMs += tookMs;
       this.stepKeys.took(tookMs - this.config.sliceMs);
-      const restMs = this.rests.lengthMs(tookMs * (100 / this.config.dutyPercent - 1));
+      const duty = Math.max(this.config.dutyPercent, wasUrgent || this.isUrgent ? URGENT.dutyPercent : 0);
+      const restMs = this.rests.lengthMs(tookMs * (100 / duty - 1));
       await sleep(restMs, undefined, { signal }).catch(() => undefined);
     }
     if (signal.aborted) return;
     const { versionsRemoved, forksRemoved, imagesWritten, keysVisited } = this.vacuum.counters;
+    // RocksDB would free their space only after several more flushes, which a full disk never gets.
+    if ((wasUrgent || this.parts.isShort()) && versionsRemoved > before.versionsRemoved)
+      pages.parts.db.reclaimPurged(versionsRemoved - before.versionsRemoved);
     this.logger.info(
       {
         horizon: formatLsn(this.begun.horizon),
@@ -313,7 +423,8 @@ export class GcService {
     if (this.kept?.horizon === horizon) return;
     try {
       const { lsn: begin, time } = await times.from(horizon);
-      this.kept = { horizon, lsn: begin, since: time };
+      // The collection may have removed the sample with that time.
+      if (time !== 0 || this.firstMoment === horizon) this.kept = { horizon, lsn: begin, since: time };
     } catch (err) {
       // The collection runs meanwhile, and may have removed that WAL. The next round reads from the new horizon.
       if (!isDbError(err, 'LOG_OUT_OF_RANGE') || this.firstMoment === horizon) throw err;
@@ -336,7 +447,7 @@ export class GcService {
 //            there on, and the whole of the WAL segments that they lie in. Times are mapped to LSNs from
 //            there, too. Point-in-time leases hold pages only. Replicas and nodes that are
 //            rebuilt hold the horizon by a lease, so what they read is among this.
-//   peers    The WAL that a recently connected peer lacks, but no more than the retention allows.
+//   peers    The WAL that a recently connected peer lacks, but no more than the retention and the disk allow.
 //   groups   In a spread cluster, the WAL that two holders of some group do not have yet, without any limit
 //            (engine/placement/wal-need.ts).
 //   archive  The WAL that is not in the volume's backups yet, up to a bound (volume/archive).
@@ -357,11 +468,17 @@ export interface LogRetentionParts {
   archiveNeeds?(): Lsn | null;
   /** First LSN that replication slots still need; null without any. */
   slotsNeed?(): Lsn | null;
+  /** History before it was given up for lack of space. */
+  givenUp?(): Lsn;
   now(): number;
 }
 
+const HOLDERS = ['history', 'backups', 'slots', 'peers'] as const;
+
 export class LogRetention {
   droppedBytes = 0;
+  /** What needed the oldest WAL when that was last looked at. */
+  holder: WalHolder = 'history';
   /** When each peer was last connected. A peer that never was counts from this node's start. */
   private readonly peersSeenMs = new Map<string, number>();
   private readonly begunMs: number;
@@ -379,7 +496,7 @@ export class LogRetention {
   /** Removes the WAL files that are no longer needed. */
   async drop(): Promise<void> {
     // What is flushed goes first, since a flush needs disk space. Other needs may change while it runs.
-    if (!(await this.dropFlushed())) return;
+    if (!(await this.dropFlushed()) || !this.parts.pages.isWritable) return;
     await this.parts.pages.flush();
     await this.dropFlushed();
   }
@@ -393,6 +510,8 @@ export class LogRetention {
     const archive = this.parts.archiveNeeds?.() ?? log.durableEnd;
     const slots = this.parts.slotsNeed?.() ?? log.durableEnd;
     const others = lsn(Math.min(starts, peers, archive, slots, log.durableEnd));
+    const needs = { history: starts, backups: archive, slots, peers };
+    this.holder = HOLDERS.find((holder) => needs[holder] === others) ?? 'history';
     if (others <= log.startLsn || !log.hasFilesBefore(others)) return false;
     const groups = this.parts.groupsNeed?.() ?? null;
     const needed = lsn(Math.min(others, groups ?? others));
@@ -404,6 +523,7 @@ export class LogRetention {
         'WAL is kept beyond its retention, until two holders of each group of pages have it',
       );
     }
+    if (needed < others) this.holder = 'peers';
     if (isHeld) return false;
     const flushed = this.pagesNeed();
     const dropped = await log.dropBefore(lsn(Math.min(needed, flushed)));
@@ -440,9 +560,13 @@ export class LogRetention {
   private peersNeed(): Lsn {
     const { log, peers, now } = this.parts;
     let need: number = log.durableEnd;
+    const givenUp = this.parts.givenUp?.() ?? INVALID_LSN;
     for (const { id, status } of peers()) {
       if (now() - (this.peersSeenMs.get(id) ?? this.begunMs) > this.retention.peerMs) continue;
-      need = Math.min(need, status?.scl ?? 0, ...(status?.damaged ?? []).map(({ begin }) => begin));
+      const lacks = Math.min(status?.scl ?? 0, ...(status?.damaged ?? []).map(({ begin }) => begin));
+      // The peers of a branch that was opened for its space have not opened it, and are not known to lack anything.
+      const limit = this.peersSeenMs.has(id) ? Math.min(givenUp, log.durableEnd - LAG_BYTES) : givenUp;
+      need = Math.min(need, Math.max(lacks, limit));
     }
     return lsn(Math.max(need, log.durableEnd - this.retention.bytes, 0));
   }

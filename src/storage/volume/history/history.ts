@@ -23,7 +23,9 @@ export interface HistoryParts {
   readonly logReader: CommittedLogReader;
   readonly ingest: Pick<IngestLoop, 'isCopying' | 'waitApplied'>;
   readonly membership: Pick<MembershipService, 'configuration' | 'voters'>;
-  readonly disk: Pick<Disk, 'short'>;
+  readonly disk: Pick<Disk, 'short' | 'freeBytes'>;
+  /** See GcParts. */
+  readonly leasesLostMs: number | undefined;
   readonly pace: Pace;
   /** See WindowSetting. */
   readonly followsPeers: boolean;
@@ -55,6 +57,10 @@ export class History {
     });
     const retention = { ...config.retention };
     this.window = new WindowSetting(identity.window, retention, parts.followsPeers, logger);
+    const slotsNeed = (): Lsn | null =>
+      heldBySlots(pages.newestFile(SLOTS_FILE), config.volumeId, log.startLsn);
+    const followersNeed = (): number => heldByFollowers(pages.newestFile(SLOTS_FILE), config.volumeId);
+    const isNew = identity.generation === 1 && acceptor.learner === null;
     this.gc = new GcService(
       {
         window: this.window,
@@ -66,14 +72,15 @@ export class History {
         peers: () => parts.peers().all,
         archiveNeeds: () => parts.archiveNeeds(),
         groupsNeed: () => parts.groupsNeed(),
-        slotsNeed: () =>
-          disk.short ? null : heldBySlots(pages.newestFile(SLOTS_FILE), config.volumeId, log.startLsn),
-        followersNeed: () =>
-          disk.short ? Infinity : heldByFollowers(pages.newestFile(SLOTS_FILE), config.volumeId),
+        slotsNeed: () => (disk.short ? null : slotsNeed()),
+        followersNeed: () => (disk.short ? Infinity : followersNeed()),
+        consumersNeed: () => Math.min(slotsNeed() ?? Infinity, followersNeed()),
+        freeBytes: () => disk.freeBytes,
+        shortened: identity.shortened,
         now: () => performance.now(),
         isHeld: () => ingest.isCopying,
         isShort: () => disk.short,
-        isNew: identity.generation === 1 && acceptor.learner === null,
+        leasesLostMs: isNew ? -Infinity : parts.leasesLostMs,
         pace: parts.pace,
       },
       retention,
@@ -84,6 +91,7 @@ export class History {
       pages,
       times: this.times,
       horizon: () => this.gc.firstMoment,
+      isShortened: () => this.gc.shortenedAtMs !== null,
       newestLog: () => newestLog({ ...this.volumeNodes(), durableEnd: log.durableEnd }),
       committed: () => acceptor.readableLsn,
       waitApplied: (at, timeoutMs) => ingest.waitApplied(at, timeoutMs),

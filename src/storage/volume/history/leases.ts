@@ -81,10 +81,15 @@ export class Leases {
    * have had time to come back after the start. `withLog`: counts only the leases that need WAL too.
    */
   lowest(nowMs: number, withLog = false): number {
-    if (nowMs - this.begunMs < this.ttlMs) return lsn(0);
+    if (this.isWaiting(nowMs)) return lsn(0);
     this.expire(nowMs);
     const counted = [...this.held.values()].filter(({ past }) => !withLog || past === null);
     return Math.min(Infinity, ...counted.map((lease) => lease.lsn));
+  }
+
+  /** Whether holders may still come back to renew a lease that the start has lost. */
+  isWaiting(nowMs: number): boolean {
+    return nowMs - this.begunMs < this.ttlMs;
   }
 
   list(nowMs: number): (Lease & { ageMs: number })[] {
