@@ -21,6 +21,7 @@ import {
   SLOT_COLUMNS,
   statePiece,
 } from './compute-table.js';
+import { fullDiskLines, shortenedLines } from './disk-lines.js';
 
 const WIDTH = 100;
 
@@ -62,6 +63,7 @@ export function statusText(report: ClusterReport): string {
     const since = formatMicros(microsOf(new Date(history.since)));
     lines.push(`history since ${since}, ${shortBytes(history.bytes)} of WAL`);
   }
+  lines.push(...shortenedLines(report));
   if (!volume.settled)
     lines.push(`members: generation ${volume.generation}, which no primary has confirmed yet`);
   const zones = report.storage.some((node) => node.zone !== '');
@@ -104,6 +106,7 @@ export function statusText(report: ClusterReport): string {
   for (const node of report.storage) trouble(`storage ${node.id}`, node);
   for (const compute of [...report.computes, ...report.past]) trouble(`compute ${compute.name}`, compute);
   for (const clock of report.wrongClocks) trouble(`host ${clock.host}`, { state: '', ...clock });
+  lines.push(...fullDiskLines(report));
   for (const shortfall of report.shortfalls ?? []) lines.push(chalk.red(printable(shortfall)));
   for (const warning of report.certificateWarnings) lines.push(chalk.yellow(printable(warning)));
   if (report.running) lines.push(`\n${connectLine(report)}`);

@@ -10,6 +10,8 @@ export interface HistoryReport {
   lsn: string;
   /** Log written since then. Versions of pages take about as much again. */
   bytes: number;
+  /** When history was last given up for lack of disk space, in ISO 8601. Absent while the window is whole. */
+  shortenedAt?: string;
 }
 
 /** The history of one node, whichever groups it holds. */
@@ -31,7 +33,12 @@ export async function wholeHistory(
   // The limit in bytes puts a node's horizon inside a record, where it finds no moment.
   const own = statuses.find(({ gcLsn }) => gcLsn === start)?.vacuum.history;
   if (since === 0 && own) return reportOf(own);
-  return reportOf({ lsn: lsn(start), since, bytes: Math.max(0, oldest.bytes - (start - oldest.lsn)) });
+  return reportOf({
+    ...oldest,
+    lsn: lsn(start),
+    since,
+    bytes: Math.max(0, oldest.bytes - (start - oldest.lsn)),
+  });
 }
 
 /** The time of the last commit up to an LSN, in microseconds since 1970; 0 if none of these nodes can tell. */
@@ -48,8 +55,9 @@ export async function commitTimeAt(
   return Math.max(0, ...answers.map(({ value }) => Number(value?.committedAt ?? 0)));
 }
 
-function reportOf({ lsn: start, since, bytes }: HistoryKept): HistoryReport {
+function reportOf({ lsn: start, since, bytes, shortenedAtMs }: HistoryKept): HistoryReport {
   // To the next millisecond: history does not reach back to the one before.
   const at = since === 0 ? null : new Date(Math.ceil(since / 1000)).toISOString();
-  return { since: at, lsn: formatLsn(start), bytes };
+  const shortened = shortenedAtMs === undefined ? {} : { shortenedAt: new Date(shortenedAtMs).toISOString() };
+  return { since: at, lsn: formatLsn(start), bytes, ...shortened };
 }

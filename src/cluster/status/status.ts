@@ -31,6 +31,7 @@ import { Computes, type AnyCompute } from './all-computes.js';
 import { backupReport, type BackupReport } from './backup.js';
 import { withClock, wrongClocks, type WrongClock } from './clocks.js';
 import { shortfallsOf } from './expected.js';
+import { fullDisks, type FullDisk } from './full-disks.js';
 import { takeOverMembers } from './sync-members.js';
 import { historyOf, wholeHistory, type HistoryReport } from './history.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
@@ -200,6 +201,8 @@ export interface ClusterReport {
   /** Only in a spread cluster, while some node answers. */
   placement?: PlacementSummary;
   wrongClocks: WrongClock[];
+  /** The disks of this host that the cluster uses and that are full. Absent if there are none. */
+  fullDisks?: FullDisk[];
   volume: {
     id: string;
     systemIdentifier: string;
@@ -319,6 +322,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
         ]
       : [];
   const restoring = restoringReport(live, manifest.cluster.storageNodes);
+  const full = await fullDisks(cluster, live);
   return {
     directory: layout.root,
     running,
@@ -327,6 +331,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     ...(shortfalls.length > 0 && { shortfalls }),
     ...(spread && { placement: spread.summary }),
     wrongClocks: wrongClocks(volume.network?.advertise ?? '127.0.0.1', [...reports, ...computeReports]),
+    ...(full.length > 0 && { fullDisks: full }),
     volume: {
       id: volume.volumeId,
       systemIdentifier: volume.systemId,

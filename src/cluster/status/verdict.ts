@@ -97,7 +97,9 @@ export function nodeHint(
   if (member === 'leaving')
     return dir === '' ? null : `Finish its removal: aurora storage remove ${id} -D ${shellWord(home)}`;
   if (state === 'disk-full')
-    return `Free some disk space on ${host}; "aurora inspect leases" shows what holds history back.`;
+    return dir === ''
+      ? `Free some disk space on ${host}; "aurora status" there shows what takes it.`
+      : 'Free some disk space, or raise the quota; the node then continues by itself.';
   if (state !== 'down' && state !== 'unreachable') return null;
   const join = `, let another join${zone === '' ? '' : ` with --zone ${zone}`}, then`;
   if (dir === '')
