@@ -39,6 +39,7 @@ const LONG = [
   'e2e/history-from-backups', // commands/point-in-time-backups
   'e2e/hosts', // e2e/serve-record, e2e/failover-network
   'e2e/main-history', // e2e/restore-in-place, e2e/backup-chain
+  'e2e/node-mishaps', // e2e/faults, e2e/scrub
   'e2e/point-in-time-lsn', // e2e/point-in-time-computes
   'e2e/previous-release', // cluster/stored, cluster/stored-upgraded
   'e2e/rebuild', // storage/rebuild, e2e/membership
@@ -49,6 +50,7 @@ const LONG = [
   'e2e/serve-stops', // e2e/serve, e2e/switchover
   'e2e/serverless-limits', // e2e/serverless
   'e2e/serverless-load', // e2e/serverless
+  'e2e/small-disk', // storage/history-trimmer, cluster/spare-space, e2e/disk-full
   'e2e/timelines', // e2e/copies
   'e2e/two-hosts', // e2e/serve-record, cluster/document, sim/register
   'e2e/upgrade-keeps', // e2e/upgrade
