@@ -11,6 +11,8 @@ import {
   openSync,
   rmSync,
   statfsSync,
+  statSync,
+  truncateSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
@@ -18,6 +20,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
 import { hasErrno } from '../../src/engine/errors.js';
@@ -155,6 +158,18 @@ describe('e2e: a cluster on one small disk', function () {
     assert.deepEqual([history!.lsn, history!.shortenedAt], [before.lsn, undefined]);
   });
 
+  it('gives up history when another program keeps the space, and continues', async () => {
+    await rewrite(15);
+    fill('bytes');
+    const large = path.join(others, 'large');
+    truncateSync(large, statSync(large).size - 30 * MIB);
+    await eventually('all nodes are full', async () =>
+      (await clusterStatus(home)).storage.every(({ state }) => state === 'disk-full'),
+    );
+    await rewrite(1);
+    assert.ok((await clusterStatus(home)).storage.some(({ history }) => history?.shortenedAt));
+  });
+
   it('gives up the oldest history, that of a closed branch too, and keeps committing', async () => {
     const [{ at }] = (await sql('select pg_current_wal_lsn() as at')) as [{ at: string }];
     await run('branch', 'create', 'old');
@@ -208,5 +223,17 @@ describe('e2e: a cluster on one small disk', function () {
     const after = (await clusterStatus(home)).history!;
     assert.equal(after.shortenedAt, before.shortenedAt);
     assert.ok(after.bytes > before.bytes);
+  });
+
+  it('deletes the state that a restore has kept, when no byte is left', async () => {
+    const [{ at }] = (await sql('select pg_current_wal_lsn() as at')) as [{ at: string }];
+    const restored = rounds;
+    await rewrite(20);
+    await run('restore', '--to', at);
+    const { name } = Cluster.use(home, ({ manifest }) => manifest.cluster.branches[0]!);
+    fill('bytes');
+    await run('restore', '--give-up', name);
+    await eventually('commits are possible', async () => (await clusterStatus(home)).cannotCommit === null);
+    assert.deepEqual(await sql('select distinct round from item'), [{ round: restored }]);
   });
 });

@@ -46,6 +46,8 @@ export class DiskGuard implements Disk {
   private spaces: Space[] = [];
   private refusal: string | null = null;
   private refusedAtMs = -Infinity;
+  /** The first of the refusals that have followed each other closely. */
+  private refusedSinceMs = -Infinity;
   private takenBytes = 0;
   private checking = false;
   private readonly listeners = new Set<() => void>();
@@ -71,10 +73,20 @@ export class DiskGuard implements Disk {
     );
   }
 
-  /** The free space, unless a write was refused lately although it had an inode: a quota does not show there. */
+  /** The free space, or 0 while writes that have an inode are refused again and again: a quota does not show there. */
   get usableBytes(): number {
-    const isRefused = performance.now() - this.refusedAtMs < 2 * REFUSED_MS;
+    const isRefused = this.isRefusedLately && this.refusedAtMs - this.refusedSinceMs >= 2 * REFUSED_MS;
     return isRefused && !this.lacksInodes ? 0 : (this.freeBytes ?? Infinity);
+  }
+
+  /** With more free space than a full disk has, the cause is a quota, of which nothing is known. */
+  get hasReserve(): boolean {
+    const share = (this.freeBytes ?? 0) / this.config.reserveBytes;
+    return share >= 1 / 4 && share < RESUME_RESERVES && !this.lacksInodes;
+  }
+
+  private get isRefusedLately(): boolean {
+    return performance.now() - this.refusedAtMs < 2 * REFUSED_MS;
   }
 
   private get lacksInodes(): boolean {
@@ -122,6 +134,7 @@ export class DiskGuard implements Disk {
 
   refused(err: Error): void {
     this.refusal = err.message;
+    if (!this.isRefusedLately) this.refusedSinceMs = performance.now();
     this.refusedAtMs = performance.now();
     this.become(true);
   }

@@ -16,6 +16,8 @@ export interface Disk {
   readonly full: boolean;
   /** True when the disk is nearly full. Point-in-time leases end then. */
   readonly short: boolean;
+  /** True if the disk is full, but a good part of the reserve is left. */
+  readonly hasReserve?: boolean;
   /** Null before the first check. */
   readonly freeBytes: number | null;
   /** Counts bytes that are about to be written: a large amount triggers an early check. */

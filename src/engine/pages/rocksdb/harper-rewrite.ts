@@ -42,10 +42,10 @@ export class Rewriter {
     if (this.deletedRows > 0) this.start();
   }
 
-  /** Counts deleted rows, and rewrites the store once they are enough. */
+  /** Counts deleted rows, and rewrites the store once they are enough. With 0, it retries what lacked the space. */
   deleted(rows: number): void {
     try {
-      this.count(rows);
+      if (rows > 0) this.count(rows);
       this.start();
     } catch (err) {
       this.failed(err);
@@ -104,17 +104,22 @@ export class Rewriter {
         const { live, garbage } = rows.bytes;
         const { deletedRows } = this;
         const share = kept / (kept + deletedRows);
-        if (!(await this.rewrite((live + garbage) * share))) {
-          // An ordinary compaction still frees the rows that are not in blob files, and the oldest quarter of those. One
-          // that fills the disk would stop the store, so it waits for the next deletion.
-          const compacted = rows.count('live-sst-files-size') + rows.count('live-blob-file-size') / 4;
-          if (!(await this.hasSpaceFor(compacted * share)) || this.isStopped) return;
-          await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        if (await this.rewrite((live + garbage) * share)) {
+          if (!this.isStopped) this.count(-deletedRows);
+          continue;
         }
-        if (!this.isStopped) this.count(-deletedRows);
+        // An ordinary compaction frees the rows that are not in blob files, and the oldest quarter of those. It also
+        // finds out how much is garbage: often far more than the share of keys, so that a rewrite fits after all.
+        const blobs = live > SMALL_BYTES ? rows.count('live-blob-file-size') / 4 : 0;
+        if (!(await this.hasSpaceFor((rows.count('live-sst-files-size') + blobs) * share)) || this.isStopped)
+          break;
+        // Beforehand, so that a compaction that fills the disk is not repeated at the next opening.
+        this.count(-deletedRows);
+        await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
       }
     } finally {
       this.isWorking = false;
     }
+    this.flushed();
   }
 }

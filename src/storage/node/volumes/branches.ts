@@ -19,7 +19,7 @@ import { wrongVolume } from '../../../net/server.js';
 import { checkBranchId, digestOf, isForgotten, isGone, type BranchRow } from '../../branch-row.js';
 import { BRANCHES_DIRECTORY } from '../../directories.js';
 import type { BranchMemory } from '../../identity.js';
-import { DirectoryUse } from '../../volume/disk.js';
+import { DirectoryUse, isDiskFull } from '../../volume/disk.js';
 import type { Volume } from '../../volume/volume.js';
 import { buildBranch, walApart } from './build-branch.js';
 import { listingOf } from './closed-files.js';
@@ -431,11 +431,17 @@ export class Branches {
     this.save({ ...branch.row, state: 'dropping', droppedMs: Date.now() });
     await volumes.remove(volumeId);
     await this.removeFiles(volumeId);
-    if (branch.row.shares && volumes.has(parentId))
-      await volumes.with(parentId, async ({ pages }) => {
-        releasePoint(pages, volumeId, false);
-        await pages.flush();
-      });
+    try {
+      if (branch.row.shares && volumes.has(parentId))
+        await volumes.with(parentId, async ({ pages }) => {
+          releasePoint(pages, volumeId, false);
+          await pages.flush();
+        });
+    } catch (err) {
+      // The branch is gone for good. It stays among the unfinished until the parent's store can be written again.
+      if (isDiskFull(err)) return;
+      throw err;
+    }
     this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined, listing: undefined });
     this.logger.info({ branch: volumeId }, 'branch dropped');
   }

@@ -13,6 +13,7 @@ import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector, STEP_KEYS } from '../../../engine/pages/upkeep/garbage-collector.js';
 import { modeOf } from '../../../engine/quorum/index.js';
+import { pause } from '../../../engine/timers.js';
 import type { DiskUse, HistoryWindow, GcStatus, WalHolder } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
@@ -80,6 +81,8 @@ const SMALL_FILES_BELOW = 512 * MIB;
 const SMALL_FILE_BYTES = 8 * MIB;
 /** While history is given up for space, a pass begins after this much WAL, and takes this share of the thread. */
 const URGENT = { passBytes: 8 * MIB, dutyPercent: 50 };
+/** The longest pause between such a pass and its compaction. */
+const RECLAIM_MS_MAX = 2000;
 
 /**
  * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the
@@ -341,6 +344,8 @@ export class GcService {
     this.beginTimes();
     if (this.errors.pass !== null || this.isDue())
       this.passing ??= this.watched('pass', () => this.pass()).finally(() => (this.passing = null));
+    else if (pages.isDiskFull())
+      this.passing ??= this.watched('pass', () => this.reclaim(0)).finally(() => (this.passing = null));
     await this.logRetention.drop();
   }
 
@@ -399,9 +404,6 @@ export class GcService {
     }
     if (signal.aborted) return;
     const { versionsRemoved, forksRemoved, imagesWritten, keysVisited } = this.vacuum.counters;
-    // RocksDB would free their space only after several more flushes, which a full disk never gets.
-    if ((wasUrgent || this.parts.isShort()) && versionsRemoved > before.versionsRemoved)
-      pages.parts.db.reclaimPurged(versionsRemoved - before.versionsRemoved);
     this.logger.info(
       {
         horizon: formatLsn(this.begun.horizon),
@@ -413,6 +415,16 @@ export class GcService {
       },
       'history removed',
     );
+    const removed = versionsRemoved - before.versionsRemoved;
+    if (removed > 0 && (wasUrgent || this.parts.isShort())) await this.reclaim(removed);
+  }
+
+  /** RocksDB would free the space of removed versions only after several more flushes, which a full disk never gets. */
+  private async reclaim(versions: number): Promise<void> {
+    // Nodes that share a disk get here together, and each would count on the same free space for its compaction.
+    const { pages } = this.parts;
+    if ((await pause(Math.random() * RECLAIM_MS_MAX, this.stopping.signal)) && pages.isWritable)
+      pages.parts.db.reclaimPurged(versions);
   }
 
   /** Brings the samples of times up to date, and finds the time at which the history begins. */

@@ -14,7 +14,7 @@ import type { IngestLoop } from './ingest-loop.js';
 export interface StoreTroubleParts {
   readonly pages: Pick<PageStore, 'isWritable' | 'resume' | 'openAgain'>;
   readonly ingest: Pick<IngestLoop, 'suspend' | 'reset'>;
-  readonly disk: Pick<Disk, 'full' | 'refused'>;
+  readonly disk: Pick<Disk, 'full' | 'hasReserve' | 'refused'>;
   readonly stop: AbortSignal;
   readonly logger: Pick<Logger, 'warn'>;
   onDamage(why: string): void;
@@ -54,8 +54,8 @@ export class StoreTrouble {
     for (let attempt = 1; await pause(pauseSeconds(attempt) * 1000, stop);) {
       try {
         const works = pages.isWritable || (this.lacksSpace && pages.resume());
-        // Opening needs space, and a store that fails to open serves no reads.
-        if (!works && disk.full) continue;
+        // Opening needs space, and a store that fails to open serves no reads. But only an open one can free its garbage.
+        if (!works && disk.full && !disk.hasReserve) continue;
         ingest.suspend();
         if (!works) await pages.openAgain();
       } catch (err) {
