@@ -233,9 +233,12 @@ export class GcService {
     };
   }
 
+  /** It reads nothing from the page store, which may be closed when the status is asked for. */
   private get walHolder(): WalHolder {
     const { holder } = this.logRetention;
-    const isLeased = this.leases.lowest(this.parts.now(), true) <= this.spareFrom;
+    const isLeased =
+      this.leases.lowest(this.parts.now(), true) <=
+      Math.max(this.windowStart, this.shortening.lsn, this.kept?.lsn ?? 0);
     return holder === 'history' && isLeased ? 'leases' : holder;
   }
 
