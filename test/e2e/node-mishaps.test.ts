@@ -107,10 +107,10 @@ describe('e2e: running storage nodes under a writer', function () {
     renameSync(path.join(cluster.root, `snapshot-${id}`), dirOf(id));
   }
 
-  /** Flips a bit in each table file of a node, since a compaction may delete any one before it is read. */
+  /** Flips a bit in each file of a node's pages, since a compaction may delete any one before it is read. */
   function flipBits(id: string): void {
     const pages = path.join(dirOf(id), 'pages');
-    for (const name of readdirSync(pages).filter((file) => file.endsWith('.sst'))) {
+    for (const name of readdirSync(pages).filter((file) => /\.(sst|blob)$/.test(file))) {
       const file = path.join(pages, name);
       const [fd, byte, at] = [openSync(file, 'r+'), Buffer.alloc(1), statSync(file).size >> 2];
       readSync(fd, byte, 0, 1, at);
