@@ -45,9 +45,10 @@ const QUERY = `
   from pg_catalog.pg_settings`;
 
 /** Settings that are lists of names. ALTER SYSTEM needs a separate literal for each name (GUC_LIST_QUOTE). */
-const NAME_LISTS = new Set([
+export const NAME_LISTS: ReadonlySet<string> = new Set([
   'local_preload_libraries',
   'oauth_validator_libraries',
+  'output_plugin_libraries',
   'search_path',
   'session_preload_libraries',
   'shared_preload_libraries',
