@@ -103,6 +103,13 @@ export function majorWith(
   return undefined;
 }
 
+/** For a version that is newer than all that this release serves, says so and what works instead; else null. */
+export function notYetSupported(version: number | string): string | null {
+  const [major, newest] = [Number.parseInt(String(version), 10), MAJORS.at(-1)!.postgresMajor];
+  if (!(major > newest)) return null;
+  return `PostgreSQL ${major} is not supported yet. To move its data into a cluster of PostgreSQL ${newest}, use its own pg_dump, or a subscription (docs/operate/MAJORS.md#newer-versions)`;
+}
+
 /** Throws VOLUME_OTHER_POSTGRES unless this release can serve `subject`. */
 export function majorOf({ postgresMajor = UNRECORDED_MAJOR }: OfMajorVersion, subject = 'the volume'): Major {
   const major = majorWith('postgresMajor', postgresMajor);
@@ -122,6 +129,9 @@ export function requestedMajor(version: number | string): Major {
   const major = /^\d+$/.test(String(version)) && majorWith('postgresMajor', Number(version));
   if (major) return major;
   throw new DbError('USAGE_PG_VERSION', `this release of OpenAurora does not run PostgreSQL "${version}"`, {
-    hint: `Give the major version alone: ${MAJORS_TEXT}.`,
+    hint:
+      Number.parseInt(String(version), 10) > MAJORS.at(-1)!.postgresMajor
+        ? `That version is not supported yet. Use ${MAJORS_TEXT}.`
+        : `Give the major version alone: ${MAJORS_TEXT}.`,
   });
 }

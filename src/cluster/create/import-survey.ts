@@ -24,7 +24,7 @@ import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
 import { superuserObstacles } from '../../engine/copies/superuser.js';
 import { isDbError } from '../../engine/errors.js';
-import { DEFAULT_MAJOR, MAJORS_TEXT, majorOf, majorWith } from '../../engine/majors.js';
+import { DEFAULT_MAJOR, MAJORS_TEXT, majorOf, majorWith, notYetSupported } from '../../engine/majors.js';
 import {
   findDirectories,
   list,
@@ -66,6 +66,7 @@ type FindInstall = (postgresMajor: number) => Promise<PgInstall>;
 const isServed = (version: string): boolean => majorWith('postgresMajor', Number(version)) !== undefined;
 
 const otherVersion = (version: string): string =>
+  notYetSupported(version) ??
   `import takes PostgreSQL ${MAJORS_TEXT}, not ${version}: run pg_upgrade first, or move by pg_dump or logical replication (docs/migrate/MOVING.md)`;
 
 const SETTINGS = `select name, current_setting(name) as value from pg_settings where source = 'configuration file' order by 1`;
@@ -120,7 +121,9 @@ export async function surveyDirectory(dataDir: string, find: FindInstall): Promi
     throw refusal(
       'IMPORT_NOT_A_CLUSTER',
       otherVersion(version),
-      'For the other checks, give a connection string of the running server.',
+      notYetSupported(version)
+        ? undefined
+        : 'For the other checks, give a connection string of the running server.',
     );
   const control = parseControlFile(image);
   const install = await find(control.postgresMajor);

@@ -5,7 +5,7 @@ import { needsOfSetting, refuseFor } from '../../compute/postgres/needs.js';
 import { openSession } from '../../compute/settings/source-session.js';
 import { runningSettings, type RunningSettings } from '../../compute/settings/source-settings.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';
-import { MAJORS_TEXT, majorWith, type Major } from '../../engine/majors.js';
+import { MAJORS_TEXT, majorWith, notYetSupported, type Major } from '../../engine/majors.js';
 import { examineServer } from '../create/import-survey.js';
 
 const SERVER = `select current_setting('server_version_num')::int as version,
@@ -86,7 +86,10 @@ async function describe(client: pg.Client): Promise<{ server: Server; major: Maj
   const version = Math.floor(Number(rows[0]!.server_version_num) / 10_000);
   const major = majorWith('postgresMajor', version);
   if (!major)
-    assertNoObstacles([`it has PostgreSQL ${version}, and not ${MAJORS_TEXT}: use logical replication`]);
+    assertNoObstacles([
+      notYetSupported(version) ??
+        `it has PostgreSQL ${version}, and not ${MAJORS_TEXT}: use logical replication`,
+    ]);
   return { server: (await client.query<Server>(SERVER)).rows[0]!, major: major! };
 }
 

@@ -26,6 +26,7 @@ import { mayWaitForFollower } from '../../compute/replication/source.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
+import { notYetSupported } from '../../engine/majors.js';
 import { assertNoObstacles } from '../follow/survey.js';
 
 const OLDEST_MAJOR = 14;
@@ -99,7 +100,8 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
     const newest = Number.parseInt(install.version, 10);
     if (found.major < OLDEST_MAJOR || found.major > newest)
       assertNoObstacles([
-        `it has PostgreSQL ${found.major}, and ${OLDEST_MAJOR} to ${newest} can be followed`,
+        notYetSupported(found.major) ??
+          `it has PostgreSQL ${found.major}, and ${OLDEST_MAJOR} to ${newest} can be followed`,
       ]);
     const scope = await scopeOf(source, name, exclusions);
     const relations = await readRelations(source, scope);

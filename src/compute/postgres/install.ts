@@ -2,7 +2,13 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
-import { DEFAULT_MAJOR, majorOf, majorWith, type OfMajorVersion } from '../../engine/majors.js';
+import {
+  DEFAULT_MAJOR,
+  majorOf,
+  majorWith,
+  notYetSupported,
+  type OfMajorVersion,
+} from '../../engine/majors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { chooseAccount, otherGroups, type RunAs } from './account.js';
 import { lastingDir, whereReachable } from './caches.js';
@@ -114,7 +120,7 @@ async function namedPostgres(named: string, known: Known, major: number): Promis
     }));
   if (Number.parseInt(version, 10) === major) return { bindir, version };
   throw new DbError('CLUSTER_WRONG_POSTGRES', `PostgreSQL ${major} is needed, but ${bindir} has ${version}`, {
-    hint: `Point --pg-bindir at the bin directory of a PostgreSQL ${major}.`,
+    hint: `${notYetSupported(version) ? 'That version is not supported yet. ' : ''}Name the bin directory of a PostgreSQL ${major}, with --pg-bindir or AURORA_PG_BINDIR.`,
   });
 }
 

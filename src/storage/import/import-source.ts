@@ -17,7 +17,13 @@ import {
 import { CHECKPOINT_SIZE } from '../../engine/control/checkpoint.js';
 import { DbError, type ErrorCode } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { MAJORS_TEXT, majorWith, type Major, type OfMajorVersion } from '../../engine/majors.js';
+import {
+  MAJORS_TEXT,
+  majorWith,
+  notYetSupported,
+  type Major,
+  type OfMajorVersion,
+} from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { openWalDirectory } from '../../engine/wal/segments.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
@@ -94,10 +100,10 @@ export async function majorOfDirectory(dataDir: string): Promise<Major> {
   const major = majorWith('postgresMajor', Number(version));
   if (major) return major;
   const what = version === undefined ? 'not a PostgreSQL data directory' : `of PostgreSQL ${version}`;
-  const otherwise =
-    version === undefined
-      ? ''
-      : ' Run pg_upgrade first, or move by pg_dump or logical replication (docs/migrate/MOVING.md).';
+  const advice =
+    notYetSupported(version ?? '') ??
+    'Run pg_upgrade first, or move by pg_dump or logical replication (docs/migrate/MOVING.md)';
+  const otherwise = version === undefined ? '' : ` ${advice}.`;
   throw refusal(
     'IMPORT_NOT_A_CLUSTER',
     `${dataDir} is ${what}`,
