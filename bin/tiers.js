@@ -166,6 +166,7 @@ export const LONG_TIER = {
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
   tools: { program: 'test/gateway/tools.ts' },
+  'image-packages': { program: 'test/deploy/image-packages.ts' },
   fabric: { command: ['test/fabric/run.sh'] },
   arm64: { command: ['test/arm64/run.sh'] },
   ...Object.fromEntries(

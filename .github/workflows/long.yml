@@ -65,7 +65,7 @@ jobs:
           pin=()
           if [ "$PART" = bench ]; then pin=(taskset -c "0-$(jq '.machine.processors - 1' docs/performance.json)"); fi
           sudo env "PATH=$RUNNER_TEMP/bin:$RUNNER_TEMP/runtimes/bin:$PATH" "${pin[@]}" npm run test:long -- "$PART" 2>&1 | tee "$RUNNER_TEMP/output.log"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: ${{ matrix.part }}

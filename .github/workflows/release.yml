@@ -28,7 +28,7 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: npm ci --ignore-scripts
       - run: .ci/pack "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: package
           path: openaurora-*.tgz
@@ -67,7 +67,7 @@ jobs:
           docker exec db psql postgresql://postgres:secret@127.0.0.1:6432/postgres -c 'create table t as select 1'
           docker stop -t 90 db
       - run: docker save -o "$ARCH.tar" "openaurora:$ARCH"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: image-${{ matrix.arch }}
           path: ${{ matrix.arch }}.tar
@@ -83,7 +83,7 @@ jobs:
       id-token: write
       packages: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
       - uses: actions/setup-node@v5
@@ -100,12 +100,15 @@ jobs:
             docker tag "openaurora:$arch" "$image:$version-$arch"
             docker push "$image:$version-$arch"
           done
-          docker buildx imagetools create -t "$image:$version" -t "$image:latest" "$image:$version"-{amd64,arm64}
-      # Last, because npm accepts a version only once. A job that has failed can thus be run again.
+          docker buildx imagetools create -t "$image:$version" "$image:$version"-{amd64,arm64}
+      # npm accepts a version only once. The first one is published by hand, and a job that has failed may be run again.
       - name: Publish the package
-        env:
-          TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
-          registry=$(npm config get registry)
-          if [ -n "$TOKEN" ]; then npm config set "${registry#https:}:_authToken" "$TOKEN"; fi
-          npm publish ./openaurora-*.tgz --provenance --access public
+          if [ -z "$(npm view "openaurora@${GITHUB_REF_NAME#v}" version || true)" ]; then
+            npm publish ./openaurora-*.tgz --provenance --access public
+          fi
+      # Last, so that "latest" never names a release that npm has refused.
+      - name: Mark the image as the latest
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY,,}"
+          docker buildx imagetools create -t "$image:latest" "$image:${GITHUB_REF_NAME#v}"

@@ -12,6 +12,8 @@ RUN npm run build && npm pack --ignore-scripts
 FROM node:24-bookworm
 # PostgreSQL 18 comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
 # en_US.UTF-8 is the locale of PostgreSQL's image, which its dumps name.
+# Without the argument, that package would ask whether to keep our file, and wait for an answer.
+ARG DEBIAN_FRONTEND=noninteractive
 RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
  && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common locales xz-utils zstd \
  && localedef -i en_US -f UTF-8 en_US.UTF-8 \

@@ -37,7 +37,7 @@ static_dir = "${dir}/state"\nvolume_path = "${dir}/volumes"\n`,
   await until("Podman's socket", async () => existsSync(SOCKET));
 }
 
-/** Replaces the base, and leaves out the one step that needs PostgreSQL's repository. All others run as they are. */
+/** Replaces the base, and leaves out the one step that needs a network, which image-packages.ts runs. All others run as they are. */
 async function build(dir: string): Promise<void> {
   if (!(await attempt('podman image exists "$1"', BASE)).ok)
     await sh(
