@@ -85,7 +85,7 @@ export function checkBlocks(rec: WalRecord, count: number, init = false): void {
 
 /**
  * Blocks 0 .. count-1 of a heap, as checkBlocks() requires. Pages of its visibility map may follow, whose
- * bits the record clears: PostgreSQL 18.7 references them, 18.4 does not. Throws REDO_BAD_RECORD.
+ * bits the record clears: PostgreSQL 18.5 references them, 18.4 does not. Throws REDO_BAD_RECORD.
  */
 export function checkHeapBlocks(rec: WalRecord, count: number, init = false): void {
   const { blocks } = rec;

@@ -1,5 +1,5 @@
 /**
- * Visibility-map bits that heap records clear. PostgreSQL 18.7 references the map's page in the record, which
+ * Visibility-map bits that heap records clear. Since 18.5 and 17.11, PostgreSQL references the map's page in the record, which
  * is then changed and stamped as any other. Up to 18.4 the record does not name the page: PostgreSQL clears
  * the bits before it checks the heap page's LSN, and the map page's own LSN stays as it was. Those are
  * changes of their own, replayed even when the heap page is current or restored from an image.

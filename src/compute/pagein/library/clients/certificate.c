@@ -69,6 +69,9 @@ static void on_new_context(void *context, void *item, void *items, int index, lo
 {
     (void) item, (void) items, (void) index, (void) number, (void) pointer;
     newest_context = context;
+    /* A reload loads the certificate even if the settings have an error, and then leaves PgReloadTime alone.
+     */
+    shared_at = -1;
     is_rejected = false;
 }
 

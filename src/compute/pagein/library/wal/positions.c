@@ -45,7 +45,9 @@ uint64_t position_inserted(void)
 
 static uint64_t present_stamp(void)
 {
-    if (walgate_active()) return position_inserted();
+    /* The insert position is 0 until late in the start, which may write a page of commit times before that.
+     */
+    if (walgate_active()) return position_inserted() ?: STAMP_UNKNOWN;
     if (!server.RecoveryInProgress()) return STAMP_UNKNOWN; /* storage never gets its WAL */
     /* A standby begins with pages, and adopts hints, that are ahead of its replay. */
     uint64_t end = position_replaying();
