@@ -21,22 +21,43 @@ const UNITS: readonly (readonly [RegExp, number])[] = [
 ];
 const AGE = /^((?:\d+(?:\.\d+)?\s*[a-z]+\s*)+)ago$/i;
 const AGE_PART = /(\d+(?:\.\d+)?)\s*([a-z]+)/gi;
+const UNIX_TIME = /^(?:@(\d{1,11})|(\d{10}))(?:\.(\d{1,6})\d*)?$/;
+const MONTHS = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'];
+const WEEKDAY = '(?:mon|tue|wed|thu|fri|sat|sun)';
+const CLOCK = '(?<hour>\\d{1,2})(?<rest>:\\d{2}:\\d{2})(?: (?<half>[ap])m)?';
+/** As `date`, `git log` and `date -R` print a time in English. */
+const PRINTED_TIMES = [
+  `${WEEKDAY} (?<month>[a-z]{3}) +(?<day>\\d{1,2}) ${CLOCK} (?<zone>\\S+) (?<year>\\d{4})`,
+  `${WEEKDAY} (?<month>[a-z]{3}) +(?<day>\\d{1,2}) ${CLOCK} (?<year>\\d{4})(?: (?<zone>\\S+))?`,
+  `${WEEKDAY},? +(?<day>\\d{1,2}) (?<month>[a-z]{3}) (?<year>\\d{4}) ${CLOCK} (?<zone>\\S+)`,
+].map((form) => new RegExp(`^${form}$`, 'i'));
 const TIME =
   /^(?:(\d{4})-(\d{1,2})-(\d{1,2}))?(?:(?:^|(?<=\d)(?:t|\s+))(\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,6})\d*)?)?\s*(z|utc|gmt|[+-]\d{1,2}(?::?\d{2}(?::?\d{2})?)?)?)?$/i;
 
 /**
- * Parses an LSN (`0/1A2B3C40`); a time in ISO 8601 or as PostgreSQL prints it (local time if it has no zone,
- * today if it has no date); an age (`10 minutes ago`, `1h 30min ago`), in which a day has 24 hours; or `now`.
+ * Parses an LSN (`0/1A2B3C40`); a time in ISO 8601 or as PostgreSQL, `date` or `git log` print it (local time if it has no zone,
+ * today if it has no date); a Unix time; an age (`10 minutes ago`, `1h 30min ago`), in which a day has 24 hours; or `now`.
  * Throws USAGE_MOMENT.
  */
 export function parseMoment(text: string, now: Date): Moment {
-  const words = text.trim();
+  const words = asIso(text.trim());
   if (/^[0-9a-f]+\/[0-9a-f]+$/i.test(words)) return { kind: 'lsn', lsn: parseLsn(words) };
   const micros = words.toLowerCase() === 'now' ? microsOf(now) : (ageOf(words, now) ?? timeOf(words, now));
   if (micros !== null) return { kind: 'time', micros };
   throw new DbError('USAGE_MOMENT', `"${text}" is neither a time nor an LSN${causeOf(words)}`, {
     hint: 'Write it like one of these: "2026-02-01 10:00", 2026-02-01T10:00:30.5+01, 10:00 (today), "10 minutes ago", 0/1A2B3C40.',
   });
+}
+
+/** Rewrites a Unix time, or one that has the name of its month, in ISO 8601. Any other text is not changed. */
+function asIso(words: string): string {
+  const [, marked, seconds = marked, fraction = '0'] = UNIX_TIME.exec(words) ?? [];
+  if (seconds) return new Date(Number(seconds) * 1000).toISOString().replace('000Z', `${fraction}Z`);
+  const printed = PRINTED_TIMES.map((form) => form.exec(words)?.groups).find(Boolean);
+  if (!printed) return words;
+  const { year, month, day, hour, rest, half, zone = '' } = printed;
+  const hours = half ? (Number(hour) % 12) + (half.toLowerCase() === 'p' ? 12 : 0) : hour;
+  return `${year}-${MONTHS.indexOf(month!.toLowerCase()) + 1}-${day} ${hours}${rest} ${zone}`.trimEnd();
 }
 
 /** Common ways to write a time that are refused. */
