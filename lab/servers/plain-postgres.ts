@@ -136,6 +136,13 @@ export class PlainPostgres implements Server, Inspected {
     await this.startAgain('SIGQUIT', this.asked, options);
   }
 
+  /** Only a cluster has this, but an experiment in JavaScript may call it on any server. */
+  failOver(): Promise<never> {
+    return Promise.reject(
+      badSetting('failOver() needs an OpenAurora cluster', 'For plain PostgreSQL, use crash().'),
+    );
+  }
+
   /** Waits until all standbys stream again after a restart. A commit would wait for them meanwhile. */
   async standbysConnected(): Promise<void> {
     const streaming = `select from pg_stat_replication where state = 'streaming'`;

@@ -51,7 +51,7 @@ export function wipedMajority(members: readonly AskedMember[]): string[] {
 export function quorumHint(members: readonly AskedMember[], root: string): string | null {
   const wiped = wipedMajority(members);
   if (wiped.length > 0 && wiped.length === members.length)
-    return 'All storage nodes have lost their data. Restore a backup.';
+    return `All storage nodes have lost their data, or the record of it. Restore a backup. If their WAL and pages are still there, this saves them instead: aurora export -D NEWDIR --cluster ${shellWord(root)}`;
   if (wiped.length > 0)
     return `Most voters have lost their data (${nodesText(wiped)}), and too few are left to let them vote again or to change the members. If that lasts, ${wayOutWithoutQuorum(root)}`;
   const voters = members.filter(({ voter }) => voter);

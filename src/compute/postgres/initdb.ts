@@ -34,7 +34,10 @@ async function runStep(install: PgInstall, program: string, args: string[], inpu
     child.on('error', reject);
     child.on('close', (code) => {
       if (code === 0) return resolve();
-      reject(new DbError('CLUSTER_INITDB', `initdb failed: ${whyInitdbFailed(said)}`));
+      const hint = /invalid locale (settings|name)/.test(said)
+        ? 'That locale is not installed; "locale -a" lists those that are. To choose one, add for instance: --locale C.UTF-8'
+        : undefined;
+      reject(new DbError('CLUSTER_INITDB', `initdb failed: ${whyInitdbFailed(said)}`, { hint }));
     });
   });
 }
