@@ -5,8 +5,8 @@
  *   --debian-only    for a machine that cannot reach PostgreSQL's repository: installs Debian's PostgreSQL instead
  */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -32,13 +32,17 @@ const steps = instructions('RUN')
   );
 assert.notEqual(steps.length, 0, 'the steps are found');
 
+const scratch = mkdtempSync(path.join(os.tmpdir(), 'oa-image-'));
+const root = path.join(scratch, 'root');
+// An input that never ends: a question would take the end of a file for an answer.
+execFileSync('mkfifo', [path.join(scratch, 'input')]);
+const silence = openSync(path.join(scratch, 'input'), 'r+');
+
 function run(program: string, ...args: string[]): void {
-  const { status, error } = spawnSync(program, args, { stdio: ['ignore', 'inherit', 'inherit'] });
+  const { status, error } = spawnSync(program, args, { stdio: [silence, 'inherit', 'inherit'] });
   assert.equal(status, 0, `${program} ${args.join(' ')}: ${error?.message ?? `exit status ${status}`}`);
 }
 
-const scratch = mkdtempSync(path.join(os.tmpdir(), 'oa-image-'));
-const root = path.join(scratch, 'root');
 try {
   // Of these packages, the base image has all.
   const include = '--include=ca-certificates,curl,gnupg,ucf';
