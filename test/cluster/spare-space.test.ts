@@ -25,7 +25,7 @@ describe('the spare space of a cluster', () => {
 
   it('is given out in portions while bytes or inodes are lacking, and is made again afterwards', () => {
     const layout = clusterLayout(root);
-    const count = (): number => fs.readdirSync(path.join(layout.run, 'spare')).length;
+    const count = (): number => fs.readdirSync(path.join(layout.run, 'spare-space')).length;
     fs.mkdirSync(layout.run);
     fs.writeFileSync(layout.manifest, '');
     keepSpareSpace(layout);

@@ -16,6 +16,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
+import { isStorageActive } from '../../src/cluster/directory/running.js';
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
@@ -131,15 +132,27 @@ describe('e2e: running storage nodes under a writer', function () {
     await nothingIsLost();
   });
 
-  it('one directory removed: the node is rebuilt', async () => {
-    await replacedAfter(['2'], (id) => remove(dirOf(id)));
+  /** A node creates nothing again by itself, because its whole cluster may be being deleted. */
+  async function followHint(id: string): Promise<void> {
+    await eventually(`node ${id} has exited`, () => !isStorageActive(cluster.layout, id));
+    const command = /: aurora (.*)$/.exec((await reportOf(id)).hint!)![1]!;
+    const { status, stderr } = await aurora(command.split(' '));
+    assert.equal(status, 0, stderr);
+    await eventually(
+      'the check passes',
+      async () => (await aurora(['status', '--check', '-D', cluster.layout.root])).status === 0,
+    );
+  }
+
+  it('one directory removed: the node exits, and is rebuilt by its hint', async () => {
+    remove(dirOf('2'));
+    await followHint('2');
     await nothingIsLost();
   });
 
-  it('one directory emptied: the node is rebuilt', async () => {
-    await replacedAfter(['2'], (id) => {
-      for (const name of readdirSync(dirOf(id))) remove(path.join(dirOf(id), name));
-    });
+  it('one directory emptied: the node exits, and is rebuilt by its hint', async () => {
+    for (const name of readdirSync(dirOf('2'))) remove(path.join(dirOf('2'), name));
+    await followHint('2');
     await nothingIsLost();
   });
 

@@ -101,7 +101,6 @@ export async function startCluster(options: StartOptions): Promise<Started> {
       assertHomeRuns(layout);
       return start();
     }
-    keepSpareSpace(layout);
     const { timeoutMs, enough, progress } = options;
     const startBranches = (wait: boolean): Promise<boolean> =>
       autostartBranches(manifest, { wait, progress, signal: options.hooks?.signal }, (root, settings) =>
@@ -153,6 +152,7 @@ async function startMissing(
 ): Promise<Started> {
   const started: string[] = [];
   try {
+    if (!manifest.volume.isBranch) keepSpareSpace(layout);
     await memberTls(layout, manifest.volume, 'tool'); // renewed with the others
     await clearUpPointInTime(layout);
     const former = options.keepsAdvertise ? manifest.volume.network : undefined;

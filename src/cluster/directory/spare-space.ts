@@ -2,12 +2,12 @@
  * A few files that a cluster keeps only to delete them when its disk is full. A command that frees space must first
  * record its intent, which takes a lock file and a journal of cluster.db.
  */
-import { existsSync, mkdirSync, readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { makeSubdirectory, unlessAbsentNow } from '../../engine/absent-files.js';
 import { hasErrno } from '../../engine/errors.js';
-import { clusterLayout, homeOfBranch, type ClusterLayout } from './layout.js';
+import { homeLayout, type ClusterLayout } from './layout.js';
 
 const FILES = 32;
 const FILE_BYTES = 32 * 1024;
@@ -18,9 +18,7 @@ const AMPLE = 8;
 
 /** A branch uses the files of its cluster. */
 function spareDirectory(layout: ClusterLayout): string {
-  const home = clusterLayout(homeOfBranch(layout));
-  const isBranch = path.basename(path.dirname(layout.root)) === 'branches' && existsSync(home.manifest);
-  return path.join((isBranch ? home : layout).run, 'spare');
+  return path.join(homeLayout(layout).run, 'spare-space');
 }
 
 /** The number of such files that would fit on the disk. Some file systems report no size, or no inodes. */
@@ -42,7 +40,7 @@ export function keepSpareSpace(layout: ClusterLayout): void {
   const there = unlessAbsentNow(() => readdirSync(dir), [] as string[]);
   if (there.length >= FILES) return;
   try {
-    mkdirSync(dir, { recursive: true, mode: 0o700 });
+    makeSubdirectory(dir, 0o700);
     // A file system that compresses would store nothing for zeros.
     for (let i = 0; i < FILES; i++)
       if (!there.includes(String(i)))

@@ -6,6 +6,7 @@ import { isDbError } from '../../engine/errors.js';
 import type { NodeHealth } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { shellWord } from '../shell-word.js';
+import { wayOutWithoutQuorum } from './lost-nodes.js';
 
 /** The fields of StorageNodeReport that matter here. */
 interface Node {
@@ -109,7 +110,9 @@ export function nodeHint(
   const where = `${id} -D ${shellWord(home)}`;
   if (state === 'down' && !existsSync(dir)) {
     const mount = 'Its directory is missing: mount its disk, and start it.';
-    return isCutOff ? mount : `${mount} If the disk is lost for good: aurora storage replace ${where}`;
+    return isCutOff
+      ? `${mount} If most disks are lost for good, ${wayOutWithoutQuorum(home)}`
+      : `${mount} If the disk is lost for good: aurora storage replace ${where}`;
   }
   return state === 'down'
     ? `Start it: aurora storage start ${where}`
