@@ -1,5 +1,6 @@
 /** Branches that read their ancestors' files, with the default settings. borrowing/lenders.test.ts has the rare cases. */
 import assert from 'node:assert/strict';
+import { execFileSync, type ChildProcess } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Offer } from '../../src/compute/borrowing/lender.js';
@@ -102,6 +103,23 @@ describe('e2e: a branch that borrows blocks', function () {
     await family.value('reader', 'vacuum aged');
     assert.equal(await family.value('reader', "select dead_tuple_count::int from pgstattuple('aged')"), 0);
     assert.equal(await family.value('reader', sum('aged')), 500);
+  });
+
+  it('reads more tables than it may have open files', async () => {
+    const each = (statement: string): string =>
+      `do $$ begin for i in 1..150 loop execute format($f$${statement}$f$, i); end loop; end $$`;
+    const create =
+      "create table t%s with (fillfactor = 10) as select n, repeat('x', 420) from generate_series(1, 6) n";
+    await family.value('main', each(create));
+    await family.value('main', 'checkpoint');
+    const started = ({ pid }: ChildProcess): void =>
+      void execFileSync('prlimit', [`--pid=${pid}`, '--nofile=128']);
+    await family.run('branch create limited', {}, { started });
+    // The branch must now read some blocks from storage, which takes descriptors too.
+    await family.value('main', each('update t%s set n = 0 where n between 3 and 5'));
+    await family.value('main', 'checkpoint');
+    const read = each("select count(*) from t%s where ctid in ('(0,1)', '(2,1)', '(3,1)', '(4,1)')");
+    assert.equal(await family.borrowed('limited', `${sum('later')}; ${read}; ${sum('t150')}`), 21);
   });
 
   it('borrows from main as a preview, but no block that was masked', async () => {

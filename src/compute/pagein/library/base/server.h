@@ -50,6 +50,7 @@ struct server {
     utility_hook standard_ProcessUtility;
     executor_hook *ExecutorStart_hook, standard_ExecutorStart;
     bool *XactReadOnly;
+    void (*ReserveExternalFD)(void);
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);
     const char *(*GetConfigOption)(const char *name, bool may_be_missing, bool is_restricted);

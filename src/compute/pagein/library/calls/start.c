@@ -27,6 +27,7 @@
 #include "../files/copies.h"
 #include "../files/databases.h"
 #include "../files/hints.h"
+#include "../files/loan.h"
 #include "../files/read-lsn.h"
 #include "../wal/bulk-load-limit.h"
 #include "../wal/commits.h"
@@ -50,7 +51,7 @@
 #include "tablespaces.h"
 #include "zero-pages.h"
 
-static bool keeps_cache;
+static bool keeps_cache, borrows;
 
 /*
  * Asks the kernel to stop this process when the daemon dies. A fork clears this, so backends are left to the
@@ -102,7 +103,7 @@ __attribute__((constructor)) static void start(void)
     const char *prewarm = getenv("AURORA_PAGEIN_PREWARM");
     if (prewarm) _exit(prewarm_main(prewarm));
     /* These are not for the prewarmer, which is to fill the disk. */
-    bool borrows = borrowing_configure();
+    borrows = borrowing_configure();
     if (pool_configure(maps) || borrows) hints_configure();
     keeps_cache = getenv("AURORA_PAGEIN_KEEP") != NULL;
     const char *gate = getenv("AURORA_PAGEIN_WALGATE"), *keeper = getenv("AURORA_PARENT_PID");
@@ -162,6 +163,7 @@ static void join(void)
     certificate_join();
     session_state_join();
     copies_join();
+    if (borrows) loans_join();
     if (keeps_cache) last_buffers_join();
     announced_join();
 }

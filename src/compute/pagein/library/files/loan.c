@@ -11,9 +11,9 @@
 #include "../base/block-lists.h"
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "../base/server.h"
 #include "../cache/marks.h"
 
-/* PostgreSQL does not count these descriptors, but leaves ten spare. */
 #define OPEN_MAPS 6
 
 /* It is followed by its lists of excluded blocks: each is a u32 count and as many ranges. */
@@ -32,6 +32,12 @@ static struct open_map {
     int fd;
     char rel[64];
 } open_maps[OPEN_MAPS];
+
+/* PostgreSQL leaves ten descriptors spare, and the library's other work needs most of them. */
+void loans_join(void)
+{
+    for (int i = 0; i < OPEN_MAPS; i++) server.ReserveExternalFD();
+}
 
 static void close_map(struct open_map *map)
 {

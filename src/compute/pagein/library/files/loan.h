@@ -11,6 +11,9 @@
 
 #pragma GCC visibility push(hidden)
 
+/* Has PostgreSQL count the descriptors that each process keeps open for loans. Call it in the postmaster. */
+void loans_join(void);
+
 /* Takes the daemon's newest loans. Returns whether they are others than before. */
 bool loans_refresh(void);
 
