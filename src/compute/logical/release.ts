@@ -1,7 +1,7 @@
 /** Makes an ordinary volume of one that has followed a database: after a promotion, and at the first start of a branch or restore. */
-import { promises as fs } from 'node:fs';
 import { firstLogicalState } from '../../engine/copies/logical-state.js';
-import { readOnlyMarker, type RunDirs } from '../dirs.js';
+import type { RunDirs } from '../dirs.js';
+import { allowWrites } from '../primary/read-only.js';
 import type { RunContext } from '../run/context.js';
 import { RESUME_CHECKS } from './checks.js';
 import { Connections } from './sessions/connections.js';
@@ -27,5 +27,5 @@ export async function release(
   });
   const blank = firstLogicalState({ volumeId: null, database, exclusions });
   await keeper.store({ ...blank, troubles: [], hasSuspendedChecks: false, changing: null, isReleased: true });
-  await fs.rm(readOnlyMarker(dirs), { force: true });
+  await allowWrites(dirs);
 }

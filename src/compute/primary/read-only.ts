@@ -1,10 +1,16 @@
 /** Makes a primary read-only for applications from its first moment, if its volume follows a database by logical replication. */
 import { promises as fs } from 'node:fs';
+import path from 'node:path';
 import { firstLogicalState, logicalStateOf, type LogicalState } from '../../engine/copies/logical-state.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { ComputeConfig } from '../config.js';
 import { readOnlyMarker, type RunDirs } from '../dirs.js';
 import { readLogicalSource } from '../replication/logical-source.js';
+
+/** It takes a file of its own, so that the loss of the marker cannot have this effect. */
+export async function allowWrites({ data }: RunDirs): Promise<void> {
+  await fs.writeFile(path.join(path.dirname(data), 'writable'), '');
+}
 
 /** Returns the state that the daemon must act on; null for an ordinary volume. */
 export async function markIfFollowing(

@@ -1,15 +1,15 @@
 #define _GNU_SOURCE
 #include "read-only.h"
 
-#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "../base/server.h"
 #include "../wal/senders.h"
 
-/* Beside the data directory. The daemon creates it before the start, and removes it at a promotion. */
+/* Beside the data directory. The daemon creates the first before the start, and the second at a promotion. */
 #define MARKER "../read-only"
+#define END_MARKER "../writable"
 
 static executor_hook next_executor;
 static utility_hook next_utility;
@@ -27,7 +27,7 @@ static void restrict_transaction(void)
     static bool is_over;
     if (is_over || *server.XactReadOnly || has_setting("session_replication_role", "replica")) return;
     if (has_setting("application_name", SHIPPER_NAME) && has_setting("is_superuser", "on")) return;
-    is_over = access(MARKER, F_OK) < 0 && errno == ENOENT;
+    is_over = access(END_MARKER, F_OK) == 0;
     if (!is_over) *server.XactReadOnly = true;
 }
 
