@@ -114,6 +114,11 @@ export class Activator {
     this.send(`needs ${files.filter((file) => existsSync(file) && !file.includes('\n')).join('\n')}`);
   }
 
+  /** Has the activator make its own socket again, if something has removed it. */
+  listenAgain(): void {
+    this.send('listen');
+  }
+
   /** Sends the waiting clients an error with this reason. */
   refuse(reason: string): void {
     this.send(`refuse ${reason.slice(0, REASON_CHARACTERS_MAX)}`);

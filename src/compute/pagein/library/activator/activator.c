@@ -121,6 +121,29 @@ static void listen_for_metrics(void)
     metrics_socket = -1;
 }
 
+static bool listen_for_callers(void)
+{
+    struct sockaddr_un address;
+    if (!unix_address(&address, own_path)) return false;
+    own_socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    unlink(own_path);
+    /* PostgreSQL may run under another account. The directory's permissions keep everybody else out. */
+    mode_t mask = umask(0);
+    int bound = bind(own_socket, (struct sockaddr *) &address, sizeof address);
+    umask(mask);
+    return bound == 0 && listen(own_socket, SOMAXCONN) == 0;
+}
+
+static void listen_again(void)
+{
+    if (access(own_path, F_OK) == 0) return;
+    close(own_socket);
+    if (listen_for_callers()) return;
+    log_line("warn", "could not make the activator's socket again");
+    close(own_socket);
+    own_socket = -1;
+}
+
 static void fall_asleep(void)
 {
     pages.is_asleep = true;
@@ -187,6 +210,7 @@ static void obey(char *order)
     else if (strcmp(order, "metrics") == 0) keep(&pages.metrics, text);
     else if (strcmp(order, "needs") == 0) keep(&pages.needs, text);
     else if (strcmp(order, "note") == 0) setenv("AURORA_WOKEN", text, 1);
+    else if (strcmp(order, "listen") == 0) listen_again();
     else if (strcmp(order, "refuse") == 0) refuse(text);
     else if (strcmp(order, "asleep") == 0) daemon_.verdict = SLEEPS;
     else if (strcmp(order, "failed") == 0) {
@@ -375,12 +399,9 @@ static void turn(void)
 
 static bool prepare(void)
 {
-    struct sockaddr_un address;
     own_path = getenv("AURORA_DOOR_SOCKET");
     control_path = getenv("AURORA_DOOR_CONTROL");
-    if (!own_path || !control_path || !unix_address(&address, own_path) ||
-        fcntl(LINK_FD, F_SETFD, FD_CLOEXEC) < 0)
-        return false;
+    if (!own_path || !control_path || fcntl(LINK_FD, F_SETFD, FD_CLOEXEC) < 0) return false;
     daemon_.link = LINK_FD;
     daemon_.pid = getppid();
     prctl(PR_SET_NAME, "aurora-door");
@@ -394,13 +415,7 @@ static bool prepare(void)
     sigprocmask(SIG_SETMASK, &caught, NULL);
     signals = signalfd(-1, &caught, SFD_CLOEXEC);
 
-    own_socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    unlink(own_path);
-    /* PostgreSQL may run under another account. The directory's permissions keep everybody else out. */
-    mode_t mask = umask(0);
-    int bound = bind(own_socket, (struct sockaddr *) &address, sizeof address);
-    umask(mask);
-    return signals >= 0 && bound == 0 && listen(own_socket, SOMAXCONN) == 0;
+    return signals >= 0 && listen_for_callers();
 }
 
 static void remove_sockets(void)

@@ -20,6 +20,7 @@
  *   status, metrics TEXT     The HTTP responses to serve while there is no daemon (pages.h).
  *   note TEXT                State for the next daemon, which gets it in AURORA_WOKEN.
  *   needs PATHS              Files that a daemon needs, one per line. Health checks fail if one is missing.
+ *   listen                   Make the activator's own socket again, if its file has been removed.
  *   refuse REASON            An attempt to start has failed. Waiting clients get the reason as an error.
  *   asleep, failed REASON,   The last message before the daemon exits. A daemon that exits without one of
  *   end STATUS               these is restarted.

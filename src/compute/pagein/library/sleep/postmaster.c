@@ -21,6 +21,9 @@ static volatile sig_atomic_t is_signaled, is_quitting;
 static struct sigaction own_quit;
 
 static struct passed listeners;
+/* A listener that the activator does not have yet. It stays open, or the daemon's sessions could not connect.
+ */
+static int unshared = -1;
 /* The postmaster's epoll instance, and the event that PostgreSQL registered for each listening socket. */
 static int wait_set = -1;
 static struct epoll_event wanted[PASSED_MAX];
@@ -114,6 +117,12 @@ int postmaster_bind(int fd, const struct sockaddr *address, socklen_t size)
     int found = -1;
     for (int i = 0; i < held.count; i++)
         if (is_bound_to(held.fds[i], address, size)) found = held.fds[i];
+    /* No client can reach a socket whose file has been removed. The next exchange hands over the new one. */
+    if (found >= 0 && address->sa_family == AF_UNIX &&
+        faccessat(AT_FDCWD, ((const struct sockaddr_un *) address)->sun_path, F_OK, 0) < 0) {
+        found = -1;
+        unshared = fd;
+    }
     if (found >= 0) {
         share(&held);
         is_shut = true;
@@ -135,7 +144,7 @@ int postmaster_listen(int fd, int backlog)
 static int watch(int operation, int listener)
 {
     struct epoll_event event = wanted[listener];
-    if (is_shut) event.events = 0;
+    if (is_shut && listeners.fds[listener] != unshared) event.events = 0;
     return real.epoll_ctl(wait_set, operation, listeners.fds[listener], &event);
 }
 
@@ -165,6 +174,7 @@ static void exchange_with_activator(void)
     if (!set_shut(is_shut)) return;
     char answer = call(CALL_EXCHANGE, &listeners, &clients);
     if (!answer) return;
+    unshared = -1;
     if (!is_shared) share(&listeners);
     set_shut(answer == ANSWER_SHUT);
 }
