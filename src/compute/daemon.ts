@@ -50,7 +50,9 @@ import { postgresOf } from './postgres/install.js';
 import { inventoryOf } from './postgres/inventory.js';
 import { refusalOf } from './settings/refusal.js';
 import { type RunContext, knownQuorum } from './run/context.js';
+import { mendSocketDirectory } from './run/places.js';
 import { makeContext } from './run/make-context.js';
+import { onDisk } from './run/start-steps.js';
 import type { Activator } from './sleep/activator.js';
 import { Sleeper } from './sleep/sleeper.js';
 import { renewPrograms } from './run/tried-postgres.js';
@@ -58,6 +60,7 @@ import { renewPrograms } from './run/tried-postgres.js';
 /** The pauses between attempts to start PostgreSQL. */
 const PRIMARY_RETRY_MS = 1000;
 const REPLICA_RETRY_MS = 250;
+const DISK_RETRY_MS = 1000;
 
 const DONE: Outcome = { type: 'done' };
 
@@ -210,7 +213,14 @@ export class ComputeDaemon {
       checkPlace,
     );
     answerQuestions(daemon.control, links, log);
-    await daemon.control.listenOnSocket(controlSocketPath(config.socketDir, config.name));
+    const controlSocket = controlSocketPath(config.socketDir, config.name);
+    const mendSockets = (): void => {
+      mendSocketDirectory(context);
+      activator.listenAgain();
+    };
+    await onDisk(context, mendSockets);
+    await daemon.control.listenOnSocket(controlSocket);
+    daemon.control.keepSocket(controlSocket, mendSockets, log);
     if (config.metricsPort !== null)
       await daemon.control.listenOnPort(config.metricsHost, config.metricsPort, log);
     return daemon;
@@ -227,10 +237,9 @@ export class ComputeDaemon {
     links.open();
     this.members = new ConfigurationWatch(links, log);
     const activity = new ActivityWatch(links, log);
-    this.disk = new DiskWatch(this.context.dirs.root, links.pace, log, () => {
-      const successor = bestSuccessor(this.beacon.computes(), config.failover)?.name ?? null;
-      this.dispatch({ type: 'disk-full', successor });
-    });
+    this.disk = new DiskWatch(this.context.dirs.root, links.pace, () =>
+      this.dispatch({ type: 'disk-full', successor: this.bestSuccessor() }),
+    );
     this.beacon.start(config.name, config.failover);
     try {
       await this.performSteps();
@@ -290,8 +299,21 @@ export class ComputeDaemon {
 
   private get present(): Present {
     const { role, phase, problem } = this.lifecycle;
-    const daemon = { role, state: phase, primary: null, replica: null, problem };
+    const daemon = {
+      role,
+      state: phase,
+      primary: null,
+      replica: null,
+      problem: problem ?? this.replayProblem,
+    };
     return this.run?.status(daemon) ?? daemon;
+  }
+
+  /** A standby outlives a WAL receiver that cannot create its next segment. */
+  private get replayProblem(): string | null {
+    const shortage = this.lifecycle.role === 'replica' && this.disk?.shortage;
+    if (!shortage) return null;
+    return `the disk of "${this.context.dirs.root}" ${shortage}; replay may wait until the disk can be written`;
   }
 
   private mainChanged(main: MainBranchStatus): void {
@@ -341,7 +363,14 @@ export class ComputeDaemon {
       newestEpoch: this.others.newestEpoch,
       awaitsPrimary: this.context.config.advertise !== '' && !this.others.primaryRuns,
       hasActivator: this.activator.exists,
+      successor: this.bestSuccessor(),
     };
+  }
+
+  private bestSuccessor(): string | null {
+    const { name, failover } = this.context.config;
+    const others = this.beacon.computes().filter((compute) => compute.name !== name);
+    return bestSuccessor(others, failover)?.name ?? null;
   }
 
   private async perform(step: Exclude<Step, { kind: 'exit' }>): Promise<Outcome> {
@@ -365,6 +394,9 @@ export class ComputeDaemon {
         return answered(await others.overtaken(step.epoch));
       case 'pause-primary':
         return untilStopped(sleep(PRIMARY_RETRY_MS, DONE), signal);
+      case 'pause-for-disk':
+        this.activator.listenAgain();
+        return untilStopped(sleep(DISK_RETRY_MS, DONE), signal);
       case 'serve-primary':
       case 'serve-replica':
         return { type: 'ended', reason: await this.run!.serve() };

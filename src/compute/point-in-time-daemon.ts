@@ -20,6 +20,7 @@ import { makeContext } from './run/make-context.js';
  * The longest timer for the expiry, after which it is set again: Node.js timers are limited to a few weeks.
  */
 const TIMER_MS_MAX = 3_600_000;
+const RESTARTED_AFTER = ['COMPUTE_PG_CRASH', 'COMPUTE_FILES_LOST', 'COMPUTE_DISK'];
 
 /**
  * A point-in-time compute has no shipper, epoch or heartbeats, and cannot change its role. To the storage
@@ -146,7 +147,7 @@ export class PointInTimeDaemon {
       this.watchExpiry(run);
       const reason = await run.ended;
       this.current = null;
-      if (reason === null || this.past.scratch || !isDbError(reason, 'COMPUTE_PG_CRASH')) return reason;
+      if (reason === null || this.past.scratch || !RESTARTED_AFTER.includes(reason.code)) return reason;
       this.crashes.add(reason);
       this.context.log.warn({ err: reason.message }, 'restarting PostgreSQL from storage');
     }

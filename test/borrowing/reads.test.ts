@@ -82,6 +82,7 @@ describe("a read of a lender's files", () => {
   after(() => program && fs.rmSync(path.dirname(program), { recursive: true }));
   beforeEach(async () => {
     root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-loan-'));
+    for (const run of ['own', 'lender']) fs.mkdirSync(at(run));
     for (const run of ['own', 'lender'])
       for (const file of [FILE, `${FILE}.1`, 'base/5/1259'])
         new RemoteFiles(at(run, 'data'), at(run, 'maps'), null).create(file, BLOCKS, { hasStamps: true });

@@ -84,12 +84,11 @@ describe('a start with edits that the volume does not have', () => {
 
   it('applies changed, new and removed files, even after space was freed on a full disk', async () => {
     await put(former, { [HBA]: 'local all all reject\n', 'conf.d/new.conf': 'jit = on\n' });
-    for (const name of ['conf.d/old.conf', ALTERED]) await fs.rm(path.join(former.data, name));
+    await fs.rm(path.join(former.data, 'conf.d/old.conf'));
     await removeOtherRuns(next, former.data);
     assert.ok(!(await fs.readdir(former.data)).includes('global'));
     assert.ok(await takeEdits(context, next, {}));
     assert.equal(await read(next.data, HBA), 'local all all reject\n');
-    assert.equal(await read(next.data, ALTERED), '');
     assert.deepEqual(await fs.readdir(path.join(next.data, 'conf.d')), ['new.conf']);
     assert.equal(context.warnings.text, null);
   });
@@ -105,6 +104,14 @@ describe('a start with edits that the volume does not have', () => {
     await put(former, { [HBA]: '# stored\n' });
     for (const name of [CONF, 'conf.d/old.conf']) await fs.rm(path.join(former.data, name));
     assert.equal(await takeEdits(context, next, {}), null);
+    assert.equal(context.warnings.text, null);
+  });
+
+  it('finds no edit in a settings file that is missing or empty, nor in others that are missing with it', async () => {
+    await put(former, { [HBA]: '' });
+    for (const name of [ALTERED, 'conf.d/old.conf']) await fs.rm(path.join(former.data, name));
+    assert.equal(await takeEdits(context, next, {}), null);
+    assert.equal(await read(next.data, ALTERED), "work_mem = '5MB'\n");
     assert.equal(context.warnings.text, null);
   });
 
@@ -130,8 +137,8 @@ describe('a start with edits that the volume does not have', () => {
     await assertCopied(HBA, /has changed in the volume, too/);
   });
 
-  it('does not apply a file that a power failure has emptied', async () => {
-    await put(former, { [CONF]: '' });
+  it('does not apply a file that a power failure has cut off', async () => {
+    await put(former, { [CONF]: '#'.repeat(512) });
     await fs.utimes(path.join(former.data, CONF), 1, 1);
     await assertCopied(CONF, /cut off/);
   });

@@ -12,7 +12,8 @@ describe('the directories of a start', () => {
   let dir: string;
   const contextIn = (root: string): RunContext =>
     ({
-      config: { past: null },
+      config: { past: null, socketDir: path.join(dir, 'sockets') },
+      install: { runAs: null },
       dirs: computeDirs(root, path.join(dir, 'sockets'), 'primary'),
     }) as RunContext;
 

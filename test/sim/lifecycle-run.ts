@@ -37,6 +37,7 @@ const TOO_OLD = new DbError('REPLICA_TOO_OLD', 'too far behind', { reaction: 're
 const NO_QUORUM = new DbError('QUORUM_LOST', 'no quorum');
 const NO_START = new DbError('COMPUTE_PG_START', 'did not start', { reaction: 'retry' });
 const NO_SPACE = new DbError('COMPUTE_DISK', 'no space', { reaction: 'usage' });
+const LOST_FILES = new DbError('COMPUTE_FILES_LOST', 'files are missing', { reaction: 'retry' });
 const START_ERRORS = [NO_QUORUM, NO_QUORUM, NO_QUORUM, NO_START, NO_START, NO_START, NO_SPACE];
 
 /** The PostgreSQL that the daemon holds. */
@@ -66,6 +67,7 @@ class DaemonModel {
   private stepsAfterStop = 0;
   private isPromotionDue = false;
   private isPromoted = false;
+  private hasServed = false;
   /** A successor was told to take over, and has not been found to have failed. */
   private hasHandedOver = false;
   private readonly orderRate: number;
@@ -75,7 +77,7 @@ class DaemonModel {
     private readonly sim: LifecycleSim,
     role: ComputeRole,
   ) {
-    this.state = initialLifecycle({ name: 'c', role, electTimeoutMs: 30_000 });
+    this.state = initialLifecycle({ name: 'c', role, electTimeoutMs: sim.world.pick([5000, 30_000]) });
     this.orderRate = sim.world.pick([0.05, 0.2, 0.5]);
     this.faultRate = sim.world.pick([0.1, 0.3, 0.6]);
   }
@@ -157,9 +159,29 @@ class DaemonModel {
     this.sim.reached.add(`${step.kind} ${outcome.type === 'answered' ? outcome.yes : outcome.type}`);
     if (step.kind === 'await-successor' && outcome.type === 'answered') this.hasHandedOver = outcome.yes;
     const { epoch: newestEpoch, hasActivator } = this.sim;
-    const seen = { nowMs: world.now, newestEpoch, awaitsPrimary: world.chance(0.2), hasActivator };
+    const successor = world.pick(['r', null]);
+    const seen = { nowMs: world.now, newestEpoch, awaitsPrimary: world.chance(0.2), hasActivator, successor };
+    const before = this.state;
     this.dispatch({ ...outcome, seen });
+    const error =
+      outcome.type === 'failed' ? outcome.error : outcome.type === 'ended' ? outcome.reason : null;
+    if (error === NO_SPACE || error === LOST_FILES) this.checkAfterDisk(before, successor);
+    this.hasServed ||= outcome.type === 'started';
     this.beginStep(this.state.step);
+  }
+
+  private checkAfterDisk(before: Lifecycle, successor: string | null): void {
+    const { step, crashes, problem } = this.state;
+    assert.deepEqual(crashes, before.crashes, 'trouble with the disk is no crash');
+    if (!this.hasServed || this.ending || this.isPromotionDue) return;
+    if (before.step.kind === 'start-primary' && successor !== null)
+      return assert.notEqual(
+        step.kind,
+        'pause-for-disk',
+        'a primary that cannot start makes way for a replica',
+      );
+    assert.equal(step.kind, 'pause-for-disk', 'a compute that has served waits for its disk');
+    assert.ok(problem, 'the status says why it waits');
   }
 
   private outcomeOf(step: Exclude<Step, { kind: 'exit' }>): Outcome {
@@ -173,6 +195,7 @@ class DaemonModel {
         return isInterrupted ? cancelled : { type: 'done' };
       case 'pause-primary':
       case 'pause-replica':
+      case 'pause-for-disk':
         return this.beganCancelled || isInterrupted ? cancelled : { type: 'done' };
       case 'find-primary':
       case 'reconnect':
@@ -190,9 +213,9 @@ class DaemonModel {
       case 'start-replica':
         return this.start('replica', isInterrupted || (this.isReplicaStartCancelled && world.chance(0.5)));
       case 'serve-primary':
-        return this.endRun([CRASH, CRASH, CRASH, FENCED, ISOLATED]);
+        return this.endRun([CRASH, CRASH, CRASH, CRASH, FENCED, ISOLATED, LOST_FILES, NO_SPACE]);
       case 'serve-replica':
-        return this.endRun([CRASH, TOO_OLD]);
+        return this.endRun([CRASH, CRASH, TOO_OLD, LOST_FILES, NO_SPACE]);
       case 'announce-switchover':
         this.hasHandedOver = true;
         return { type: 'done' };

@@ -14,6 +14,7 @@ const OUTCOMES: Record<Step['kind'], string[]> = {
   'start-primary': ['started', 'failed'],
   'check-overtaken': ['true', 'false'],
   'pause-primary': ['done', 'failed'],
+  'pause-for-disk': ['done', 'failed'],
   'serve-primary': ['ended'],
   'change-mode': ['done', 'failed'],
   'save-prefetch-list': ['done'],
@@ -75,7 +76,7 @@ const EFFECTS: Record<Effect['type'], true> = {
 /** A machine that overlooks an earlier stop at the end of one kind of step. */
 function overlooksStop(kind: Step['kind']): Machine {
   return (state, event) => {
-    if (state.step.kind !== kind || !('seen' in event)) return next(state, event);
+    if (state.step.kind !== kind || !('seen' in event) || event.type === 'failed') return next(state, event);
     const transition = next({ ...state, stopMode: null }, event);
     return { ...transition, state: { ...transition.state, stopMode: state.stopMode } };
   };
@@ -114,6 +115,12 @@ describe('the lifecycle of a compute, simulated', function () {
     const forgetful: Machine = (state, event) =>
       event.type === 'leave' ? { state, effects: [], refusal: null } : next(state, event);
     assert.throws(() => runLifecycle(1, SEEDS, forgetful), /may take over from a host that leaves/);
+  });
+
+  it('finds a planted bug: a replica that has served gives up on a full disk', () => {
+    const forgetful: Machine = (state, event) =>
+      next('seen' in event ? { ...state, hasServed: false } : state, event);
+    assert.throws(() => runLifecycle(1, SEEDS, forgetful), /waits for its disk/);
   });
 
   it('finds a planted bug: the primary starts again without waiting for its successor', () => {

@@ -220,6 +220,11 @@ describe('the import of a data directory', function () {
       readFork: () => Promise.resolve(Buffer.alloc(0)),
     });
 
+    const synthesize = async (manifest: DataDirManifest): ReturnType<typeof synthesizeDataDir> => {
+      await fs.mkdir(at(''), { recursive: true });
+      return synthesizeDataDir(synthesis(manifest));
+    };
+
     const inDataDir = (manifest: DataDirManifest): Pick<SynthesisInput, 'manifest' | 'relations'> => {
       const { frame, relations } = contentsOf({ ...manifest, relations: packSorted(manifest.relations) });
       return { manifest: frame, relations };
@@ -228,10 +233,10 @@ describe('the import of a data directory', function () {
     it('gives data directories a history of their timeline, be it imported or not', async () => {
       const manifest = pages.manifest(result.lsn);
       const history = (): Promise<string> => fs.readFile(at('data/pg_wal/00000002.history'), 'utf8');
-      await synthesizeDataDir(synthesis(manifest));
+      await synthesize(manifest);
       assert.match(await history(), /^1\t/);
       await fs.rm(at(''), { recursive: true });
-      await synthesizeDataDir(synthesis({ ...manifest, files: [] }));
+      await synthesize({ ...manifest, files: [] });
       assert.match(await history(), /^#.*\n$/, 'nothing but a remark');
       await fs.rm(at(''), { recursive: true });
     });
@@ -246,7 +251,7 @@ describe('the import of a data directory', function () {
       const other = setInterval(() => turns++, 0);
       try {
         const relations = [...manifest.relations, ...more];
-        const directories = await synthesizeDataDir(synthesis({ ...manifest, relations }));
+        const directories = await synthesize({ ...manifest, relations });
         await directories.make(`base/${first.dbOid}`);
       } finally {
         clearInterval(other);

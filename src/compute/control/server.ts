@@ -1,9 +1,10 @@
 /** The compute daemon's HTTP server: status, metrics, and orders to stop, reload, promote or hand over. */
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import http from 'node:http';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { everyTick, type Cancel } from '../../net/time/clock.js';
 import { formatLsn, INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { BlockRun } from '../../engine/pages/pooled-pages.js';
 import { listenOn } from '../../net/listen.js';
@@ -86,6 +87,7 @@ export interface Response {
 
 /** The most concurrent connections. They come from commands and metrics collectors, and are all short. */
 const CONNECTIONS_MAX = 64;
+const SOCKET_CHECK_MS = 1000;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
@@ -96,6 +98,8 @@ const CONNECTIONS_MAX = 64;
  */
 export class ControlServer {
   private readonly servers: http.Server[] = [];
+  private stopChecks: Cancel | undefined;
+  private mending: Promise<unknown> | undefined;
   private traces: Promise<Pick<TraceService, 'answer'>> | undefined;
   private registry: Promise<Registry> | null = null;
 
@@ -113,6 +117,28 @@ export class ControlServer {
     await fs.chmod(path, 0o600);
   }
 
+  /** Listens again whenever the socket's file has been removed. `mend` makes its directory, or throws. */
+  keepSocket(path: string, mend: () => void, log: Logger): void {
+    let [isBusy, warnedOf] = [false, ''];
+    const listenAgain = async (): Promise<void> => {
+      mend();
+      // Closing a server removes whichever file has its path, so that comes first.
+      this.servers.find((server) => server.listening && server.address() === path)?.close();
+      await this.listenOnSocket(path);
+      log.warn({ path }, 'the control socket had been removed, and has been made again');
+    };
+    this.stopChecks = everyTick(SOCKET_CHECK_MS, () => {
+      if (isBusy || existsSync(path)) return;
+      isBusy = true;
+      this.mending = listenAgain()
+        .catch((err: unknown) => {
+          if (errorMessage(err) !== warnedOf)
+            log.warn({ err: (warnedOf = errorMessage(err)) }, 'could not make the control socket again');
+        })
+        .finally(() => (isBusy = false));
+    });
+  }
+
   /** A port that is in use only causes a warning: computes that are started together get the same one. */
   async listenOnPort(host: string, port: number, log: Logger): Promise<void> {
     try {
@@ -124,6 +150,8 @@ export class ControlServer {
   }
 
   async close(): Promise<void> {
+    this.stopChecks?.();
+    await this.mending;
     for (const server of this.servers) {
       server.closeAllConnections();
       await new Promise<void>((resolve) => server.close(() => resolve()));

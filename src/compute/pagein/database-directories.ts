@@ -140,7 +140,9 @@ export class DatabaseDirectories {
         local.write(`${directory}/PG_VERSION`, `${majorOf(this.options).postgresMajor}\n`);
     }
     await this.makeFiles(atOnce, new RemoteFiles(unfinished, mapsDir, owner));
-    LateFiles.create(new LocalFiles(mapsDir, owner), directory, late);
+    const unlogged = atOnce.filter(({ fork }) => fork === ForkNumber.init);
+    const made = [...atOnce, ...unlogged.map((init) => ({ ...init, fork: ForkNumber.main }))];
+    LateFiles.create(new LocalFiles(mapsDir, owner), directory, late, made);
     renameSync(path.join(unfinished, directory), path.join(dataDir, directory));
     this.markDone(number);
   }

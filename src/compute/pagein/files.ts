@@ -6,9 +6,10 @@ import fs from 'node:fs';
 import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { hasErrno } from '../../engine/errors.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
-import { PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
+import { mergeForks, PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { forkName, relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
@@ -41,15 +42,23 @@ export class LateFiles {
 
   /**
    * `directory` is relative to the data directory. The packed forks must belong to it, be sorted, and all
-   * satisfy mayBeLate().
+   * satisfy mayBeLate(). `made` are the forks whose files exist, which are listed so that their loss is noticed.
    */
-  static create(maps: LocalFiles, directory: string, packed: readonly Buffer[]): void {
+  static create(
+    maps: LocalFiles,
+    directory: string,
+    late: readonly Buffer[],
+    made: readonly RelationFork[],
+  ): void {
+    const packed = made.length === 0 ? late : [mergeForks(Buffer.concat(late), made)];
     const count = packed.reduce((sum, { length }) => sum + length, 0) / PACKED_FORK;
     const head = Buffer.alloc(HEAD_BYTES);
     head.writeUInt32LE(MAGIC, 0);
     head.writeUInt32LE(count, 4);
     // Every file starts as WAITING, which is 0.
-    maps.write(`late/${directory}`, Buffer.concat([head, ...packed, Buffer.alloc(count)]));
+    const list = new LateFiles(`late/${directory}`, Buffer.concat([head, ...packed, Buffer.alloc(count)]));
+    for (const fork of made) list.bytes[list.stateAt(list.find(fork))] = DONE;
+    maps.write(list.name, list.bytes);
   }
 
   static open(mapsDir: string, directory: string): LateFiles {
@@ -139,12 +148,16 @@ export class LocalFiles {
     private readonly owner: FileOwner | null,
   ) {}
 
-  /** Makes a directory and its parents, unless they are there. */
+  /** Makes a directory and its parents up to the root, unless they are there. */
   mkdir(relPath: string, mode = 0o700): void {
     if (this.directories.has(relPath)) return;
     if (relPath !== '.') this.mkdir(path.dirname(relPath));
     const dir = path.join(this.root, relPath);
-    mkdirSync(dir, { recursive: true, mode });
+    try {
+      mkdirSync(dir, { mode });
+    } catch (err) {
+      if (!hasErrno(err, 'EEXIST')) throw err;
+    }
     this.own(dir);
     this.directories.add(relPath);
   }
@@ -232,8 +245,8 @@ export class RemoteFiles {
   private mkdir(dir: string): void {
     if (this.known.has(dir)) return;
     if (!fs.existsSync(dir)) {
-      const parent = path.dirname(dir);
-      if (parent !== dir) this.mkdir(parent);
+      // If the run's own directory has been removed, it must stay so.
+      if (dir !== this.dataDir && dir !== this.mapsDir) this.mkdir(path.dirname(dir));
       fs.mkdirSync(dir, { mode: 0o700 });
       if (this.owner) fs.chownSync(dir, this.owner.uid, this.owner.gid);
     }

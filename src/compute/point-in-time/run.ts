@@ -20,7 +20,7 @@ export class PointInTimeRun extends PostgresRun {
     context: RunContext,
     readonly parts: PointInTimeParts,
   ) {
-    super(context, parts.postgres, 'the point-in-time compute');
+    super(context, parts, 'the point-in-time compute');
   }
 
   /** Throws as startPointInTime. */

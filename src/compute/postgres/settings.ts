@@ -1,9 +1,10 @@
 /** Settings that the daemon starts PostgreSQL with, as primary or replica, and its managed pg_hba file. */
-import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
+import { chownSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import type { ComputeDirs, RunDirs } from '../dirs.js';
+import { mendDirectory } from '../mend-directory.js';
 import type { ComputeConfig } from '../config.js';
 import type { PgInstall } from './install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
@@ -122,7 +123,7 @@ export function standbySettings(
  * are included after that.
  */
 export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install: PgInstall): void {
-  mkdirSync(dirs.managed, { recursive: true, mode: 0o755 });
+  mendDirectory(dirs.managed, 0o755);
   const accounts = new Set([os.userInfo().username, ...(install.runAs ? [install.runAs.name] : [])]);
   const role = `"${config.superuser.replaceAll('"', '""')}"`;
   const hba = [
@@ -141,6 +142,7 @@ export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install:
     ['pg_ident.conf', ident],
   ] as const) {
     const file = path.join(dirs.managed, name);
+    rmSync(file, { force: true }); // it may have lost its permissions
     writeFileSync(file, `${lines.join('\n')}\n`, { mode: 0o600 });
     if (install.runAs) chownSync(file, install.runAs.uid, install.runAs.gid);
   }

@@ -34,7 +34,7 @@ export class PrimaryRun extends PostgresRun {
     context: RunContext,
     readonly parts: RunParts,
   ) {
-    super(context, parts.postgres, 'the primary');
+    super(context, parts, 'the primary');
     if (parts.writer.fencedBy) void this.abandon(parts.writer.fencedBy);
     else parts.writer.once('fenced', (err) => void this.abandon(err));
   }

@@ -7,7 +7,7 @@
 import { chownSync, linkSync, promises as fs, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent, unlessAbsentNow } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import {
@@ -130,7 +130,8 @@ export class UnloggedBlocks {
   }
 
   private check(): void {
-    const size = statSync(this.writtenFile, { throwIfNoEntry: false })?.size ?? 0;
+    // The run is about to end if the file cannot be reached (run/file-watch.ts).
+    const size = unlessAbsentNow(() => statSync(this.writtenFile).size, 0, 'EACCES', 'ENOTDIR');
     const now = performance.now();
     if ((size === 0 && this.written.size === 0) || now < this.notBefore) return;
     if (this.seenBytes === 0) this.seenSince = now;

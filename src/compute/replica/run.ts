@@ -53,7 +53,7 @@ export class ReplicaRun extends PostgresRun {
     readonly parts: ReplicaParts,
     private readonly state: ReplicaState,
   ) {
-    super(context, parts.postgres, 'the replica');
+    super(context, parts, 'the replica');
     this.files = parts.files;
     const { config, log } = context;
     const { socketDir, port, superuser } = config;

@@ -35,6 +35,8 @@ export interface RunContext {
   warnings: SettingsWarnings;
   /** An activator held the compute's sockets before this daemon started (sleep/activator.ts). */
   hasActivator: boolean;
+  /** The last run has ended because it lost files, so the next start adopts none of the others. */
+  hasLostFiles?: boolean;
 }
 
 interface VoterContext {

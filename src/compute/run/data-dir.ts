@@ -32,7 +32,7 @@ import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { RunContext } from './context.js';
 
 /** Directories of an empty data directory (initdb.c subdirs). */
-const SUBDIRS = [
+export const SUBDIRS = [
   'global', 'base', 'pg_wal', 'pg_wal/archive_status', 'pg_wal/summaries', 'pg_commit_ts', 'pg_dynshmem', 'pg_notify', 'pg_serial',
   'pg_snapshots', 'pg_subtrans', 'pg_twophase', 'pg_multixact', 'pg_multixact/members', 'pg_multixact/offsets', 'pg_replslot',
   'pg_tblspc', 'pg_stat', 'pg_stat_tmp', 'pg_xact', 'pg_logical', 'pg_logical/snapshots', 'pg_logical/mappings',

@@ -1,8 +1,11 @@
 /** The base class of all runs of PostgreSQL, and the count of its crashes. */
 import { addCrash } from '../../engine/computes/lifecycle/crashes.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import type { RunDirs } from '../dirs.js';
 import type { PostgresProcess, StopMode } from '../postgres/process.js';
 import type { RunContext } from './context.js';
+import { EXIT_FILES_LOST, filesLost, FileWatch } from './file-watch.js';
+import { blameDisk } from './start-steps.js';
 
 /**
  * One run of a compute's PostgreSQL, with all the services around it. It ends when PostgreSQL does: by a
@@ -13,14 +16,19 @@ export abstract class PostgresRun {
   readonly ended: Promise<DbError | null>;
   protected finish: (reason: DbError | null) => void = () => undefined;
   protected stopping: Promise<void> | null = null;
+  private readonly postgres: PostgresProcess;
+  private readonly fileWatch: FileWatch;
 
   protected constructor(
     protected readonly context: RunContext,
-    private readonly postgres: PostgresProcess,
+    { postgres, dirs }: { readonly postgres: PostgresProcess; readonly dirs: RunDirs },
     /** Its name in log messages, such as "the primary". */
     private readonly what: string,
   ) {
+    this.postgres = postgres;
     this.ended = new Promise((resolve) => (this.finish = resolve));
+    context.hasLostFiles = false;
+    this.fileWatch = new FileWatch(context, dirs, (reason) => this.filesAreLost(reason));
     void postgres.exited.then(({ code, signal }) => this.postgresExited(code, signal));
   }
 
@@ -49,22 +57,36 @@ export abstract class PostgresRun {
     }
   }
 
-  private async postgresExited(code: number | null, signal: NodeJS.Signals | null): Promise<void> {
+  private filesAreLost(reason: DbError): void {
     if (this.stopping) return;
+    this.context.hasLostFiles = true;
+    this.killFor(reason).catch((err: unknown) =>
+      this.context.log.error({ err: errorMessage(err) }, `${this.what} did not end cleanly`),
+    );
+  }
+
+  private async postgresExited(code: number | null, signal: NodeJS.Signals | null): Promise<void> {
+    this.fileWatch.close();
+    if (this.stopping) return;
+    const reason = this.reasonOfExit(code, signal);
+    this.context.hasLostFiles = reason?.code === 'COMPUTE_FILES_LOST';
     this.stopping = this.release();
     await this.stopping.catch((err: unknown) =>
       this.context.log.error({ err: errorMessage(err) }, `${this.what} did not end cleanly`),
     );
-    const how = signal ?? `exit code ${code}`;
+    this.finish(reason);
+  }
+
+  private reasonOfExit(code: number | null, signal: NodeJS.Signals | null): DbError | null {
     const words = this.postgres.crashCause || 'see its log';
+    // SIGBUS: a file that the postmaster had mapped was cut short.
+    if (code === EXIT_FILES_LOST || signal === 'SIGBUS') return filesLost(words);
+    // A postmaster that finds its lock file gone also exits with 0.
+    const loss = this.fileWatch.loss({ hasExited: true });
     // Exit 0: another process asked the postmaster to shut down; the compute ends with it.
-    this.finish(
-      code === 0
-        ? null
-        : new DbError('COMPUTE_PG_CRASH', `PostgreSQL ended unexpectedly (${how}): ${words}`, {
-            reaction: 'retry',
-          }),
-    );
+    if (loss || code === 0) return loss;
+    const message = `PostgreSQL ended unexpectedly (${signal ?? `exit code ${code}`}): ${words}`;
+    return blameDisk(this.context, new DbError('COMPUTE_PG_CRASH', message, { reaction: 'retry' }));
   }
 }
 

@@ -32,14 +32,18 @@ export interface LocalStart {
 /** Throws COMPUTE_DISK. */
 export async function beginLocally(context: RunContext, onFailure: OnFailure): Promise<LocalStart> {
   const programs = programsOf(context.install);
-  const found = context.config.keepCache
-    ? await findCache(context.dirs.current, programs).catch((err: unknown) => {
-        context.log.warn({ err: errorMessage(err) }, 'could not read what the last run has left');
-        return 'unreadable' as const;
-      })
-    : 'off';
+  const found = await lastCache(context, programs);
   const dirs = await directoriesOfStart(context, onFailure, typeof found === 'string' ? null : found.dataDir);
   return { dirs, programs, found };
+}
+
+async function lastCache(context: RunContext, programs: string): Promise<FoundCache | ColdReason> {
+  if (!context.config.keepCache) return 'off';
+  if (context.hasLostFiles) return 'unreadable';
+  return findCache(context.dirs.current, programs).catch((err: unknown) => {
+    context.log.warn({ err: errorMessage(err) }, 'could not read what the last run has left');
+    return 'unreadable';
+  });
 }
 
 /** Any doubt, and any error in the comparison, makes the start cold. Throws COMPUTE_DISK, COMPUTE_STOPPED. */

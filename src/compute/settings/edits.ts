@@ -12,7 +12,7 @@ import { replaceFile } from '../../engine/replace-file.js';
 import { BASELINE_FILE } from '../dirs.js';
 import { namedFiles, type NamedFile } from '../files/named-files.js';
 import { readInside } from '../files/read-inside.js';
-import { ALTERED_FILE, CONFIG_FILES } from '../files/volume-files.js';
+import { CONFIG_FILES } from '../files/volume-files.js';
 
 /** A file's name, and the digest of a content that does not count as an edit. A file may have several. */
 export type KnownContent = readonly [name: string, digest: string];
@@ -37,6 +37,9 @@ export interface Edits {
   readonly directories: readonly NamedFile[];
 }
 
+/** Whatever has happened to the former directory, the next start must not depend on it. */
+const UNREACHABLE = ['EACCES', 'ENOTDIR', 'ELOOP'];
+
 type Settings = Readonly<Record<string, string>>;
 
 export function digest(content: Buffer | string): string {
@@ -51,6 +54,17 @@ export function knownContents(files: readonly NamedFile[]): KnownContent[] {
 export function isInBaseline(baseline: Baseline | null, { name, content }: Edit): boolean {
   const digests = (baseline?.known ?? []).flatMap(([file, key]) => (file === name ? [key] : []));
   return content === null ? digests.length === 0 : digests.includes(digest(content));
+}
+
+/** An empty settings file is taken for an accident, like a missing one. To clear a file, a user leaves a comment in it. */
+export function isEmptied({ name, content }: Edit): boolean {
+  return (
+    Buffer.isBuffer(content) && content.length === 0 && (CONFIG_FILES as readonly string[]).includes(name)
+  );
+}
+
+function hadContent(baseline: Baseline | null, name: string): boolean {
+  return baseline?.known.some(([file, key]) => file === name && key !== digest('')) ?? false;
 }
 
 export async function writeBaseline(dataDir: string, baseline: Baseline): Promise<void> {
@@ -70,13 +84,15 @@ export function readEach(dataDir: string, names: readonly string[]): Promise<Edi
 
 /** Finds the edits in a data directory, or in the one that a link names. Null when there are none. */
 export async function findEdits(place: string, settings: Settings): Promise<Edits | null> {
-  const dataDir = await unlessAbsent(fs.realpath(place), null);
+  const dataDir = await unlessAbsent(fs.realpath(place), null, ...UNREACHABLE);
   if (dataDir === null) return null;
-  const [baseline, found] = await Promise.all([readBaseline(dataDir), settingsFilesIn(dataDir, settings)]);
+  const [baseline, all] = await Promise.all([readBaseline(dataDir), settingsFilesIn(dataDir, settings)]);
+  const found = all.filter((file) => !isEmptied(file));
   const names = new Set(found.map(({ name }) => name));
   const unnamed = new Set(baseline?.known.map(([name]) => name).filter((name) => !names.has(name)));
   // The disk is a cache: files that are missing from a half-deleted directory are no edits.
-  const isWhole = CONFIG_FILES.every((name) => name === ALTERED_FILE || names.has(name));
+  const isWhole = CONFIG_FILES.every((name) => names.has(name) || !hadContent(baseline, name));
+  for (const name of CONFIG_FILES) unnamed.delete(name);
   const others = (await readEach(dataDir, [...unnamed])).filter(({ content }) => isWhole || content !== null);
   const present = found.filter(({ content }) => content !== null);
   const files = [...present, ...others].filter((file) => !isInBaseline(baseline, file));
@@ -85,7 +101,7 @@ export async function findEdits(place: string, settings: Settings): Promise<Edit
 }
 
 async function readBaseline(dataDir: string): Promise<Baseline | null> {
-  return readJson(baselineFile(dataDir));
+  return unlessAbsent(readJson<Baseline>(baselineFile(dataDir)), null, ...UNREACHABLE, 'EISDIR');
 }
 
 function baselineFile(dataDir: string): string {

@@ -11,7 +11,7 @@ import { PRELOAD, refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import type { PgInstall } from '../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
-import { digest, knownContents, writeBaseline, type KnownContent } from './edits.js';
+import { digest, isEmptied, knownContents, writeBaseline, type KnownContent } from './edits.js';
 import { refuseWithoutEffect, withoutEffect } from './without-effect.js';
 import { withLeftOut, type SettingsWarnings } from './trial.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
@@ -139,6 +139,8 @@ export class ConfigFiles {
   async alter(name: string, content: Buffer): Promise<void> {
     const { dataDir, settings, root, warnings } = this.options;
     const before = (await readInside(dataDir, name)) ?? '';
+    // PostgreSQL has made the new file from the old one, so it would lack all earlier settings.
+    if (before.length === 0) this.refuseLost([name]);
     await this.refuseAltered(content.toString(), before.toString());
     this.outgoing = digest(before);
     const { files } = await namedFiles(dataDir, settings, root, content.toString());
@@ -184,6 +186,18 @@ export class ConfigFiles {
     await this.sessions.close();
     await this.storing;
     await this.noting;
+  }
+
+  /** `names`: files that are missing or empty. The run is about to end for that (run/file-watch.ts). */
+  private refuseLost(names: readonly string[]): void {
+    const lost = names.find(
+      (name) => (this.stored.get(name) ?? digest('')) !== digest('') && !this.isKnown(name, Buffer.alloc(0)),
+    );
+    if (lost === undefined) return;
+    throw new DbError('COMPUTE_BAD_SETTINGS', `"${lost}" is missing or empty`, {
+      reaction: 'usage',
+      hint: "The compute starts again with the volume's file. To clear a file, leave a comment in it.",
+    });
   }
 
   private async refuseAltered(text: string, before: string): Promise<void> {
@@ -259,6 +273,9 @@ export class ConfigFiles {
   private async syncNow(): Promise<void> {
     const { warnings } = this.options;
     const { found, all, changed, isNew } = await this.read();
+    this.refuseLost(
+      CONFIG_FILES.filter((name) => !found.config.some((file) => file.name === name && !isEmptied(file))),
+    );
     if (all === this.judged && changed.length === 0) {
       warnings.set('unstored', null); // a bad edit may have been reverted
       return;

@@ -19,7 +19,8 @@
  *            leaves the server, before a write quorum has it. The WAL that storage lacks is bounded.
  *   files/   Files, their remote maps, and block I/O. A read returns the bytes last written, or else
  *            storage's page or a lender's copy of it, and never damaged ones. Reading a present block costs
- *            a checksum, but no lock and no extra system call.
+ *            a checksum, but no lock and no extra system call. A file that something else has removed or
+ *            cut short ends the run.
  *   cache/   The marks in a map, and the sweeper, which evicts blocks. A block leaves the disk only if the
  *            same page will come back, and page-rule.h alone decides that.
  *   pool/    The reader of the page pool. A hit is the page that the agent would have sent; anything else,

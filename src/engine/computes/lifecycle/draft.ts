@@ -56,7 +56,7 @@ export class StepDraft extends Draft {
   runStarted(): void {
     const { state } = this;
     const mode = state.stopMode;
-    state.hasRun = true;
+    state.hasRun = state.hasServed = true;
     state.phase = mode === null ? 'running' : 'stopping';
     state.resigned = 'no';
     state.successor = '';
@@ -75,6 +75,18 @@ export class StepDraft extends Draft {
     this.state.crashes = crashes;
     if (loop) this.fail(loop);
     return loop === null;
+  }
+
+  /** This counts as no crash, because the compute can do nothing about it, and any later start may succeed. */
+  pauseForDisk({ code, message }: DbError): void {
+    const problem =
+      code === 'COMPUTE_DISK' ? `${message}; it starts again when the disk can be written` : message;
+    if (problem !== this.state.problem)
+      this.log('warn', { code, err: message }, 'restarting from storage after a pause');
+    this.state.problem = problem;
+    if (this.isStopping) return this.finish();
+    if (this.state.phase !== 'promoting') this.state.phase = 'starting';
+    this.goTo({ kind: 'pause-for-disk' });
   }
 
   /** Ends the daemon without an error. A primary resigns first. */
@@ -108,6 +120,11 @@ export class StepDraft extends Draft {
 /** Whether the error says that another writer holds a newer epoch. */
 export function isFence(error: unknown): error is DbError {
   return isDbError(error) && error.reaction === 'fence';
+}
+
+/** Whether the compute's own disk is full, cannot be written, or has lost files. */
+export function isOfDisk(error: unknown): error is DbError & { code: 'COMPUTE_DISK' | 'COMPUTE_FILES_LOST' } {
+  return isDbError(error) && (error.code === 'COMPUTE_DISK' || error.code === 'COMPUTE_FILES_LOST');
 }
 
 export function isRetryable(error: unknown): error is DbError {

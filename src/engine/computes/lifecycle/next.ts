@@ -15,6 +15,7 @@
  *
  *   start       find-main > enter-role > find-primary > start-primary > serve-primary
  *   crash       serve-primary > find-primary > start-primary
+ *   disk        serve-primary > pause-for-disk > find-primary > start-primary
  *   failover    serve-replica > PROMOTE > enter-role > start-primary
  *   fenced      serve-primary > check-main > check-fencer > enter-role > start-replica
  *   switchover  serve-primary > SWITCHOVER > announce-switchover > await-successor > enter-role
@@ -22,8 +23,8 @@
  *   stop        serve-primary > STOP > announce-stop > exit
  *   sleep       serve-primary > SLEEP > save-prefetch-list > announce-stop > exit
  *
- * A full disk leads to a switchover. Sleep and a change of main both end the machine: waking up, or serving
- * the new volume, is the start of a new one in the role that the old one had last.
+ * A full disk leads to a switchover if a replica can take over. Sleep and a change of main both end the machine:
+ * waking up, or serving the new volume, is the start of a new one in the role that the old one had last.
  */
 import { Draft, StepDraft } from './draft.js';
 import { obey, refusalOf } from './orders.js';
@@ -45,6 +46,7 @@ import {
   replicaEnded,
   replicaStarted,
   replicaStartFailed,
+  resumeReplica,
 } from './replica.js';
 import type { Lifecycle, LifecycleEvent, LifecycleSettings, Transition } from './types.js';
 
@@ -56,6 +58,7 @@ export function initialLifecycle(settings: LifecycleSettings): Lifecycle {
     phase: 'starting',
     hasRun: false,
     isFirst: true,
+    hasServed: false,
     problem: null,
     stopMode: null,
     asleepSince: null,
@@ -109,6 +112,8 @@ function stepEnded(draft: StepDraft): void {
       return yes() ? overtakenWhileStarting(draft, step.error) : retryPrimary(draft, step.error);
     case 'pause-primary':
       return draft.goTo({ kind: 'start-primary' });
+    case 'pause-for-disk':
+      return state.role === 'primary' ? beginPrimary(draft) : resumeReplica(draft);
     case 'serve-primary': {
       const { reason } = draft.result('ended');
       if (state.asleepSince === null) return primaryEnded(draft, reason);

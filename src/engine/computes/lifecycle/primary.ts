@@ -1,6 +1,6 @@
 /** The lifecycle of a primary: starting, restarting after a crash, being fenced, and handing over. */
 import { DbError, errorMessage } from '../../errors.js';
-import { isFence, isRetryable, type StepDraft } from './draft.js';
+import { isFence, isOfDisk, isRetryable, type StepDraft } from './draft.js';
 
 /** Begins the next run, unless the daemon is stopping or another compute turns out to be the primary. */
 export function beginPrimary(draft: StepDraft): void {
@@ -38,11 +38,27 @@ function isStorageError({ code }: DbError): boolean {
  */
 export function primaryStartFailed(draft: StepDraft, error: unknown): void {
   const { isFirst, claimedAbove } = draft.state;
+  if (isOfDisk(error) && !isFirst && !draft.isStopping) return diskRefusedStart(draft, error);
   if (isRetryable(error) && (!isFirst || isStorageError(error)))
     return draft.goTo({ kind: 'check-overtaken', epoch: claimedAbove, error });
   // Another compute may have been promoted at the same time, and won.
   if (isFence(error)) return draft.goTo({ kind: 'check-fencer', error });
   draft.fail(error);
+}
+
+/** While this compute waits for its disk, its heartbeats would keep every replica from taking over. */
+function diskRefusedStart(draft: StepDraft, error: DbError): void {
+  const { state, seen } = draft;
+  draft.emit({ type: 'refuse-clients', message: error.message });
+  if (seen.successor === null) return draft.pauseForDisk(error);
+  // It has no epoch yet that it could hand over.
+  if (state.phase === 'promoting') return draft.fail(error);
+  draft.log('warn', { successor: seen.successor, err: error.message }, 'handing over to a replica');
+  state.problem = error.message;
+  state.successor = seen.successor;
+  state.resigned = 'handover';
+  state.phase = 'handing-over';
+  draft.goTo({ kind: 'announce-switchover' });
 }
 
 /** Retrying would take the volume away from the compute that came first. */
@@ -75,6 +91,7 @@ export function primaryEnded(draft: StepDraft, reason: DbError | null): void {
     return draft.goTo({ kind: 'announce-switchover' });
   }
   state.successor = '';
+  if (isOfDisk(reason)) return draft.pauseForDisk(reason);
   state.problem = reason.message;
   if (reason.reaction === 'fence') {
     state.phase = 'fenced';

@@ -1,6 +1,6 @@
 /** The lifecycle of a replica: starting, restarting from a newer checkpoint, and promotion. */
 import type { DbError } from '../../errors.js';
-import { isRetryable, type Draft, type StepDraft } from './draft.js';
+import { isOfDisk, isRetryable, type Draft, type StepDraft } from './draft.js';
 
 /** The longest that a switchover waits for the standby's shutdown. */
 export const SWITCHOVER_STOP_MS = 2000;
@@ -46,7 +46,9 @@ export function replicaStartFailed(draft: StepDraft, error: unknown): void {
   if (state.promotion !== null && !draft.isStopping) return becomePrimary(draft, state.promotion);
   // Hosts start in any order, so the timeout runs only while there is a primary.
   if (seen.awaitsPrimary) resetDeadline(draft);
-  if (!isRetryable(error) || (state.isFirst && seen.nowMs > state.startDeadlineMs)) return draft.fail(error);
+  const isAwaited = state.isFirst && !state.hasServed;
+  if (isOfDisk(error) && !isAwaited) return draft.pauseForDisk(error);
+  if (!isRetryable(error) || (isAwaited && seen.nowMs > state.startDeadlineMs)) return draft.fail(error);
   draft.goTo({ kind: 'pause-replica', error });
 }
 
@@ -56,10 +58,18 @@ export function replicaEnded(draft: StepDraft, reason: DbError | null): void {
   draft.forgetRun();
   if (state.promotion !== null && !draft.isStopping) return becomePrimary(draft, state.promotion);
   if (reason === null) return draft.finish();
+  if (isOfDisk(reason)) return draft.pauseForDisk(reason);
   if (reason.code.startsWith('COMPUTE_PG_') && !draft.survivesCrash(reason)) return;
   state.problem = reason.message;
   draft.log('warn', { code: reason.code, err: reason.message }, 'the replica ended; restarting from storage');
   beginReplica(draft);
+}
+
+/** A promotion may have been ordered during the pause. */
+export function resumeReplica(draft: StepDraft): void {
+  const { promotion } = draft.state;
+  if (promotion !== null && !draft.isStopping) becomePrimary(draft, promotion);
+  else beginReplica(draft);
 }
 
 function becomePrimary(draft: StepDraft, why: string): void {

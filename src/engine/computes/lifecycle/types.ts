@@ -23,6 +23,8 @@ export type Step =
   | { readonly kind: 'check-overtaken'; readonly epoch: number; readonly error: DbError }
   /** Wait before the next attempt to start as the primary. [done] */
   | { readonly kind: 'pause-primary' }
+  /** The disk is full or has lost files: wait before the next start, in either role. [done] */
+  | { readonly kind: 'pause-for-disk' }
   /** Serve clients until the run ends. [ended] */
   | { readonly kind: 'serve-primary' }
   /** Change the volume's mode, unless another compute holds an epoch above `epoch`. [done] */
@@ -73,6 +75,8 @@ export interface Lifecycle {
    * it, so it gives up on errors that it would retry later.
    */
   readonly isFirst: boolean;
+  /** PostgreSQL has run under this daemon, so no command is waiting for its start. */
+  readonly hasServed: boolean;
   /** Why the last run ended, or did not start. */
   readonly problem: string | null;
   /** The strongest mode in which the daemon was told to end. Once set, it is never cleared. */
@@ -120,6 +124,8 @@ export interface Observation {
   readonly awaitsPrimary: boolean;
   /** An activator holds the compute's port, and starts a new daemon for the next client. */
   readonly hasActivator: boolean;
+  /** The best replica that could take over; null if there is none. */
+  readonly successor: string | null;
 }
 
 /** A request from a user or a watch. It may arrive during any step. */

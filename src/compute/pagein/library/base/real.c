@@ -11,8 +11,8 @@ void real_bind(void)
 #define BIND(name) *(void **) &real.name = dlsym(RTLD_NEXT, #name)
     BIND(open), BIND(openat), BIND(close), BIND(read), BIND(pread), BIND(preadv), BIND(write), BIND(pwrite),
         BIND(pwritev);
-    BIND(ftruncate), BIND(truncate), BIND(copy_file_range), BIND(unlink), BIND(rename), BIND(posix_fadvise),
-        BIND(posix_fallocate);
+    BIND(lseek), BIND(ftruncate), BIND(truncate), BIND(copy_file_range), BIND(unlink), BIND(rename),
+        BIND(posix_fadvise), BIND(posix_fallocate);
     BIND(dup), BIND(dup2), BIND(fopen), BIND(mkdir), BIND(opendir), BIND(readdir), BIND(closedir),
         BIND(listen), BIND(send), BIND(recv), BIND(epoll_wait), BIND(strerror_r);
     BIND(bind), BIND(accept), BIND(epoll_ctl), BIND(waitpid);

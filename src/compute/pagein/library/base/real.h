@@ -22,6 +22,7 @@ struct real_calls {
     ssize_t (*write)(int, const void *, size_t);
     ssize_t (*pwrite)(int, const void *, size_t, off_t);
     ssize_t (*pwritev)(int, const struct iovec *, int, off_t);
+    off_t (*lseek)(int, off_t, int);
     int (*ftruncate)(int, off_t);
     int (*truncate)(const char *, off_t);
     ssize_t (*copy_file_range)(int, off64_t *, int, off64_t *, size_t, unsigned);

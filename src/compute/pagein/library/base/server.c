@@ -49,7 +49,8 @@ const char *server_find_symbols(void)
         FIND(smgrGetPendingDeletes);
     FIND(GetPortalByName), FIND(TransactionTimeout), FIND(am_db_walsender), FIND(ClientAuthentication_hook),
         FIND(get_rolespec_name), FIND(nodeToString);
-    FIND(ReserveExternalFD), FIND(MyProcPort), FIND(PgReloadTime), FIND(pg_strong_random);
+    FIND(ReserveExternalFD), FIND(MyDatabaseId), FIND(MyDatabaseTableSpace), FIND(MyProcPort),
+        FIND(PgReloadTime), FIND(pg_strong_random);
     FIND(CurrentResourceOwner), FIND(ResourceOwnerCreate), FIND(ResourceOwnerDelete);
     FIND(pg_hmac_create), FIND(pg_hmac_init), FIND(pg_hmac_update), FIND(pg_hmac_final), FIND(pg_hmac_free);
     FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext),

@@ -26,6 +26,7 @@ struct server {
     struct memory_context **TopMemoryContext;
     const volatile struct wal_usage *pgWalUsage;
     int *synchronous_commit, *MyBackendType, *whereToSendOutput, *wal_keep_size_mb;
+    const uint32_t *MyDatabaseId, *MyDatabaseTableSpace;
     void **MyLogicalRepWorker, **ActivePortal;
     const struct sender **MyWalSnd;
     struct builtin *fmgr_builtins;

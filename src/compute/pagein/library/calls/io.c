@@ -28,10 +28,12 @@
 #include "../files/stamped.h"
 #include "../files/written.h"
 #include "../wal/bulk-load-limit.h"
+#include "../wal/segments.h"
 #include "../wal/senders.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
 #include "announced.h"
+#include "names.h"
 
 static bool is_missing(const char *path)
 {
@@ -47,15 +49,26 @@ static int open_old_segment(const char *path, int flags)
     return fd;
 }
 
-static int open_file(int dir_fd, const char *path, int flags, mode_t mode)
+/* Closes a descriptor that must not be used. Returns -1, and preserves errno. */
+static int refuse(int fd)
 {
-    ready();
+    int saved = errno;
+    close(fd);
+    errno = saved;
+    return -1;
+}
+
+/* `file` is the entry of a file that has one. */
+static int open_as(int dir_fd, const char *path, int flags, mode_t mode, struct expected file)
+{
     const char *rel = dir_fd == AT_FDCWD || path[0] == '/' ? mappable(path) : NULL;
     if (!rel) {
         int fd = dir_fd == AT_FDCWD ? real.open(path, flags, mode) : real.openat(dir_fd, path, flags, mode);
+        if (fd < 0) segments_open_failed(path);
         if (fd < 0 && errno == ENOENT && (flags & O_ACCMODE) == O_RDONLY) fd = open_old_segment(path, flags);
         if (fd >= 0) {
             forget(fd);
+            expected_set(fd, file);
             walgate_closed(fd); /* left over only if the descriptor was closed without our close() */
             walgate_opened(fd, path);
             if (flags & O_CREAT) slots_created(path);
@@ -82,15 +95,43 @@ static int open_file(int dir_fd, const char *path, int flags, mode_t mode)
         if (is_new && errno != EEXIST) remove_map(rel);
         return fd;
     }
-    if (track(fd, rel, flags) < 0 || ((flags & O_TRUNC) && ftruncate(fd, 0) < 0)) {
-        int saved = errno;
-        close(fd);
-        errno = saved;
-        return -1;
-    }
+    expected_set(fd, file);
+    if (track(fd, rel, flags) < 0 || ((flags & O_TRUNC) && ftruncate(fd, 0) < 0)) return refuse(fd);
     written_opened(fd, rel);
     if (is_new) copy_created(fd);
     return fd;
+}
+
+static int open_expected(const char *path, const char *rel, int flags, mode_t mode)
+{
+    struct stat st;
+    struct expected file;
+    if (find_expected(rel, &file) < 0) return -1;
+    /* An adopted file is still on its list, from which it would be made again after its loss. */
+    if (expected_is_unopened(file) && late_make(rel) < 0) return -1;
+    bool creates = !file.entry && (flags & O_CREAT) && expected_creating(rel, &file);
+    if (flags & O_TRUNC) expected_truncating(file, 0);
+    struct expectation before = expectation_of(file);
+    int fd = open_as(AT_FDCWD, path, flags, mode, file);
+    if (fd < 0) check_found(&before, NULL);
+    if (creates && fd < 0) expected_removing(file);
+    else if (creates) expected_created(file);
+    if (fd < 0) return -1;
+    if (file.entry) return fstat(fd, &st) < 0 || check_file(&before, &st) < 0 ? refuse(fd) : fd;
+    if (!expected_find(rel, NULL).entry) return fd;
+    close(fd); /* another process has just created it */
+    return open_expected(path, rel, flags, mode);
+}
+
+static int open_file(int dir_fd, const char *path, int flags, mode_t mode)
+{
+    ready();
+    if (dir_fd != AT_FDCWD && path[0] != '/') return open_as(dir_fd, path, flags, mode, (struct expected){0});
+    const char *rel = expected_name(path);
+    if (rel) return open_expected(path, rel, flags, mode);
+    int fd = open_as(dir_fd, path, flags, mode, (struct expected){0});
+    if ((flags & O_ACCMODE) != O_RDONLY || check_own_database(path, fd) == 0 || fd < 0) return fd;
+    return refuse(fd);
 }
 
 #define OPEN_WITH(dir_fd)                                                                                    \
@@ -118,6 +159,7 @@ int close(int fd)
 {
     ready();
     forget(fd); /* first: afterwards the number may belong to another file */
+    expected_set(fd, (struct expected){0});
     walgate_closed(fd);
     written_closed(fd);
     return real.close(fd);
@@ -125,7 +167,9 @@ int close(int fd)
 
 static int duplicated(int from, int to)
 {
-    if (to < 0 || to == from || track_duplicate(from, to) == 0) return to;
+    if (to < 0 || to == from) return to;
+    expected_set(to, expected_of(from));
+    if (track_duplicate(from, to) == 0) return to;
     real.close(to);
     errno = EMFILE;
     return -1;
@@ -143,6 +187,31 @@ int dup2(int from, int to)
     return duplicated(from, real.dup2(from, to));
 }
 
+/* This is how PostgreSQL learns the length of a relation. */
+off_t lseek(int fd, off_t offset, int whence)
+{
+    ready();
+    if (whence != SEEK_END) return real.lseek(fd, offset, whence);
+    struct expectation before = expectation_of(expected_of(fd));
+    off_t at = real.lseek(fd, offset, whence);
+    return at < 0 || check_length(&before, at - offset) == 0 ? at : -1;
+}
+
+off64_t lseek64(int fd, off64_t offset, int whence) { return lseek(fd, offset, whence); }
+
+/* Returns the result of a read of `size` bytes, unless it is short because the file has lost its end. */
+static ssize_t unless_cut(int fd, size_t size, ssize_t done)
+{
+    return done >= 0 && (size_t) done < size && check_descriptor(fd) < 0 ? -1 : done;
+}
+
+/* Returns the result of a write at `offset`. */
+static ssize_t grown(int fd, off_t offset, ssize_t done)
+{
+    if (done > 0) expected_grown(expected_of(fd), offset + done);
+    return done;
+}
+
 /* PostgreSQL uses explicit offsets on mapped files, so the calls that use the file position can be simple. */
 static ssize_t advance(int fd, off_t from, ssize_t done)
 {
@@ -152,7 +221,7 @@ static ssize_t advance(int fd, off_t from, ssize_t done)
 ssize_t read(int fd, void *buf, size_t size)
 {
     ready();
-    if (!tracked(fd)) return real.read(fd, buf, size);
+    if (!tracked(fd)) return unless_cut(fd, size, real.read(fd, buf, size));
     ssize_t wanted = copy_skip(fd, size);
     if (wanted < 0) return -1;
     off_t from = lseek(fd, 0, SEEK_CUR);
@@ -168,15 +237,16 @@ ssize_t __read_chk(int fd, void *buf, size_t size, size_t capacity)
 static ssize_t read_blocks(struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     uint64_t before = sweeps();
-    if (all_present(t, blocks_of(t, offset, total_size(iov, count)))) {
+    size_t size = total_size(iov, count);
+    if (all_present(t, blocks_of(t, offset, size))) {
         ssize_t n = count == 1 ? real.pread(fd, iov->iov_base, iov->iov_len, offset)
                                : real.preadv(fd, iov, count, offset);
         bool is_final = n < 0 ? errno != EIO : read_is_intact(t, iov, offset, (size_t) n);
-        if (is_final && !swept_since(before)) return n;
+        if (is_final && !swept_since(before)) return unless_cut(fd, size, n);
     }
     ssize_t borrowed = read_borrowing(t, fd, iov, count, offset);
     if (borrowed != 0) return borrowed;
-    announce_queued(t, blocks_of(t, offset, total_size(iov, count)));
+    announce_queued(t, blocks_of(t, offset, size));
     return read_locked(t, fd, iov, count, offset);
 }
 
@@ -195,7 +265,8 @@ ssize_t pread(int fd, void *buf, size_t size, off_t offset)
     struct tracked *t = tracked(fd);
     if (!t) {
         senders_before_read(fd, offset, size);
-        return real.pread(fd, buf, size, offset);
+        ssize_t n = unless_cut(fd, size, real.pread(fd, buf, size, offset));
+        return segments_after_read(fd, offset + (off_t) size, n);
     }
     struct iovec iov = {buf, size};
     return read_reported(t, fd, &iov, 1, offset);
@@ -218,7 +289,8 @@ ssize_t preadv(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
     struct tracked *t = tracked(fd);
-    return t ? read_reported(t, fd, iov, count, offset) : real.preadv(fd, iov, count, offset);
+    if (t) return read_reported(t, fd, iov, count, offset);
+    return unless_cut(fd, total_size(iov, count), real.preadv(fd, iov, count, offset));
 }
 
 ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset)
@@ -229,7 +301,7 @@ ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset)
 ssize_t write(int fd, const void *buf, size_t size)
 {
     ready();
-    if (!tracked(fd)) return real.write(fd, buf, size);
+    if (!tracked(fd) && !expected_of(fd).entry) return real.write(fd, buf, size);
     off_t from = lseek(fd, 0, SEEK_CUR);
     return advance(fd, from, pwrite(fd, buf, size, from));
 }
@@ -259,8 +331,8 @@ ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset)
     ready();
     limit_bulk_load();
     struct tracked *t = tracked(fd);
-    return written(fd, count == 1 ? iov->iov_base : NULL, offset,
-                   t ? write_reported(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
+    ssize_t n = t ? write_reported(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset);
+    return written(fd, count == 1 ? iov->iov_base : NULL, offset, grown(fd, offset, n));
 }
 
 ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset)
@@ -274,9 +346,10 @@ ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
     limit_bulk_load();
     struct tracked *t = tracked(fd);
     struct iovec iov = {(void *) buf, size};
-    if (t) return written(fd, buf, offset, write_reported(t, fd, &iov, 1, offset));
+    if (t) return written(fd, buf, offset, grown(fd, offset, write_reported(t, fd, &iov, 1, offset)));
     walgate_pass(fd, offset, size);
-    return written(fd, buf, offset, real.pwrite(fd, buf, size, offset));
+    segments_before_write(fd);
+    return written(fd, buf, offset, grown(fd, offset, real.pwrite(fd, buf, size, offset)));
 }
 
 ssize_t pwrite64(int fd, const void *buf, size_t size, off64_t offset)
@@ -288,8 +361,13 @@ int ftruncate(int fd, off_t size)
 {
     ready();
     struct tracked *t = tracked(fd);
-    return t && size >= 0 && size / BLOCK_SIZE < t->nblocks ? truncate_locked(t, fd, size)
-                                                            : real.ftruncate(fd, size);
+    /* PostgreSQL's truncation must not hide another's. */
+    if (check_descriptor(fd) < 0) return -1;
+    if (size >= 0) expected_truncating(expected_of(fd), size);
+    int result = t && size >= 0 && size / BLOCK_SIZE < t->nblocks ? truncate_locked(t, fd, size)
+                                                                  : real.ftruncate(fd, size);
+    if (result == 0) expected_grown(expected_of(fd), size);
+    return result;
 }
 
 int ftruncate64(int fd, off64_t size) { return ftruncate(fd, size); }
@@ -343,7 +421,9 @@ int posix_fallocate(int fd, off_t offset, off_t size)
     ready();
     limit_bulk_load();
     struct tracked *t = tracked(fd);
-    return t ? allocate(t, fd, offset, size) : real.posix_fallocate(fd, offset, size);
+    int result = t ? allocate(t, fd, offset, size) : real.posix_fallocate(fd, offset, size);
+    if (result == 0) grown(fd, offset, size);
+    return result;
 }
 
 int posix_fallocate64(int fd, off64_t offset, off64_t size) { return posix_fallocate(fd, offset, size); }
@@ -372,6 +452,7 @@ int unlink(const char *path)
 {
     ready();
     if (postmaster_shares(path)) return 0;
+    if (expect_removal(path) < 0) return -1;
     const char *rel = mappable(path);
     int late = rel ? late_drop(rel) : 0;
     if (late < 0) return -1;

@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -50,6 +51,10 @@ pid_t waitpid(pid_t pid, int *status, int options)
 {
     ready();
     pid_t ended = real.waitpid(pid, status, options);
+    /* It is the only sign of a truncation under a mapping. */
+    if (ended > 0 && status && server_joined && *server.MyBackendType == B_INVALID && WIFSIGNALED(*status) &&
+        WTERMSIG(*status) == SIGBUS)
+        file_lost("a mapped file", "has been cut short, or cannot be read");
     if (ended > 0 && status && shared && WIFSIGNALED(*status) && WTERMSIG(*status) != SIGKILL &&
         getpid() == postmaster)
         shared->has_fault = true;
@@ -164,7 +169,7 @@ static void settle_buffers(void)
 
 static void settle_if_last(void)
 {
-    if (alive[1] < 0) return;
+    if (alive[1] < 0 || files_are_lost()) return;
     real.close(alive[1]);
     alive[1] = -1;
     struct pollfd others = {alive[0], POLLIN, 0};

@@ -20,6 +20,7 @@
 #include "../base/real.h"
 #include "../files/databases.h"
 #include "../files/late.h"
+#include "names.h"
 
 struct listing {
     struct listing *next;
@@ -59,7 +60,7 @@ DIR *opendir(const char *path)
 {
     ready();
     struct listing *found = NULL;
-    if (record_pending(path, &found) < 0) return NULL;
+    if (check_directory(path) < 0 || record_pending(path, &found) < 0) return NULL;
     DIR *dir = real.opendir(path);
     if (!found) return dir;
     if (!dir) {

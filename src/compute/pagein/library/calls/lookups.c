@@ -12,15 +12,22 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../files/late.h"
+#include "names.h"
 #include "promote.h"
 
 /* fstatat and faccessat are not intercepted. */
 static int look_up(const char *path, struct stat *st, int flags)
 {
+    struct expected file = {0};
+    const char *name = expected_name(path);
+    if (name && find_expected(name, &file) < 0) return -1;
+    struct expectation before = expectation_of(file);
     int result = fstatat(AT_FDCWD, path, st, flags);
     const char *rel = result < 0 && errno == ENOENT ? mappable(path) : NULL;
     int late = rel ? late_stat(rel, st) : 0;
-    return late == 1 ? 0 : late <= 0 ? result : fstatat(AT_FDCWD, path, st, flags);
+    if (late == 1 || late < 0) return late < 0 ? -1 : 0;
+    if (late == 2) result = fstatat(AT_FDCWD, path, st, flags);
+    return check_found(&before, result == 0 ? st : NULL) < 0 ? -1 : result;
 }
 
 static int stat_file(const char *path, struct stat *st)
@@ -44,7 +51,10 @@ int access(const char *path, int mode)
     int result = faccessat(AT_FDCWD, path, mode, 0);
     const char *rel = result < 0 && errno == ENOENT ? mappable(path) : NULL;
     int late = rel ? late_stat(rel, &st) : 0;
-    return late == 1 ? 0 : late <= 0 ? result : faccessat(AT_FDCWD, path, mode, 0);
+    if (late == 1) return 0;
+    if (late == 2) result = faccessat(AT_FDCWD, path, mode, 0);
+    if (result < 0 && mode == F_OK) check_own_database(path, -1);
+    return result;
 }
 
 int stat(const char *path, struct stat *st) { return stat_file(path, st); }

@@ -18,6 +18,7 @@
 #include "../files/blocks.h"
 #include "../files/late.h"
 #include "../wal/slots.h"
+#include "names.h"
 
 #define PUT_FILE_MAX (16u << 20)
 #define IO_ERROR "58030"
@@ -86,7 +87,8 @@ static int rename_local(const char *from, const char *to)
     if ((from_rel && late_make(from_rel) < 0) || (to_rel && late_make(to_rel) < 0)) return -1;
     int held = from_rel ? settle(from, from_rel) : -1;
     if (held == -2) return -1;
-    int result = real.rename(from, to), saved = errno;
+    int result = expect_removal(from) < 0 || expect_removal(to) < 0 ? -1 : real.rename(from, to),
+        saved = errno;
     if (result == 0 && from_rel) remove_map(from_rel);
     if (result == 0 && to_rel) remove_map(to_rel);
     if (held >= 0) real.close(held);

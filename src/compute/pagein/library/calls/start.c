@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "../agent/agent.h"
+#include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -26,6 +27,7 @@
 #include "../files/borrowed.h"
 #include "../files/copies.h"
 #include "../files/databases.h"
+#include "../files/expected.h"
 #include "../files/hints.h"
 #include "../files/loan.h"
 #include "../files/read-lsn.h"
@@ -35,6 +37,7 @@
 #include "../wal/messages.h"
 #include "../wal/positions.h"
 #include "../wal/posting-splits.h"
+#include "../wal/segments.h"
 #include "../wal/sequence-locks.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
@@ -143,6 +146,10 @@ static void join(void)
     }
     if (positions_join() < 0) {
         complain("could not start: no shared memory for the positions in the WAL: %s", strerror(errno));
+        _exit(1);
+    }
+    if (lost_join() < 0 || expected_join() < 0 || segments_join() < 0) {
+        complain("could not start: the server's files cannot be recorded: %s", strerror(errno));
         _exit(1);
     }
     server_joined = true;

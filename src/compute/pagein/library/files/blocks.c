@@ -3,12 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "../agent/agent.h"
+#include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -55,11 +55,18 @@ size_t total_size(const struct iovec *iov, int count)
     return size;
 }
 
-/* How many blocks of the mapped part the file has now. */
+/* Like fstat(), but fails if something else has cut the file short. */
+static int examine(const struct tracked *t, int fd, struct stat *st)
+{
+    struct expectation before = expectation_of(t->expected);
+    return fstat(fd, st) < 0 ? -1 : check_length(&before, st->st_size);
+}
+
+/* How many blocks of the mapped part the file has now. If that is unknown, no block counts as a new one. */
 static uint32_t length_of(const struct tracked *t, int fd)
 {
     struct stat st;
-    if (fstat(fd, &st) < 0) return t->nblocks;
+    if (examine(t, fd, &st) < 0) return t->nblocks;
     uint64_t blocks = ((uint64_t) st.st_size + BLOCK_SIZE - 1) / BLOCK_SIZE;
     return blocks < t->nblocks ? (uint32_t) blocks : t->nblocks;
 }
@@ -70,22 +77,18 @@ enum { LOCK_DROPPED = -2 };
 
 /*
  * Locks the map bytes of `r`, which is not empty. Returns the descriptor that holds the lock, LOCK_DROPPED
- * when the file is gone, or -1.
+ * when PostgreSQL has dropped the file, or -1.
  */
 static int lock_blocks(const struct tracked *t, int fd, struct range r)
 {
-    char path[PATH_MAX];
     struct stat st;
-    if (map_path(path, t->rel) < 0) return -1;
-    /* Otherwise every read of fixups after a mark writes the inode. Only the file's owner may ask for this.
-     */
-    int lock_fd = real.open(path, O_RDWR | O_CLOEXEC | O_NOATIME);
-    if (lock_fd < 0 && errno == EPERM) lock_fd = real.open(path, O_RDWR | O_CLOEXEC);
-    if (lock_fd < 0 || fstat(lock_fd, &st) < 0 || st.st_dev != t->map_dev || st.st_ino != t->map_ino) {
-        int err = lock_fd < 0 ? errno : ESTALE;
-        if (lock_fd >= 0) real.close(lock_fd);
+    if (files_are_lost()) return io_error();
+    /* Otherwise every read of fixups after a mark writes the inode. */
+    int lock_fd = open_map(t, O_RDWR | O_NOATIME);
+    if (lock_fd < 0) {
+        int err = errno;
         /* Dropped while we had it open: its contents no longer matter. */
-        if (fstat(fd, &st) == 0 && st.st_nlink == 0) return LOCK_DROPPED;
+        if (!expected_is_current(t->expected) && fstat(fd, &st) == 0 && st.st_nlink == 0) return LOCK_DROPPED;
         complain("%s: could not lock its map: %s", t->rel, strerror(err));
         return io_error();
     }
@@ -301,7 +304,7 @@ static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct r
                           int64_t deadline_ms)
 {
     struct stat st;
-    if (fstat(fd, &st) < 0) return -1;
+    if (examine(t, fd, &st) < 0) return -1;
     if (read_request.offset >= st.st_size) return 0;
     if (read_request.size > (size_t) (st.st_size - read_request.offset))
         read_request.size = (size_t) (st.st_size - read_request.offset);
@@ -338,7 +341,8 @@ static ssize_t lock_and_read(const struct tracked *t, int fd, const struct iovec
     trace_spent(TRACE_LOCK, since);
     if (lock_fd == LOCK_DROPPED) return real.preadv(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
-    return unlock(lock_fd, read_mixed(t, fd, lock_fd, read_request, deadline_ms));
+    ssize_t n = read_mixed(t, fd, lock_fd, read_request, deadline_ms);
+    return unlock(lock_fd, n < 0 || map_is_whole(t, lock_fd) ? n : -1);
 }
 
 ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
@@ -367,7 +371,9 @@ ssize_t read_borrowing(const struct tracked *t, int fd, const struct iovec *iov,
     struct range r = blocks_of(t, offset, size);
     if (!may_borrow(t) || offset % BLOCK_SIZE != 0 || !find_pages(iov, count, pages)) return 0;
     if (((size_t) offset + size) / BLOCK_SIZE > length_of(t, fd)) return 0;
-    if (borrow(t, r, pages, is_borrowed) == 0 || !borrowed_accept(t, r, pages, is_borrowed)) return 0;
+    if (borrow(t, r, pages, is_borrowed) == 0) return 0;
+    /* The marks were read without the lock, whose descriptor would have shown a map that is cut short. */
+    if (!map_is_whole(t, -1) || !borrowed_accept(t, r, pages, is_borrowed)) return 0;
     bool is_scan = r.end - r.first >= SCAN_BLOCKS;
     for (uint32_t i = 0, end; i < r.end - r.first; i = end + 1) {
         for (end = i; end < r.end - r.first && !is_borrowed[end]; end++)
@@ -549,5 +555,7 @@ int append_remote(const struct tracked *t, int fd, struct range r)
         int lock_fd = lock_blocks(t, fd, r);
         if (lock_fd < 0 || unlock(lock_fd, mark(t, lock_fd, r, REMOTE)) < 0) return -1;
     }
-    return real.ftruncate(fd, (off_t) r.end * BLOCK_SIZE);
+    if (real.ftruncate(fd, (off_t) r.end * BLOCK_SIZE) < 0) return -1;
+    expected_grown(t->expected, (off_t) r.end * BLOCK_SIZE);
+    return 0;
 }

@@ -57,7 +57,7 @@ ssize_t copy_skip(int fd, size_t size)
         snprintf(announced, sizeof announced, "%s", to->rel);
         if (!(may_skip = tell(COPY_BEGUN))) return (ssize_t) size;
     }
-    off_t at = lseek(fd, 0, SEEK_CUR);
+    off_t at = real.lseek(fd, 0, SEEK_CUR);
     if (at < 0 || fstat(fd, &st) < 0) return -1;
     if (at % BLOCK_SIZE != 0 || st.st_size % BLOCK_SIZE != 0 || at >= st.st_size) return (ssize_t) size;
 
@@ -65,8 +65,8 @@ ssize_t copy_skip(int fd, size_t size)
     while (stored.end < rest.end && is_stored(from, stored.end)) stored.end++;
     if (stored.first < stored.end) {
         at = (off_t) stored.end * BLOCK_SIZE;
-        if (append_remote(to, target, stored) < 0 || lseek(fd, at, SEEK_SET) < 0 ||
-            lseek(target, at, SEEK_SET) < 0)
+        if (append_remote(to, target, stored) < 0 || real.lseek(fd, at, SEEK_SET) < 0 ||
+            real.lseek(target, at, SEEK_SET) < 0)
             return -1;
     }
     for (uint32_t n = 1; stored.end + n < rest.end && (size_t) n * BLOCK_SIZE < size; n++)

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "../agent/agent.h"
+#include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -63,10 +64,12 @@ static struct late_list *known(struct place place)
 static int open_list(struct late_list *list)
 {
     int fd = real.open(list->path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return -1;
+    if (fd < 0) return lost_if_gone(list->path);
     const struct contents *mapped = MAP_FAILED;
-    if (fstat(fd, &list->st) == 0)
-        mapped = mmap(NULL, (size_t) list->st.st_size, PROT_READ, MAP_SHARED, fd, 0);
+    if (fstat(fd, &list->st) == 0) {
+        if (list->st.st_size == 0) file_lost(list->path, "has been cut short");
+        else mapped = mmap(NULL, (size_t) list->st.st_size, PROT_READ, MAP_SHARED, fd, 0);
+    }
     int saved = errno;
     real.close(fd);
     errno = saved;
@@ -74,8 +77,7 @@ static int open_list(struct late_list *list)
     size_t states_at = sizeof *mapped + mapped->count * sizeof mapped->files[0];
     if (mapped->magic != MAGIC || (size_t) list->st.st_size != states_at + mapped->count) {
         munmap((void *) mapped, (size_t) list->st.st_size);
-        errno = EPROTO;
-        return -1;
+        return file_lost(list->path, "is damaged");
     }
     list->contents = mapped;
     list->states = (const uint8_t *) mapped + states_at;
@@ -159,6 +161,12 @@ size_t late_named(const struct late_list *list, const char *name)
 
 size_t late_count(const struct late_list *list) { return list->contents->count; }
 
+uint32_t late_segments(const struct late_list *list, size_t i)
+{
+    uint32_t nblocks = list->contents->files[i].nblocks;
+    return nblocks == 0 ? 1 : (nblocks - 1) / SEGMENT_BLOCKS + 1;
+}
+
 void late_name(const struct late_list *list, size_t i, char *out, size_t size)
 {
     snprintf(out, size, "%u%s", list->contents->files[i].rel, fork_names[list->contents->files[i].fork]);
@@ -180,8 +188,14 @@ static off_t state_at(const struct late_list *list, size_t i)
 static int lock_state(const struct late_list *list, size_t i)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = state_at(list, i), .l_len = 1};
+    struct stat st;
     int fd = real.open(list->path, O_RDWR | O_CLOEXEC);
-    while (fd >= 0 && fcntl(fd, F_OFD_SETLKW, &lock) < 0) {
+    if (fd < 0) return lost_if_gone(list->path);
+    if (fstat(fd, &st) == 0 && (st.st_ino != list->st.st_ino || st.st_size != list->st.st_size)) {
+        real.close(fd);
+        return file_lost(list->path, "has been replaced or cut short");
+    }
+    while (fcntl(fd, F_OFD_SETLKW, &lock) < 0) {
         if (errno == EINTR) continue;
         int saved = errno;
         real.close(fd);
@@ -198,6 +212,29 @@ static int set_done(int lock_fd, const struct late_list *list, size_t i)
     return real.pwrite(lock_fd, &done, 1, state_at(list, i)) == 1 ? 0 : -1;
 }
 
+static struct first_lengths lengths_of(const char *rel, uint32_t nblocks)
+{
+    return (struct first_lengths){(off_t) nblocks * BLOCK_SIZE,
+                                  file_has_stamps(rel) ? STAMPED_MAP_BYTES : nblocks};
+}
+
+int late_lengths(const char *rel, struct first_lengths *first)
+{
+    char fork[32];
+    const char *name;
+    struct late_list *list;
+    int found = find_list(rel, &list, &name);
+    if (found <= 0) return found;
+    size_t length = strcspn(name, ".");
+    snprintf(fork, sizeof fork, "%.*s", (int) length, name);
+    unsigned long segment = name[length] ? strtoul(name + length + 1, NULL, 10) : 0;
+    size_t i = name[length] && segment == 0 ? SIZE_MAX : late_named(list, fork);
+    if (i == SIZE_MAX || segment >= late_segments(list, i)) return 0;
+    uint32_t left = list->contents->files[i].nblocks - (uint32_t) segment * SEGMENT_BLOCKS;
+    *first = lengths_of(rel, left < SEGMENT_BLOCKS ? left : SEGMENT_BLOCKS);
+    return 1;
+}
+
 /*
  * The map is created before the file, and the file gets its length before its name, so no process ever sees
  * it incomplete.
@@ -205,7 +242,7 @@ static int set_done(int lock_fd, const struct late_list *list, size_t i)
 static int make_file(const struct late_file *file, const char *rel)
 {
     char data[PATH_MAX], map[PATH_MAX], fresh[PATH_MAX];
-    off_t map_bytes = file_has_stamps(rel) ? STAMPED_MAP_BYTES : file->nblocks;
+    off_t map_bytes = lengths_of(rel, file->nblocks).map_bytes;
     if (data_path(data, rel) < 0 || map_path(map, rel) < 0) return -1;
     if (snprintf(fresh, sizeof fresh, "%s.new", map) >= (int) sizeof fresh) {
         errno = ENAMETOOLONG;
@@ -258,9 +295,9 @@ int late_make(const char *rel)
     if (result < 0)
         complain("%s: could not create this file, whose blocks are in storage: %s", rel, strerror(saved));
     if (lock_fd >= 0) real.close(lock_fd);
+    errno = saved;
     /* PostgreSQL would believe "not found". */
-    errno = saved == ENOENT ? EIO : saved;
-    return result;
+    return result < 0 ? lost_if_gone(rel) : result;
 }
 
 int late_drop(const char *rel)

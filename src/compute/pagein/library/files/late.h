@@ -1,7 +1,8 @@
 /*
  * Relation files that are created on first use. A database's directory starts with only a list of them
- * (files.ts), and a process that asks for one finds it as if it had always existed. Only forks with a single
- * segment are listed. The directory itself is created lazily too (databases.h).
+ * (files.ts), and a process that asks for one finds it as if it had always existed. Forks with several
+ * segments, and unlogged relations, are listed as created already. The directory itself is created lazily too
+ * (databases.h).
  */
 #ifndef OPENAURORA_PAGEIN_LATE_H
 #define OPENAURORA_PAGEIN_LATE_H
@@ -10,6 +11,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
+
+#include "expected.h"
 
 #pragma GCC visibility push(hidden)
 
@@ -28,6 +31,9 @@ int late_drop(const char *rel);
 /* Like late_make, but creates no file. After 1, `st` describes the file; after 2, look it up again. */
 int late_stat(const char *rel, struct stat *st);
 
+/* Finds the lengths with which a file began the run. Returns 1, 0 if it is not listed, or -1 with errno. */
+int late_lengths(const char *rel, struct first_lengths *first);
+
 /* The list of one directory. It is never moved or freed. */
 struct late_list;
 /*
@@ -36,6 +42,7 @@ struct late_list;
  */
 int late_directory(const char *rel, const struct late_list **list);
 size_t late_count(const struct late_list *list);
+uint32_t late_segments(const struct late_list *list, size_t i);
 /* Whether the file has been neither created nor removed. */
 bool late_waits(const struct late_list *list, size_t i);
 /* Returns the index of the file with this name, or SIZE_MAX. */

@@ -12,6 +12,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -62,9 +63,12 @@ int track(int fd, const char *rel, int flags)
     struct stat st;
     forget(fd); /* left over only if the descriptor was closed without our close() */
     if (map_path(path, rel) < 0) return -1;
+    struct expectation before = expectation_of(expected_of(fd));
     int map_fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (map_fd < 0) {
-        if (errno != ENOENT && errno != ENOTDIR && errno != EISDIR) {
+        /* PostgreSQL closes another file, and tries again. */
+        if (errno == EMFILE || errno == ENFILE) return -1;
+        if (check_map(&before, NULL) < 0 || (errno != ENOENT && errno != ENOTDIR && errno != EISDIR)) {
             complain("%s: could not open its map: %s", rel, strerror(errno));
             errno = EIO;
             return -1;
@@ -78,7 +82,7 @@ int track(int fd, const char *rel, int flags)
     uint8_t *map = MAP_FAILED;
     int result = -1;
     size_t size = 0;
-    if (fstat(map_fd, &st) < 0) goto out;
+    if (fstat(map_fd, &st) < 0 || check_map(&before, &st) < 0) goto out;
     if (!S_ISREG(st.st_mode) || st.st_size == 0) {
         result = 0;
         goto out;
@@ -95,7 +99,8 @@ int track(int fd, const char *rel, int flags)
     /* Otherwise the kernel fills its cache with the holes around each page that is used. */
     if (has_stamps) madvise(map, size, MADV_RANDOM);
     struct stamp *stamps = has_stamps ? (struct stamp *) (map + STAMP_AT(0)) : NULL;
-    *t = (struct tracked){map, stamps, marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
+    *t = (struct tracked){map,       stamps,    marks, 1,          (flags & O_ACCMODE) == O_RDWR,
+                          st.st_dev, st.st_ino, 0,     before.file};
     memcpy(t->rel, rel, strlen(rel) + 1);
     files[fd] = t;
     result = 0;
@@ -122,10 +127,43 @@ int track_duplicate(int from, int to)
     return 0;
 }
 
-int grow_map(const struct tracked *t)
+int open_map(const struct tracked *t, int flags)
 {
     char path[PATH_MAX];
-    int fd = map_path(path, t->rel) == 0 ? real.open(path, O_WRONLY | O_CLOEXEC) : -1;
+    struct stat st;
+    if (map_path(path, t->rel) < 0) return -1;
+    struct expectation before = expectation_of(t->expected);
+    int fd = real.open(path, flags | O_CLOEXEC);
+    /* Only the file's owner may ask for O_NOATIME. */
+    if (fd < 0 && errno == EPERM) fd = real.open(path, (flags & ~O_NOATIME) | O_CLOEXEC);
+    if (fd < 0) {
+        check_map(&before, NULL);
+        return -1;
+    }
+    if (fstat(fd, &st) == 0 && check_map(&before, &st) == 0) {
+        if (st.st_dev == t->map_dev && st.st_ino == t->map_ino) return fd;
+        errno = ENOENT;
+    }
+    int saved = errno;
+    real.close(fd);
+    errno = saved;
+    return -1;
+}
+
+bool map_is_whole(const struct tracked *t, int map_fd)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    struct expectation before = expectation_of(t->expected);
+    if (!before.file.entry) return true;
+    bool is_there = map_fd >= 0 ? fstat(map_fd, &st) == 0
+                                : map_path(path, t->rel) == 0 && fstatat(AT_FDCWD, path, &st, 0) == 0;
+    return check_map(&before, is_there ? &st : NULL) == 0;
+}
+
+int grow_map(const struct tracked *t)
+{
+    int fd = open_map(t, O_WRONLY);
     if (fd < 0) return -1;
     int result = real.pwrite(fd, "", 1, STAMPS_END) == 1 ? 0 : -1, saved = errno;
     real.close(fd);
@@ -148,13 +186,10 @@ static bool is_readable(const uint8_t *word)
 /* Reading a hole through a descriptor needs no free space. Returns -1 if the mark cannot be read. */
 static int read_mark(const struct tracked *t, uint32_t block)
 {
-    char path[PATH_MAX];
-    struct stat st;
-    uint8_t mark = REMOTE; /* if the file was dropped, which taking the lock detects */
-    int fd = map_path(path, t->rel) == 0 ? real.open(path, O_RDONLY | O_CLOEXEC) : -1;
-    if (fd < 0) return errno == ENOENT ? mark : -1;
-    bool is_read = fstat(fd, &st) == 0 && (st.st_dev != t->map_dev || st.st_ino != t->map_ino ||
-                                           real.pread(fd, &mark, 1, block) == 1);
+    uint8_t mark = REMOTE; /* if the file was dropped or lost, which taking the lock detects */
+    int fd = open_map(t, O_RDONLY);
+    if (fd < 0) return errno == ENOENT || files_are_lost() ? mark : -1;
+    bool is_read = real.pread(fd, &mark, 1, block) == 1;
     real.close(fd);
     return is_read ? mark : -1;
 }

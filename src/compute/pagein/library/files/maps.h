@@ -11,6 +11,7 @@
 #include <sys/types.h>
 
 #include "../cache/marks.h"
+#include "expected.h"
 
 #pragma GCC visibility push(hidden)
 
@@ -27,7 +28,8 @@ struct tracked {
     dev_t map_dev;
     ino_t map_ino;
     uint32_t backed; /* a bit for each PIECE_MARKS of the mapping that can be read without a SIGBUS */
-    char rel[];      /* path below the data directory */
+    struct expected expected;
+    char rel[]; /* path below the data directory */
 };
 
 /*
@@ -39,13 +41,23 @@ void remove_map(const char *rel);
 /* The state of a descriptor, or NULL for a local file. */
 struct tracked *tracked(int fd);
 /*
- * Finds the map of a file that was just opened. Returns 0 whether or not it has one. After -1, with errno,
- * the file must not be used.
+ * Finds the map of a file that was just opened, after expected_set(). Returns 0 whether or not it has one.
+ * After -1, with errno, the file must not be used.
  */
 int track(int fd, const char *rel, int flags);
 /* Lets `to` stand for the same file as `from`. -1 with errno when it cannot. */
 int track_duplicate(int from, int to);
 void forget(int fd);
+/*
+ * Opens the map again. Returns the descriptor, or -1 with errno, which is ENOENT if PostgreSQL has dropped
+ * the file or this is not the server.
+ */
+int open_map(const struct tracked *t, int flags);
+/*
+ * Whether the map is still whole. If it is not, its marks may have read as REMOTE, and the run ends. `map_fd`
+ * is -1 if it is not open.
+ */
+bool map_is_whole(const struct tracked *t, int map_fd);
 /* Makes a map with stamps long enough for all of them. 0, or -1 with errno. */
 int grow_map(const struct tracked *t);
 

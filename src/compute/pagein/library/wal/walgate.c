@@ -30,6 +30,8 @@ struct gate {
 
 uint64_t wal_begin[WAL_FD_MAX];
 static const volatile struct gate *gate;
+/* A copy, which stays right if something empties the gate's file. */
+static uint64_t segment_size;
 static pid_t keeper;
 
 int walgate_configure(const char *path, pid_t pid)
@@ -41,12 +43,13 @@ int walgate_configure(const char *path, pid_t pid)
     real.close(fd);
     if (mapped == MAP_FAILED) return -1;
     gate = mapped;
+    segment_size = gate->segment_size;
     return 0;
 }
 
 bool walgate_active(void) { return gate != NULL; }
 
-uint64_t walgate_segment_size(void) { return gate->segment_size; }
+uint64_t walgate_segment_size(void) { return segment_size; }
 
 pid_t walgate_keeper(void) { return keeper; }
 
@@ -77,15 +80,20 @@ const char *walgate_segment_name(const char *path)
     return strlen(name) == NAME_SIZE && strspn(name, "0123456789ABCDEF") == NAME_SIZE ? name : NULL;
 }
 
-void walgate_opened(int fd, const char *path)
+uint64_t walgate_segment_begin(const char *path)
 {
-    const char *name = fd < WAL_FD_MAX ? walgate_segment_name(path) : NULL;
-    if (!name) return;
+    const char *name = walgate_segment_name(path);
+    if (!name) return 0;
     char high[9] = {0}, low[9] = {0};
     memcpy(high, name + 8, 8);
     memcpy(low, name + 16, 8);
-    wal_begin[fd] =
-        ((uint64_t) strtoul(high, NULL, 16) << 32) + strtoul(low, NULL, 16) * gate->segment_size + 1;
+    return ((uint64_t) strtoul(high, NULL, 16) << 32) + strtoul(low, NULL, 16) * segment_size + 1;
+}
+
+void walgate_opened(int fd, const char *path)
+{
+    uint64_t begin = fd < WAL_FD_MAX ? walgate_segment_begin(path) : 0;
+    if (begin != 0) wal_begin[fd] = begin;
 }
 
 /*

@@ -23,6 +23,8 @@ extern uint64_t wal_begin[];
 int walgate_configure(const char *path, pid_t keeper);
 /* The name of the WAL segment that this path leads to; NULL for other files, and without a gate. */
 const char *walgate_segment_name(const char *path);
+/* One more than the LSN at which that segment begins; 0 for any other path. */
+uint64_t walgate_segment_begin(const char *path);
 void walgate_opened(int fd, const char *path);
 void walgate_wait(uint64_t end);
 
