@@ -142,12 +142,21 @@ const wiped: Fault = {
   endsSessions: true,
   namedBy: null,
   async begin(context, party) {
-    await kill(context, party);
-    const dir = context.cluster.dirOf(party);
-    for (const name of readdirSync(dir)) await fs.rm(path.join(dir, name), { recursive: true });
+    const { cluster } = context;
+    if (isNode(party)) await kill(context, party);
+    const postmaster = cluster.base.postgresPid();
+    const dir = cluster.dirOf(party);
+    // The primary runs on, and creates files meanwhile.
+    for (const name of readdirSync(dir))
+      await fs.rm(path.join(dir, name), { recursive: true, force: true, maxRetries: 10 });
+    if (!isNode(party))
+      await eventually(
+        'the primary has started again by itself',
+        () => ![null, postmaster].includes(cluster.base.postgresPid()),
+      );
   },
   hold: (context) => pause(context, context.random.between(500, 2000), 500),
-  end: start,
+  end: async (context, party) => (isNode(party) ? start(context, party) : undefined),
 };
 
 const full: Fault = {
@@ -174,15 +183,14 @@ const full: Fault = {
   },
   async end({ cluster }, party) {
     cluster.faultsOf(party).setRoom(null);
-    // A daemon that gave up is started again by its supervisor, as soon as there is free space.
-    if (party === PRIMARY ? cluster.base.computePid() === null : cluster.base.storagePid(party) === null)
-      await (party === PRIMARY ? cluster.startPrimary() : cluster.startNode(party));
+    // A node that gave up is started again by its supervisor, as soon as there is free space.
+    if (isNode(party) && cluster.base.storagePid(party) === null) await cluster.startNode(party);
   },
 };
 
 const slow: Fault = {
   name: 'slow disk',
-  without: { primary: 'a compute syncs nothing: its disk is a cache (fsync = off)' },
+  without: {},
   sparesPrimary: true,
   takesDown: false,
   endsSessions: false,
@@ -193,8 +201,11 @@ const slow: Fault = {
     context.cluster.faultsOf(party).setSyncDelay(ms);
   },
   async hold(context, parties) {
-    await bitten(context, parties, ({ syncsDelayed }) => syncsDelayed > 0);
+    await bitten(context, parties.filter(isNode), ({ syncsDelayed }) => syncsDelayed > 0);
+    if (parties.includes(PRIMARY)) await context.cluster.base.sql('checkpoint');
     await pause(context, 8000, 2500);
+    if (parties.includes(PRIMARY) && context.cluster.faultsOf(PRIMARY).bites().syncsDelayed > 0)
+      throw new Error('the primary has synced a file, although its disk is only a cache');
   },
   async end({ cluster }, party) {
     cluster.faultsOf(party).setSyncDelay(0);

@@ -14,13 +14,16 @@ const ROUNDS = [
   'partition/one node',
   'full disk/one node',
   'slow disk/one node',
+  'wiped disk/primary',
+  'full disk/primary',
+  'slow disk/primary',
   'bit flip, log/one node',
   'clock jump/all at once',
   'kill -9/all at once',
 ];
 
 /**
- * The others have tests of their own: full and slow disks (disk-full, slow-node), a clock that jumps
+ * The others have tests of their own: full and slow disks (disk-full, compute-disk-full, slow-node), a wiped primary (lost-files), a clock that jumps
  * (net/connection, sim), damage in the WAL (scrub), and the end of all processes at once (faults).
  */
 const OFTEN = new Set(['partition/one node']);

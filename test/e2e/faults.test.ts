@@ -312,9 +312,12 @@ describe('e2e: under faults,', function () {
   });
 
   it('PostgreSQL ends with its daemon, and a start gets everything back', async () => {
+    const load = await startLoad();
+    await progress(await cluster.client(), 20);
     const postgres = cluster.postgresPid()!;
     process.kill(cluster.computePid()!, 'SIGKILL');
     await eventually('postgres has ended', () => !isAlive(postgres));
+    await load.stop();
     await cluster.start();
     await auditBank(await cluster.client(), acknowledged, unknown);
   });
