@@ -215,6 +215,7 @@ export class ComputeDaemon {
     answerQuestions(daemon.control, links, log);
     const controlSocket = controlSocketPath(config.socketDir, config.name);
     const mendSockets = (): void => {
+      checkPlace();
       mendSocketDirectory(context);
       activator.listenAgain();
     };
