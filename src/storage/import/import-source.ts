@@ -327,6 +327,6 @@ export async function exists(file: string): Promise<boolean> {
   return (await unlessAbsent(fs.lstat(file), null, 'ENOTDIR')) !== null;
 }
 
-export function refusal(code: ErrorCode, message: string, hint: string): DbError {
-  return new DbError(code, message, { reaction: 'usage', hint });
+export function refusal(code: ErrorCode, message: string, hint?: string): DbError {
+  return new DbError(code, message, { reaction: 'usage', ...(hint && { hint }) });
 }
