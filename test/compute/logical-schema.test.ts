@@ -7,6 +7,7 @@ import { pino } from 'pino';
 import { Connections } from '../../src/compute/logical/sessions/connections.js';
 import { adapt } from '../../src/compute/logical/definitions.js';
 import { dumpMain } from '../../src/compute/logical/dump.js';
+import { catalogOf } from '../../src/compute/logical/privileges.js';
 import { SchemaChange, wantedOf } from '../../src/compute/logical/schema.js';
 import { serviceOf } from '../../src/compute/logical/source/services.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
@@ -77,12 +78,15 @@ describe('following a schema', function () {
         groups: [],
       });
       const dump = (): ReturnType<typeof dumpMain> => dumpMain(install.bindir, connections);
-      const change = new SchemaChange(await wantedOf(entries), main, dump, pino({ enabled: false }));
+      const change = new SchemaChange(await wantedOf(entries), main, dump, pino({ enabled: false }), () =>
+        Promise.resolve(),
+      );
       await change.dropStale(records, []);
       const { keptTables } = change;
       await change.createTables();
+      await change.setPrivileges((object) => !object || catalogOf(object) === 'pg_proc');
       await change.createIndexes(connections);
-      if (!isCutShort) await change.createRest();
+      if (!isCutShort) await change.createRest().then(() => change.setPrivileges(() => true));
       records = await change.records();
       assert.deepEqual(change.leftOut, []);
       return entries

@@ -2,6 +2,7 @@
  * npm run soak -- logical: a cluster follows a database while that is written and migrated at random, restarted, and loses
  * its slot, and while the cluster is killed. Branches are made at any moment. Each must equal the source at some commit, apart
  * from what it names as older, and take an INSERT into every table. No statement may fail at the source.
+ * Meanwhile restricted roles query main and the branches, and must never get what the source has always denied them.
  * SEED (random), SECONDS_EACH (120), SOURCES (14:rds,16:cloud-sql,18:supabase).
  */
 import assert from 'node:assert/strict';
@@ -12,6 +13,7 @@ import { contentsOf, inBranch, queryOf, type Query } from './contents.js';
 import { Followed } from './followed.js';
 import { Migrations } from './migrations.js';
 import { DATABASE, type ServiceName } from './source.js';
+import { askAt, TENANT_ROLES, TENANT_SCHEMA, TenantChanges, type Asked } from './tenant.js';
 
 const seed = Number(process.env['SEED'] ?? randomInt(2 ** 31));
 const seconds = Number(process.env['SECONDS_EACH'] ?? 120);
@@ -31,6 +33,9 @@ class Trial {
   readonly counts: Record<string, number> = {};
   private readonly states: Record<string, string>[] = [];
   private readonly migrations: Migrations;
+  private readonly tenantChanges = new TenantChanges();
+  /** A session with main may end during a kill. */
+  private readonly kills = { begun: 0, ended: 0 };
 
   constructor(
     private readonly followed: Followed,
@@ -41,25 +46,18 @@ class Trial {
 
   async run(): Promise<void> {
     const { source, cluster } = this.followed;
-    await source.sql(SCHEMA);
+    await source.server.sql(TENANT_ROLES);
+    await source.sql(`${SCHEMA}; ${TENANT_SCHEMA}`);
     this.states.push(await contentsOf(source.sql));
     const { slot } = await this.followed.start({ refreshMs: 3000 });
     await source.allowGuard(slot!);
-    for (const deadline = Date.now() + seconds * 1000; Date.now() < deadline;) {
-      await this.underLoad(async () => {
-        await sleep(between(this.random, 0, 3000));
-        await this.checkBranch();
-        if (this.random() < 0.3) await this.verify();
-        else await this.fault(slot!);
-        // The writes continue for as long as tables are copied.
-        await this.followed.caughtUp();
-      });
-      await this.checkBranch();
-      if (this.random() > 0.25) continue;
-      this.count('restarts of the source');
-      await source.server.stop(this.random() < 0.5 ? 'fast' : 'immediate');
-      await source.server.start();
-    }
+    let isOver = false;
+    const ask = async (): Promise<void> => {
+      for (; !isOver; await sleep(20)) await this.askMain();
+    };
+    await Promise.all(
+      [ask(), this.rounds(slot!, () => isOver)].map((one) => one.finally(() => (isOver = true))),
+    );
     await cluster.manager.follow.promote({ timeoutMs: 180_000 });
     await this.followed.assertEqual('main');
     assert.deepEqual(
@@ -68,13 +66,52 @@ class Trial {
     );
   }
 
+  private async rounds(slot: string, isOver: () => boolean): Promise<void> {
+    const { source } = this.followed;
+    for (const deadline = Date.now() + seconds * 1000; Date.now() < deadline && !isOver();) {
+      await this.underLoad(async () => {
+        await sleep(between(this.random, 0, 3000));
+        await this.checkBranch();
+        if (this.random() < 0.3) await this.verify();
+        else await this.fault(slot);
+        // The writes continue for as long as tables are copied.
+        await this.followed.caughtUp();
+      });
+      await this.checkBranch();
+      if (this.random() > 0.5) continue;
+      // The source is stopped at any point of the change that this begins on main, which then stays as it is for a while.
+      await source.sql([1, 2].map(() => this.tenantChanges.any(this.random)).join(';'));
+      await sleep(between(this.random, 0, 2500));
+      await source.server.stop(this.random() < 0.5 ? 'fast' : 'immediate');
+      const { logical } = await this.followed.follow.status();
+      this.count(`restarts of the source${logical!.isConsistent ? '' : ' while main was changing'}`);
+      await this.askMain();
+      await source.server.start();
+    }
+  }
+
+  private async askMain(): Promise<void> {
+    const { ended } = this.kills;
+    const asked = await askAt(this.followed.address).catch((err: unknown) => {
+      if (this.kills.begun === ended) throw err;
+      return null;
+    });
+    if (asked) this.judge(asked);
+  }
+
+  private judge({ leaks, answers, refusals }: Asked): void {
+    assert.deepEqual(leaks, [], 'a role has got what the source has always denied it');
+    this.count('answers to restricted roles', answers);
+    this.count('refusals of restricted roles', refusals);
+  }
+
   private async verify(): Promise<void> {
     const verified = await this.followed.follow.verify({ timeoutMs: 180_000 });
     assert.ok(verified.isEqual, JSON.stringify(verified));
   }
 
-  private count(what: string): void {
-    this.counts[what] = (this.counts[what] ?? 0) + 1;
+  private count(what: string, more = 1): void {
+    this.counts[what] = (this.counts[what] ?? 0) + more;
   }
 
   /** A statement that fails at the source fails the trial. */
@@ -97,7 +134,9 @@ class Trial {
       await query(this.migrations.write());
       for (; bursts > 0 && this.random() < 0.15; bursts--) {
         this.count('migrations');
-        for (const text of [...this.migrations.change(), this.migrations.write()]) await query(text);
+        const changes =
+          this.random() < 0.5 ? this.migrations.change() : [this.tenantChanges.any(this.random)];
+        for (const text of [...changes, this.migrations.write()]) await query(text);
       }
       this.states.push(await contentsOf(query));
       await query('commit');
@@ -112,11 +151,13 @@ class Trial {
     const choice = this.random();
     if (choice < 0.4) {
       this.count('kills');
+      this.kills.begun++;
       await cluster.killCompute();
       if (choice < 0.1)
         for (const { id } of cluster.storageNodes)
           await cluster.killStorage(id).then(() => cluster.startStorage(id));
       await cluster.startPrimary({});
+      this.kills.ended++;
     } else if (choice < 0.55) {
       const drop = `select pg_terminate_backend(active_pid, 1000), pg_drop_replication_slot(slot_name)
         from pg_replication_slots where slot_name = '${slot}'`;
@@ -129,7 +170,8 @@ class Trial {
   }
 
   private async checkBranch(): Promise<void> {
-    await inBranch(this.followed.cluster, async (query, said) => {
+    await inBranch(this.followed.cluster, async (query, said, address) => {
+      this.judge(await askAt(address));
       const found = await contentsOf(query);
       const older = /does not carry is .* old: (.*)/.exec(said)?.[1]!.split(', ') ?? [];
       // In a burst of migrations, a table that has been dropped since may be left out. The rows of all others must be right.

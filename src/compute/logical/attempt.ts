@@ -13,18 +13,22 @@ import { hasSuspendedChecks, RESUME_CHECKS, withChecks } from './checks.js';
 import type { Connections } from './sessions/connections.js';
 import { dumpMain } from './dump.js';
 import { readFingerprint } from './source/fingerprint.js';
+import { hasLargeObjects } from './large-objects.js';
 import type { Moment, Schema } from './moment.js';
 import type { LinkParts } from './parts.js';
 import type { Refresher } from './refresh.js';
-import { applyRoles, dropRoles } from './roles.js';
+import { applyRoles, dropRoles, grantAllData } from './roles.js';
 import { SchemaChange } from './schema.js';
 import type { Session } from './sessions/session.js';
 import type { Stream } from './stream.js';
 import { subscribeTo } from './subscription.js';
 import { copyTable, forEachTable, repairTable, troubleWith, type Failure } from './tables.js';
+import { Withholding } from './withholding.js';
 
 /** The state has a line for each table, so it is not written after each small one. */
 const SAVE_MS = 2000;
+const WITHOUT_CHILD =
+  'privileges on views, SECURITY DEFINER functions and tables with row security: they are withheld while a partition or child table is left out';
 
 export interface AttemptParts extends LinkParts {
   readonly source: Session;
@@ -37,6 +41,7 @@ export interface AttemptParts extends LinkParts {
 
 export class Attempt {
   private readonly change: SchemaChange;
+  private readonly withholding: Withholding;
   /** All by the source's oids. The positions are ahead of the stored ones only by copies that are complete. */
   private readonly positions = new Map<number, TablePosition>();
   private readonly failures = new Map<number, Failure>();
@@ -49,12 +54,31 @@ export class Attempt {
     private readonly moment: Moment,
     private readonly schema: Schema,
   ) {
-    const { install, log } = parts.context;
+    const { context, keeper, main, retries } = parts;
+    const { positions } = this;
+    // Releases up to 0.10 kept no positions, and could lose rows. Their tables stay if they look right, and are compared.
+    const recorded =
+      keeper.state.tables ??
+      schema.tables.map((one): TablePosition => ({
+        ...copiedAt(one, isStreamed(one) ? keeper.state.since : null),
+        rows: 'doubtful',
+      }));
+    for (const position of continuing(recorded, schema.tables)) positions.set(position.oid, position);
+    for (const table of schema.tables) {
+      const needsReading =
+        !isStreamed(table) || (positions.get(table.oid)?.rows ?? 'doubtful') === 'doubtful';
+      const trouble =
+        schema.undumped.get(table.oid) ??
+        (needsReading ? (schema.unreadable.get(table.oid) ?? retries.troubleOf(table.oid)) : null);
+      if (trouble) this.fail(table.oid, trouble);
+    }
+    this.withholding = new Withholding(main, keeper, schema.rights, [...positions.values()]);
     this.change = new SchemaChange(
       schema.wanted,
-      parts.main,
-      () => dumpMain(install.bindir, connections),
-      log,
+      main,
+      () => dumpMain(context.install.bindir, connections),
+      context.log,
+      () => this.withholding.withhold(),
     );
   }
 
@@ -86,7 +110,10 @@ export class Attempt {
     const mayDangle =
       wasChanging || change.hasDropped || keeper.state.roles.length > schema.roles.names.length;
     const isDue = (table: Relation): boolean =>
-      mayDangle || isDoubtful(table) || !this.positions.has(table.oid);
+      mayDangle ||
+      isDoubtful(table) ||
+      !this.positions.has(table.oid) ||
+      !this.withholding.unchanged.has(table.oid);
     await this.repair(this.unfailed.filter((table) => table.namesObjects && isDue(table)));
     return this.finish();
   }
@@ -97,32 +124,17 @@ export class Attempt {
 
   /** Afterwards each table either has a position, or is empty, or has failed. */
   private async changeTables(): Promise<void> {
-    const { from, keeper, main, retries, onActivity } = this.parts;
+    const { from, keeper, main, onActivity } = this.parts;
     const { change, positions, schema } = this;
     const before = keeper.state;
     onActivity('changing the schema');
-    // Releases up to 0.10 kept no positions, and could lose rows. Their tables stay if they look right, and are compared.
-    const recorded =
-      before.tables ??
-      schema.tables.map((one): TablePosition => ({
-        ...copiedAt(one, isStreamed(one) ? before.since : null),
-        rows: 'doubtful',
-      }));
-    for (const position of continuing(recorded, schema.tables)) positions.set(position.oid, position);
-    for (const table of schema.tables) {
-      const needsReading =
-        !isStreamed(table) || (positions.get(table.oid)?.rows ?? 'doubtful') === 'doubtful';
-      const trouble =
-        schema.undumped.get(table.oid) ??
-        (needsReading ? (schema.unreadable.get(table.oid) ?? retries.troubleOf(table.oid)) : null);
-      if (trouble) this.fail(table.oid, trouble);
-    }
     await keeper.beginChange({
       tables: [...positions.values()],
       exclusions: from.exclusions,
       roles: [...new Set([...before.roles, ...schema.roles.names])],
       atRelease: [...new Set([...before.atRelease, RESUME_CHECKS])],
     });
+    await this.withholding.begin();
     change.leftOut.push(...(await applyRoles(main, schema.roles, before.roles)));
     await withChecks(main, async () => {
       if (!before.tables) await change.keepIdentical();
@@ -133,6 +145,8 @@ export class Attempt {
       change.omit(this.failures.keys());
       await change.createTables();
       this.noteRefusedTables();
+      const isLast = await this.withholding.grantedLast();
+      await change.setPrivileges((object, acl) => !isLast(object, acl), { isLast: false });
       const streamed = this.unfailed.filter(isStreamed);
       await change.createKeys(streamed.flatMap(({ oid, key }) => (positions.has(oid) && key) || []));
       await subscribeTo(
@@ -190,11 +204,13 @@ export class Attempt {
     });
   }
 
-  /** Older rows could violate a new constraint. */
+  /** Older rows could violate a new constraint, or be shown to a role that was never meant to see them. */
   private async refreshConstrained(): Promise<void> {
     const { main } = this.parts;
     const { constrained } = this.change;
-    const isDue = ({ oid }: Relation): boolean => constrained.has(oid) && !this.current.has(oid);
+    const isDue = ({ oid, namesObjects }: Relation): boolean =>
+      (constrained.has(oid) || (!namesObjects && !this.withholding.unchanged.has(oid))) &&
+      !this.current.has(oid);
     await this.repair(
       this.unfailed.filter((one) => isDue(one) && !isStreamed(one) && this.positions.has(one.oid)),
     );
@@ -259,9 +275,43 @@ export class Attempt {
         this.fail(table.oid, troubleWith(table, 'busy', 'it needs a table that is left out'));
   }
 
+  /** Main has all rows, policies and functions of the moment by now, so the order of the grants does not matter. */
+  private async grant(): Promise<void> {
+    const { change, schema, withholding } = this;
+    const { relations } = schema.rights;
+    await withholding.record(this.positions.keys());
+    // A condition such as NOT EXISTS fails for a table that is missing, but takes its parent for complete.
+    if (relations.some(({ oid, hasParent }) => hasParent && this.failures.has(oid))) {
+      const nameOf = ({ schema: prefix, name }: { schema: string; name: string }): string =>
+        `${prefix}\0${name}`;
+      const plain = new Set(relations.filter(({ isPlain }) => isPlain).map(nameOf));
+      const isLast = await withholding.grantedLast();
+      await change.setPrivileges(
+        (object, acl) => !object || !isLast(object, acl) || plain.has(nameOf(object)),
+      );
+      change.leftOut.push(WITHOUT_CHILD);
+    } else {
+      await change.setPrivileges(() => true);
+      change.leftOut.push(...(await grantAllData(this.parts.main, schema.roles)));
+    }
+    await change.createWaiting();
+  }
+
+  /** Older large objects could be shown to a role that has since become a member of another. Null: they are not older. */
+  private async refreshLargeObjects(): Promise<string | null> {
+    const { main, refresher } = this.parts;
+    if (this.withholding.hasSameRoles || !(await hasLargeObjects(main))) return null;
+    return refresher.copyObjects(this.connections, this.moment, this.schema);
+  }
+
   private async finish(): Promise<boolean> {
     const { context, keeper, main, refresher, retries, stream, onActivity } = this.parts;
     const { change, moment, positions, schema } = this;
+    const failure = await this.refreshLargeObjects();
+    if (failure !== null) {
+      onActivity(`trying again, because of ${failure}`);
+      return false;
+    }
     let troubles = await this.troubles();
     const isAccepted = retries.accepts(troubles, keeper.troubles);
     const objects = await withChecks(main, async () => {
@@ -269,7 +319,7 @@ export class Attempt {
         await this.leaveOutFailed();
         troubles = await this.troubles();
       }
-      if (isAccepted) await change.createRest();
+      if (isAccepted) await change.createRest().then(() => this.grant());
       return change.records();
     });
     // If a table that was kept contradicts a new index, a new copy may not. What is known to fail is not tried for ever.

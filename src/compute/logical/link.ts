@@ -18,6 +18,7 @@ import { stateOfLargeObjects } from './large-objects.js';
 import { LockWatch } from './sessions/lock-watch.js';
 import { readSchema, takeMoment, type Moment, type Schema } from './moment.js';
 import type { LinkParts } from './parts.js';
+import { readRights } from './source/rights.js';
 import * as publication from './source/publication.js';
 import { Refresher } from './refresh.js';
 import { visibleIn, type Limit } from './relay.js';
@@ -25,6 +26,7 @@ import { isOfUnreadSequence, Sequences } from './sequences.js';
 import { isFrom, type Session } from './sessions/session.js';
 import { readSettings } from './sessions/settings.js';
 import { Stream } from './stream.js';
+import { Withholding } from './withholding.js';
 
 const RETRY_MS_MIN = 200;
 const RETRY_MS_MAX = 3000;
@@ -184,6 +186,7 @@ export class Link {
     const relations = await readRelations(source, this.scope);
     const tables = continuing(keeper.tables, relations);
     if (!keeper.state.changing || tables.length < keeper.tables.length) await keeper.beginChange({ tables });
+    await new Withholding(this.main, keeper, await readRights(source, this.scope), tables).begin();
     await this.stream.pass(relations, limit, Date.now());
   }
 
@@ -322,8 +325,9 @@ export class Link {
 
   private hasSchema({ digest, tables, troubles }: Schema): boolean {
     const { keeper } = this.parts;
-    const { changing, schema } = keeper.state;
-    if (changing !== null || schema !== digest || troubles.length + keeper.troubles.length > 0) return false;
+    const { changing, schema, rights } = keeper.state;
+    if (changing !== null || !rights || schema !== digest || troubles.length + keeper.troubles.length > 0)
+      return false;
     return (
       keeper.tables.length === tables.length && continuing(keeper.tables, tables).length === tables.length
     );

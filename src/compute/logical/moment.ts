@@ -14,6 +14,7 @@ import { requoted } from './source/keywords.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
 import { readRoles, type Roles } from './roles.js';
 import { wantedOf, type Wanted } from './schema.js';
+import { readRights, type Rights } from './source/rights.js';
 import type { Session } from './sessions/session.js';
 import type { Settings } from './sessions/settings.js';
 import { inSnapshot, troubleWith } from './tables.js';
@@ -36,7 +37,8 @@ export interface Moment extends Snapshot {
 
 /**
  * It waits for the transactions that are running at the source, and lasts until `connections` is closed. During a long
- * wait, `meanwhile.run` is called with positions that precede the moment.
+ * wait, `meanwhile.run` is called with the source's present position. Since the minor releases of November 2026 a slot may
+ * also wait after its position is fixed, so the caller must check that the stream has not passed the moment.
  */
 export async function takeMoment(
   connections: Connections,
@@ -71,6 +73,7 @@ interface Definitions extends Omit<Adapted, 'entries'> {
   readonly fingerprint: string;
   readonly wanted: ReadonlyMap<string, Wanted>;
   readonly roles: Roles;
+  readonly rights: Rights;
   /** The objects that were altered meanwhile, and of those the relations that are not in `wanted`, by their oids. */
   readonly altered: readonly Trouble[];
   readonly undumped: ReadonlyMap<number, Trouble>;
@@ -174,6 +177,7 @@ async function readDefinitions(
     fingerprint: altered.length + skipped.length > 0 ? '' : fingerprint,
     wanted: await wantedOf(entries),
     roles,
+    rights: await readRights(snapshot.reader, scope),
     leftOut,
     atRelease,
     altered: [...skipped, ...altered].map(troubleOf),

@@ -102,11 +102,8 @@ export class Refresher {
     return first ? `${first.object}: ${first.reason}` : null;
   }
 
-  private async copyObjects(
-    connections: Connections,
-    snapshot: Snapshot,
-    schema: Schema,
-  ): Promise<string | null> {
+  /** Returns why the large objects stay as they were; null if they are as in the snapshot. */
+  async copyObjects(connections: Connections, snapshot: Snapshot, schema: Schema): Promise<string | null> {
     const { largeObjects, scope } = schema;
     if (largeObjects === 'unreadable' || (largeObjects === 'none' && !(await hasLargeObjects(this.main))))
       return null;

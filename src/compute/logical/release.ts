@@ -26,6 +26,13 @@ export async function release(
       });
   });
   const blank = firstLogicalState({ volumeId: null, database, exclusions });
-  await keeper.store({ ...blank, troubles: [], hasSuspendedChecks: false, changing: null, isReleased: true });
+  await keeper.store({
+    ...blank,
+    troubles: [],
+    rights: [],
+    hasSuspendedChecks: false,
+    changing: null,
+    isReleased: true,
+  });
   await allowWrites(dirs);
 }

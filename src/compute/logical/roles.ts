@@ -11,6 +11,7 @@ import {
   type Session,
 } from './sessions/session.js';
 
+export const READS_ALL = 'pg_read_all_data';
 const DEPENDENT_OBJECTS = '2BP01';
 const ATTRIBUTES = {
   rolsuper: 'superuser',
@@ -85,20 +86,34 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
   };
 }
 
-/** In one transaction. `former`: the roles that were copied before. Returns lines for LogicalState.leftOut. */
+const grantsAllData = (statement: string): boolean => statement.startsWith(`grant ${READS_ALL} to `);
+
+/**
+ * In one transaction. `former`: the roles that were copied before. Returns lines for LogicalState.leftOut. Memberships in
+ * pg_read_all_data stay as they are: withholding.ts takes them away, and grantAllData() gives them.
+ */
 export async function applyRoles(main: Session, roles: Roles, former: readonly string[]): Promise<string[]> {
   const ours = `(select oid from pg_roles where rolname = any (${textArray([...roles.names, ...former])}))`;
   const preparations = await main.query(`
     select format('create role %I', name) from unnest(${textArray(roles.names)}) name
     where name not in (select rolname from pg_roles)
     union all select format('revoke %s from %s granted by %s cascade', roleid::regrole, member::regrole, grantor::regrole)
-    from pg_auth_members where member in ${ours}
+    from pg_auth_members where member in ${ours} and roleid <> '${READS_ALL}'::regrole
     union all select format('revoke all on database %I from %s cascade', current_database(), name)
     from (select oid::regrole::text from ${ours} r union all select 'public') grantees (name)`);
   const forget = `delete from pg_db_role_setting where setrole = 0 or setrole in ${ours}`;
+  const statements = roles.statements.filter((statement) => !grantsAllData(statement));
+  return tryEach(main, [...preparations.map(([statement]) => statement!), forget, ...statements]);
+}
+
+/** Returns lines for LogicalState.leftOut. */
+export const grantAllData = (main: Session, { statements }: Roles): Promise<string[]> =>
+  tryEach(main, statements.filter(grantsAllData));
+
+async function tryEach(main: Session, statements: readonly string[]): Promise<string[]> {
   const leftOut = new Set<string>();
   await main.query('begin');
-  for (const statement of [...preparations.flat(), forget, ...roles.statements])
+  for (const statement of statements)
     await main.query(`savepoint one; ${statement}; release one`).catch(async (err: unknown) => {
       if (!isRefusal(err)) throw err;
       await main.query('rollback to one');

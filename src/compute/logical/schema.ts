@@ -9,9 +9,14 @@ import { inParallel } from '../../net/time/in-parallel.js';
 import type { Entry } from './archive.js';
 import { LANES, type Connections } from './sessions/connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';
+import { privilegeChanges, withholdingNew } from './privileges.js';
 import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './sessions/session.js';
 
 const FOREIGN_KEY_VIOLATION = '23503';
+const INSUFFICIENT_PRIVILEGE = '42501';
+/** No policy, view or function gives anything else for the sake of these, or is dropped with them. */
+const HARMLESS =
+  /^(?:COMMENT|STORAGE SETTINGS|STATISTICS|DEFAULT ACL|INDEX(?: ATTACH)?|(?:CHECK|FK) CONSTRAINT|(?:EVENT )?TRIGGER)$/;
 /** Main has objects or rows that it should not have. */
 const CONTRADICTION = /^(?:23...|42710|42P0[67]|42723|42P16)$/;
 const ENTRIES_PER_TURN = 500;
@@ -58,12 +63,21 @@ export class SchemaChange {
   /** The keys of the objects that main has, and that are up to date. */
   private kept = new Set<string>();
   private readonly unfinished = new Set<Wanted>();
+  /** The records that were last given, and the keys of the privileges that have been set since. */
+  private known: ReadonlySet<string> = new Set();
+  private readonly granted = new Set<string>();
+  /** The ids of indexes whose functions need privileges that are withheld. Null once nothing is withheld. */
+  private waiting: Set<number> | null = new Set();
+  /** Main's last dump, while it still shows the relations, functions and privileges that main has. */
+  private present: readonly Entry[] | null = null;
 
   constructor(
     private readonly wanted: ReadonlyMap<string, Wanted>,
     private readonly main: Session,
     private readonly dump: () => Promise<Entry[]>,
     private readonly log: Logger,
+    /** Is called before anything that could let a role read or run more than it may. */
+    private readonly withhold: () => Promise<void>,
   ) {
     this.byId = new Map([...wanted.values()].map((entry) => [entry.id, entry]));
   }
@@ -109,21 +123,25 @@ export class SchemaChange {
   async dropStale(records: readonly string[], suspects: readonly number[]): Promise<void> {
     const tried = new Set<string>();
     for (;;) {
-      const present = await this.dump();
+      const present = (this.present = await this.dump());
       await this.findKept(present, records, suspects);
       const staysAnyway = (entry: Entry): boolean =>
-        entry.kind === 'SCHEMA' && (this.wanted.has(keyOf(entry)) || entry.name === 'public');
+        entry.kind === 'ACL' ||
+        (entry.kind === 'SCHEMA' && (this.wanted.has(keyOf(entry)) || entry.name === 'public'));
       const stale = present.filter((entry) => !this.kept.has(keyOf(entry)) && !staysAnyway(entry)).reverse();
       if (await this.changeFunctions(stale, present, tried)) continue;
       this.hasDropped ||= stale.some((entry) => !isProperty(entry));
-      const statements = waysToDrop(stale, present)
-        .map((way) => new Set(way.flatMap(removal).filter((statement) => !tried.has(statement))))
-        .find(({ size }) => size > 0);
-      if (!statements) {
+      const untried = (entry: Entry): string[] => removal(entry).filter((statement) => !tried.has(statement));
+      const way = waysToDrop(stale, present).find((entries) =>
+        entries.some((one) => untried(one).length > 0),
+      );
+      if (!way) {
         const left = stale.find((entry) => !isProperty(entry));
         if (left) throw contradiction(`${labelOf(left)} cannot be dropped`);
         return;
       }
+      if (way.some(({ kind }) => !HARMLESS.test(kind))) await this.beforeHarm();
+      const statements = new Set(way.flatMap(untried));
       for (const statement of statements) tried.add(statement);
       await this.drop(statements);
     }
@@ -151,10 +169,11 @@ export class SchemaChange {
       if (entry.kind === 'CONSTRAINT' && oids.has(entry.oid)) await this.create(this.main, entry);
   }
 
-  /** Creates what must exist before the rows are copied. */
+  /** Creates what must exist before the rows are copied. Row security is on by then, without policies. */
   async createTables(): Promise<void> {
     for (const entry of this.missing)
-      if (!entry.isPostData && entry.kind !== 'TABLE ATTACH') await this.create(this.main, entry);
+      if (entry.isPostData ? entry.kind === 'ROW SECURITY' : entry.kind !== 'TABLE ATTACH')
+        await this.create(this.main, entry);
   }
 
   /** Partitions are attached only now. Otherwise they would get their parent's indexes, under other names. */
@@ -180,9 +199,43 @@ export class SchemaChange {
       for (const entry of missing) if (entry.kind === kind) await this.create(this.main, entry);
   }
 
-  /** Creates foreign keys, triggers and all else. The tables must have their rows. */
+  /** Creates foreign keys, policies and all else but privileges. The tables must have their rows. */
   async createRest(): Promise<void> {
     for (const entry of this.missing) await this.create(this.main, entry);
+  }
+
+  /**
+   * Replaces the privileges that differ, those on each object in one transaction. If that fails, they stay as they are.
+   * `isLast`: no further call will try them again.
+   */
+  async setPrivileges(
+    isDue: (object: Entry | null, acl: Entry) => boolean,
+    { isLast = true } = {},
+  ): Promise<void> {
+    const changes = privilegeChanges([...this.wanted.values()], this.present ?? (await this.dump()));
+    for (const { object, present, wanted, reset } of changes) {
+      const acl = wanted[0] ?? present[0]!;
+      const isRight = present.length === wanted.length && present.every((one) => this.isGranted(one));
+      if (isRight || !isDue(object, acl)) continue;
+      this.present = null;
+      const grants = wanted.map(({ create }) => create).join('\n');
+      const refusal = await this.refusalOf(this.main, `${reset};\n${grants}`);
+      const mayBeGrantor = refusal && !isUndefined(refusal) && asOwner(grants) !== grants;
+      if (mayBeGrantor && !(await this.refusalOf(this.main, `${reset};\n${asOwner(grants)}`)))
+        this.leftOut.push(`${labelOf(acl)}: a grantor could not grant it now, so the owner has`);
+      else if (refusal) {
+        if (isLast && (object || !isUndefined(refusal)))
+          this.leftOut.push(`${labelOf(acl)}: ${reasonOf(refusal)}`);
+        continue;
+      }
+      for (const entry of wanted) this.granted.add(keyOf(entry));
+    }
+  }
+
+  /** Creates the indexes that had to wait for privileges. */
+  async createWaiting(): Promise<void> {
+    this.waiting = null;
+    await this.createRest();
   }
 
   /** Describes the objects that are now up to date. */
@@ -190,7 +243,8 @@ export class SchemaChange {
     const records: string[] = [];
     for (const entry of await this.dump()) {
       const wanted = this.wanted.get(keyOf(entry));
-      if (!wanted || !this.kept.has(keyOf(entry)) || this.unfinished.has(wanted)) continue;
+      const isKept = entry.kind === 'ACL' ? this.isGranted(entry) : this.kept.has(keyOf(entry));
+      if (!wanted || !isKept || this.unfinished.has(wanted)) continue;
       if (records.push(recordOf(wanted, entry)) % ENTRIES_PER_TURN === 0) await turn();
     }
     return records;
@@ -198,7 +252,28 @@ export class SchemaChange {
 
   private get missing(): Wanted[] {
     return [...this.wanted].flatMap(([key, one]) =>
-      this.kept.has(key) || this.unfinished.has(one) ? [] : one,
+      one.kind === 'ACL' || this.kept.has(key) || this.unfinished.has(one) ? [] : one,
+    );
+  }
+
+  /** Privileges may have been withheld since they were found up to date, so only their present text counts. */
+  private isGranted(entry: Entry): boolean {
+    const wanted = this.wanted.get(keyOf(entry));
+    return (
+      this.granted.has(keyOf(entry)) || (wanted !== undefined && this.known.has(recordOf(wanted, entry)))
+    );
+  }
+
+  private async beforeHarm(): Promise<void> {
+    this.present = null;
+    await this.withhold();
+  }
+
+  /** Null if the statements have succeeded. */
+  private refusalOf(session: Session, statements: string): Promise<DbError | null> {
+    return session.query(statements).then(
+      () => null,
+      (err: unknown) => (isRefusal(err) ? err : Promise.reject(err)),
     );
   }
 
@@ -207,7 +282,7 @@ export class SchemaChange {
     records: readonly string[],
     suspects: readonly number[],
   ): Promise<void> {
-    const [known, doomed] = [new Set(records), new Set(suspects)];
+    const [known, doomed] = [(this.known = new Set(records)), new Set(suspects)];
     this.kept = new Set();
     for (const [i, entry] of present.entries()) {
       const wanted = this.wanted.get(keyOf(entry));
@@ -243,6 +318,7 @@ export class SchemaChange {
     const functions = stale.filter((entry) => entry.kind === 'FUNCTION' && !tried.has(keyOf(entry)));
     if (functions.length === 0) return false;
     this.hasChangedFunctions = true;
+    await this.beforeHarm();
     const oids = new Set((await this.main.query(indexesCalling(functions))).flat().map(Number));
     const indexes = present.filter(
       ({ kind, oid }) => ['INDEX', 'CONSTRAINT'].includes(kind) && oids.has(oid),
@@ -253,13 +329,10 @@ export class SchemaChange {
       tried.add(keyOf(entry));
       const wanted = this.wanted.get(keyOf(entry));
       if (!wanted) continue;
-      try {
-        await this.main.query(creation(wanted).replace(/^CREATE /, 'CREATE OR REPLACE '));
-        this.accepted.add(acceptance(entry));
-      } catch (err) {
-        if (!isRefusal(err)) throw err;
-        this.log.debug({ err: err.message }, 'a function cannot be replaced, so it is dropped');
-      }
+      const replacement = statementsOf(wanted).replace(/^CREATE /, 'CREATE OR REPLACE ');
+      const err = await this.refusalOf(this.main, replacement);
+      if (err) this.log.debug({ err: err.message }, 'a function cannot be replaced, so it is dropped');
+      else this.accepted.add(acceptance(entry));
     }
     return true;
   }
@@ -272,29 +345,38 @@ export class SchemaChange {
     // The parts of a table that is left out need no mention of their own.
     if (entry.isPostData && tables.length > 0 && tables.every((table) => this.unfinished.has(table)))
       return void this.unfinished.add(entry);
-    try {
-      await session.query(entry.kind === 'CHECK CONSTRAINT' ? withoutValidation(entry) : creation(entry));
-      this.kept.add(keyOf(entry));
-    } catch (err) {
-      if (!isRefusal(err)) throw err;
-      const state = sqlstate(err)!;
-      const table = entry.kind.startsWith('TABLE') && this.wanted.get(keyOf({ ...entry, kind: 'TABLE' }));
-      this.unfinished.add(entry);
-      if (table) this.refusedTables.set(table.oid, `it cannot be created here: ${reasonOf(err)}`);
-      else if (state === FOREIGN_KEY_VIOLATION) {
-        await session.query(entry.create.replace(/;\s*$/, ' NOT VALID'));
-        this.leftOut.push(`${labelOf(entry)}: rows of the source violate it, so it is NOT VALID`);
-      } else if (entry.kind === 'ACL' && !isUndefined(err) && asOwner(entry) !== entry.create) {
-        await this.create(session, { ...entry, create: asOwner(entry) });
-        this.leftOut.push(`${labelOf(entry)}: a grantor could not grant it now, so the owner has`);
-      } else if (!isProperty(entry) || !isUndefined(err)) {
-        this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}`);
-        if (CONTRADICTION.test(state))
-          for (const { oid } of tables) this.contradicted.set(oid, labelOf(entry));
-      }
+    const mayWait = entry.kind === 'CONSTRAINT' || HARMLESS.test(entry.kind);
+    const waiting = mayWait ? this.waiting : null;
+    if (waiting && [entry.id, ...entry.needs].some((id) => waiting.has(id)))
+      return void waiting.add(entry.id);
+    if (!mayWait) await this.beforeHarm();
+    const err = await this.refusalOf(session, statementsOf(entry));
+    if (!err) return void this.kept.add(keyOf(entry));
+    const state = sqlstate(err)!;
+    if (waiting && state === INSUFFICIENT_PRIVILEGE) return void waiting.add(entry.id);
+    const table = entry.kind.startsWith('TABLE') && this.wanted.get(keyOf({ ...entry, kind: 'TABLE' }));
+    this.unfinished.add(entry);
+    if (table) this.refusedTables.set(table.oid, `it cannot be created here: ${reasonOf(err)}`);
+    else if (state === FOREIGN_KEY_VIOLATION) {
+      await session.query(entry.create.replace(/;\s*$/, ' NOT VALID'));
+      this.leftOut.push(`${labelOf(entry)}: rows of the source violate it, so it is NOT VALID`);
+    } else if (entry.kind === 'POLICY' && entry.create.startsWith(restrictive(entry))) {
+      await session.query(`${restrictive(entry)} USING (false)`);
+      this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}. It is restrictive, so here it hides all rows`);
+    } else if (!isProperty(entry) || !isUndefined(err)) {
+      this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}`);
+      if (CONTRADICTION.test(state)) for (const { oid } of tables) this.contradicted.set(oid, labelOf(entry));
     }
   }
 }
+
+const statementsOf = (entry: Entry): string =>
+  entry.kind === 'CHECK CONSTRAINT'
+    ? withoutValidation(entry)
+    : `${creation(entry)};${withholdingNew(entry)}`;
+
+/** How the statement that creates this policy begins, if the policy is restrictive. */
+const restrictive = ({ drop }: Entry): string => drop.replace(/^DROP (.*);\s*$/s, 'CREATE $1 AS RESTRICTIVE');
 
 const tableOid = ({ kind, oid }: Entry): number[] => (kind === 'TABLE' ? [oid] : []);
 
@@ -307,7 +389,7 @@ const indexesCalling = (functions: readonly Entry[]): string => `with recursive 
     left join pg_constraint k on conindid = objid and contype = 'x'
   where refclassid = 'pg_proc'::regclass and refobjid in (select oid from calling)`;
 
-const asOwner = ({ create }: Entry): string => create.replace(/^(?:RE)?SET SESSION AUTHORIZATION.*$/gm, '');
+const asOwner = (grants: string): string => grants.replace(/^(?:RE)?SET SESSION AUTHORIZATION.*$/gm, '');
 
 /** The rows have passed the check at the source, when it may have meant something else. */
 function withoutValidation({ create }: Entry): string {

@@ -40,7 +40,7 @@ export async function verify(
   return link.synchronize(async (connections, moment, schema) => {
     const leftOut = leftOutOf(keeper.state);
     const dump = (): ReturnType<typeof dumpMain> => dumpMain(context.install.bindir, connections);
-    const change = new SchemaChange(schema.wanted, link.main, dump, context.log);
+    const change = new SchemaChange(schema.wanted, link.main, dump, context.log, () => Promise.resolve());
     // Around what is not followed, definitions are known to differ.
     const different =
       keeper.troubles.length > 0

@@ -40,6 +40,8 @@ export interface LogicalState {
   readonly objects: readonly string[];
   /** The tables that have their rows. Absent if a release up to 0.10 has copied them, which could lose rows. */
   readonly tables?: readonly TablePosition[];
+  /** Digests of the source's rights that main's privileges rest on. Absent if an earlier release has granted them. */
+  readonly rights?: readonly string[];
   /** What is not followed, although it is not excluded. */
   readonly troubles?: readonly Trouble[];
   /** When the source's server was started, as of the last check of its history. */
@@ -110,7 +112,9 @@ export function leftOutOf({ tables, troubles = [], leftOut }: LogicalState): str
 export function logicalNotice(state: LogicalState | null, nowMs: number): string[] {
   if (state === null || state.isReleased) return [];
   if (state.changing)
-    return ['warning: this is not a consistent copy of the source: tables were being copied at that moment'];
+    return [
+      'warning: this is not a consistent copy of the source: tables were being copied at that moment, and privileges were withheld',
+    ];
   const { refreshed, refreshedAtMs } = state;
   const leftOut = leftOutOf(state);
   const age = lagText(Math.max(0, nowMs - (refreshedAtMs ?? nowMs)));

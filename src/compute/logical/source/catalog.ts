@@ -125,7 +125,7 @@ const NAMING_TYPES = `naming (oid) as (
         where c.oid >= 16384 and reltype <> 0 and attnum > 0) parts (whole, part)
     join naming on part = naming.oid)`;
 
-const digest = (text: string): string => `to_hex(hashtextextended(${text} collate "C", 0))`;
+export const digestSql = (text: string): string => `to_hex(hashtextextended(${text} collate "C", 0))`;
 
 export async function readRelations(source: Session, scope: Scope): Promise<Relation[]> {
   const everyColumn = (value: string): string =>
@@ -150,7 +150,7 @@ export async function readRelations(source: Session, scope: Scope): Promise<Rela
       exists (select from pg_attrdef join pg_attribute on attrelid = adrelid and attnum = adnum
         where adrelid = c.oid and attgenerated = 's' and adbin::text ~ 'funcid [0-9]{5}') as "callsFunctions",
       reltype in (table naming) as "namesObjects", relfilenode::int8 as filenode,
-      ${digest(shape)} as shape, ${digest(everyColumn('xmin::text'))} as "alteredBy"
+      ${digestSql(shape)} as shape, ${digestSql(everyColumn('xmin::text'))} as "alteredBy"
     from pg_class c join pg_namespace n on n.oid = relnamespace
       left join pg_publication_rel r
         on prrelid = c.oid and prpubid = (select oid from pg_publication where pubname = ('${scope.name}_' || c.oid)::name)
