@@ -5,6 +5,7 @@ import type { Entry } from '../../src/compute/logical/archive.js';
 import { adapt, creation, removal } from '../../src/compute/logical/definitions.js';
 import { visibleIn } from '../../src/compute/logical/relay.js';
 import { matches, type Service } from '../../src/compute/logical/source/services.js';
+import { withoutColumnVersions } from '../../src/compute/logical/storage-settings.js';
 import { LOGICAL_STATE_FILE, logicalNotice, logicalStateOf } from '../../src/engine/copies/logical-state.js';
 
 const BLANK = { id: 1, oid: 0, schema: 'public', name: 't', owner: 'app', isPostData: false, drop: '' };
@@ -55,6 +56,27 @@ describe('logical following', () => {
       names.filter((name) => matches([], name)),
       [],
     );
+  });
+
+  it('leaves out the versions of columns, which an earlier pg_dump prints as options', () => {
+    for (const [kind, altered] of [
+      ['TABLE', 'TABLE'],
+      ['MATERIALIZED VIEW', 'TABLE'],
+      ['FOREIGN TABLE', 'FOREIGN TABLE'],
+    ] as const) {
+      const set = (column: string, options: string): string =>
+        `ALTER ${altered} ONLY public.t ALTER COLUMN ${column} SET (${options});\n`;
+      const created = `CREATE ${kind} public.t ();\n`;
+      const dumped =
+        created +
+        set('"a\nb"', 'pg_attver=24') +
+        set('c', 'pg_attver=24, n_distinct=5') +
+        set('d', 'n_distinct=-1, pg_attver=8');
+      assert.equal(
+        withoutColumnVersions(entry(kind, dumped)).create,
+        created + set('c', 'n_distinct=5') + set('d', 'n_distinct=-1'),
+      );
+    }
   });
 
   it('undoes privileges in the opposite order', () => {

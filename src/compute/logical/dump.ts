@@ -12,7 +12,7 @@ import type { Scope } from './source/catalog.js';
 import { AT_MAIN, MAIN_SESSIONS, type Connections } from './sessions/connections.js';
 import { lendToDump } from './sessions/dump-session.js';
 import { identifier, type Side } from './sessions/session.js';
-import { splitStorageSettings } from './storage-settings.js';
+import { splitStorageSettings, withoutColumnVersions } from './storage-settings.js';
 
 const OPTIONS = [
   ...['--schema-only', '--format=custom', '--encoding=UTF8', '--no-password'],
@@ -92,5 +92,8 @@ async function dump(
   });
   const isOfDatabase = ({ kind, name }: Entry): boolean =>
     NO_OBJECTS.includes(kind) || (['ACL', 'COMMENT'].includes(kind) && name.startsWith('DATABASE '));
-  return (await readArchive(stdout)).filter((entry) => !isOfDatabase(entry)).flatMap(splitStorageSettings);
+  return (await readArchive(stdout))
+    .filter((entry) => !isOfDatabase(entry))
+    .map(withoutColumnVersions)
+    .flatMap(splitStorageSettings);
 }

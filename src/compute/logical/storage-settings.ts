@@ -10,6 +10,24 @@ const OF_COLUMN = new RegExp(
 /** Other statements that follow CREATE TABLE. */
 const FOLLOWING = new RegExp(`^(?:|ALTER TABLE (?:ONLY )?${NAME}\\.${NAME} .*;)$`);
 
+const COLUMN_OPTIONS = new RegExp(
+  `^(ALTER (?:FOREIGN )?TABLE ONLY ${NAME}\\.${NAME} ALTER COLUMN ${NAME} SET )\\((.*)\\);\\n`,
+  'gm',
+);
+
+/**
+ * Since the minor releases of November 2026, a server keeps each column's version as an option. An earlier pg_dump prints
+ * it, and an earlier server refuses it.
+ */
+export function withoutColumnVersions(entry: Entry): Entry {
+  if (!['TABLE', 'FOREIGN TABLE', 'MATERIALIZED VIEW'].includes(entry.kind)) return entry;
+  const create = entry.create.replace(COLUMN_OPTIONS, (_, statement: string, options: string) => {
+    const others = options.split(', ').filter((option) => !option.startsWith('pg_attver='));
+    return others.length > 0 ? `${statement}(${others.join(', ')});\n` : '';
+  });
+  return { ...entry, create };
+}
+
 const namesIn = (options: string): string => options.replace(/=(?:'(?:[^']|'')*'|[^,]*)/g, '');
 
 /** It reads from the end, because a default or a check may hold any text. */
