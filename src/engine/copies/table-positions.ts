@@ -15,6 +15,8 @@ export interface TableVersion {
   readonly oid: number;
   /** A digest of its name, columns, key and publication. */
   readonly shape: string;
+  /** A digest of the composite and enum types that its values hold. Absent from the positions of earlier releases. */
+  readonly types?: string;
   /** A digest of the transactions that have last altered its columns. */
   readonly alteredBy: string;
   readonly filenode: number;
@@ -36,18 +38,19 @@ export function continuing(tables: readonly TablePosition[], seen: readonly Tabl
   return tables.flatMap((table) => {
     const now = versions.get(table.oid);
     if (now?.shape !== table.shape) return [];
-    const { alteredBy, filenode } = now;
+    const { alteredBy, filenode, types } = now;
+    if ((table.types ?? types) !== types) return [];
     const mayBeRewritten = alteredBy !== table.alteredBy && filenode !== table.filenode;
-    return mayBeRewritten ? [] : { ...table, alteredBy, filenode };
+    return mayBeRewritten ? [] : { ...table, alteredBy, filenode, ...(types && { types }) };
   });
 }
 
 /** The position of a table that has been copied in the snapshot of `since`. */
 export function copiedAt(
-  { oid, shape, alteredBy, filenode }: TableVersion,
+  { oid, shape, types, alteredBy, filenode }: TableVersion,
   since: Lsn | null,
 ): TablePosition {
-  return { oid, shape, alteredBy, filenode, since, rows: 'copied' };
+  return { oid, shape, ...(types && { types }), alteredBy, filenode, since, rows: 'copied' };
 }
 
 /** A part of the stream in which the same tables get their changes. */

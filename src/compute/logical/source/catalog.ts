@@ -116,14 +116,27 @@ export function excludedTables(scope: Scope): string {
       union select inhrelid from pg_inherits join excluded on inhparent = oid)`;
 }
 
+/** Queries for a WITH clause, each of which may use those before it. */
+const TYPE_PARTS = `type_parts (whole, part) as (
+  select typarray, oid from pg_type where typarray <> 0
+  union all select oid, typbasetype from pg_type where typtype = 'd'
+  union all select unnest(array[rngtypid, rngmultitypid]), rngsubtype from pg_range
+  union all select reltype, atttypid from pg_attribute join pg_class c on c.oid = attrelid
+    where c.oid >= 16384 and reltype <> 0 and attnum > 0)`;
+
 /** The types that hold regclass or its like, in an array, a domain or a field. */
 const NAMING_TYPES = `naming (oid) as (
   select oid from pg_type where oid < 16384 and typname ~ '^(reg|aclitem)'
-  union select whole from (select typarray, oid from pg_type where typarray <> 0
-      union all select oid, typbasetype from pg_type where typtype = 'd'
-      union all select reltype, atttypid from pg_attribute join pg_class c on c.oid = attrelid
-        where c.oid >= 16384 and reltype <> 0 and attnum > 0) parts (whole, part)
-    join naming on part = naming.oid)`;
+  union select whole from type_parts join naming on part = naming.oid)`;
+
+/** ALTER TYPE changes what the stored values of a table mean, and leaves the table's own rows in the catalogs alone. */
+const HELD_TYPES = `held (relation, type) as (
+    select attrelid, atttypid from pg_attribute where attrelid >= 16384 and atttypid >= 16384
+    union select relation, part from held join type_parts on whole = type where part >= 16384),
+  held_types (relation, definitions) as (select relation, string_agg(row(type,
+      array(select row(attnum, atttypid, atttypmod)::text from pg_attribute where attrelid = typrelid and attnum > 0 order by attnum),
+      array(select row(e.oid, e.xmin)::text from pg_enum e where enumtypid = type order by e.oid))::text, '' order by type)
+    from held join pg_type on oid = type where typtype in ('c', 'e') group by relation)`;
 
 export const digestSql = (text: string): string => `to_hex(hashtextextended(${text} collate "C", 0))`;
 
@@ -132,7 +145,8 @@ export async function readRelations(source: Session, scope: Scope): Promise<Rela
     `array(select ${value} from pg_attribute where attrelid = c.oid and attnum > 0 order by attnum)::text`;
   const shape = `row(nspname, relname, r.oid, relreplident, (select k.oid ${KEY}),
     ${everyColumn('row(attname, atttypid, atttypmod, attcollation, attgenerated)::text')})::text`;
-  const relations = await source.objects<Relation>(`with recursive ${excludedTables(scope)}, ${NAMING_TYPES}
+  const relations = await source.objects<Relation>(`with recursive ${excludedTables(scope)},
+      ${TYPE_PARTS}, ${NAMING_TYPES}, ${HELD_TYPES}
     select c.oid::int8, relkind as kind, format('%I.%I', nspname, relname) as name,
       encode(convert_to(nspname, getdatabaseencoding()), 'hex') || '00' ||
         encode(convert_to(relname, getdatabaseencoding()), 'hex') || '00' as "sentName",
@@ -150,8 +164,9 @@ export async function readRelations(source: Session, scope: Scope): Promise<Rela
       exists (select from pg_attrdef join pg_attribute on attrelid = adrelid and attnum = adnum
         where adrelid = c.oid and attgenerated = 's' and adbin::text ~ 'funcid [0-9]{5}') as "callsFunctions",
       reltype in (table naming) as "namesObjects", relfilenode::int8 as filenode,
+      ${digestSql("coalesce(definitions, '')")} as types,
       ${digestSql(shape)} as shape, ${digestSql(everyColumn('xmin::text'))} as "alteredBy"
-    from pg_class c join pg_namespace n on n.oid = relnamespace
+    from pg_class c join pg_namespace n on n.oid = relnamespace left join held_types on relation = c.oid
       left join pg_publication_rel r
         on prrelid = c.oid and prpubid = (select oid from pg_publication where pubname = ('${scope.name}_' || c.oid)::name)
     where relkind in ('r', 'p', 'm', 'S') and c.oid >= 16384 and relpersistence <> 't' and nspname <> 'information_schema'
