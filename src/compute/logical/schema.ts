@@ -9,6 +9,7 @@ import { inParallel } from '../../net/time/in-parallel.js';
 import type { Entry } from './archive.js';
 import { LANES, type Connections } from './sessions/connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';
+import { ancestorsOf, attachment, descendantsOf, isInherited } from './inheritance.js';
 import { privilegeChanges, withholdingNew } from './privileges.js';
 import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './sessions/session.js';
 
@@ -25,22 +26,30 @@ const ENTRIES_PER_TURN = 500;
 export interface Wanted extends Entry {
   /** Of its definition and identity at the source. */
   readonly digest: string;
+  /** The digest that earlier releases have recorded, if it was another. */
+  readonly formerDigest?: string;
 }
 
 export async function wantedOf(entries: readonly Entry[]): Promise<Map<string, Wanted>> {
   const wanted = new Map<string, Wanted>();
+  const attached = new Set(entries.flatMap(({ kind, needs }) => (kind === 'INDEX ATTACH' ? needs : [])));
   for (const entry of entries) {
-    const { oid, create, owner } = entry;
+    const { id, kind, oid, create, owner } = entry;
     // The last part keeps the records of earlier releases valid, except those of tables.
-    const digest = digestOf(keyOf(entry), oid, create, owner, false);
-    if (wanted.set(keyOf(entry), { ...entry, digest }).size % ENTRIES_PER_TURN === 0) await turn();
+    const digestWith = (identity: number): string => digestOf(keyOf(entry), identity, create, owner, false);
+    // REINDEX CONCURRENTLY gives an index another oid, and that of a partition can be dropped only with the partition.
+    const digests =
+      kind === 'INDEX' && attached.has(id)
+        ? { digest: digestWith(0), formerDigest: digestWith(oid) }
+        : { digest: digestWith(oid) };
+    if (wanted.set(keyOf(entry), { ...entry, ...digests }).size % ENTRIES_PER_TURN === 0) await turn();
   }
   return wanted;
 }
 
 /** The two definitions are not compared with each other, because versions of PostgreSQL print them differently. */
-const recordOf = (wanted: Wanted, { oid, create, owner }: Entry): string =>
-  digestOf(wanted.digest, oid, create, owner);
+const recordOf = (digest: string, { oid, create, owner }: Entry): string =>
+  digestOf(digest, oid, create, owner);
 
 /** A table's text is part of it, since a DROP ... CASCADE can take a column or a default along. */
 const acceptance = (entry: Entry): string =>
@@ -93,12 +102,20 @@ export class SchemaChange {
       kind.endsWith('CONSTRAINT') ||
       kind === 'TABLE ATTACH' ||
       (kind === 'INDEX' && /^CREATE UNIQUE|\(.*\(/.test(create));
-    const ids = new Set(this.missing.filter(judges).flatMap(({ needs }) => needs));
-    const keyed = new Set(this.missing.flatMap(({ kind, needs }) => (kind === 'FK CONSTRAINT' ? needs : [])));
-    // A foreign key of a partitioned table judges the rows of its partitions.
-    for (const { kind, needs } of this.wanted.values())
-      if (kind === 'TABLE ATTACH' && needs.some((id) => keyed.has(id))) for (const id of needs) ids.add(id);
-    return new Set([...ids].flatMap((id) => this.byId.get(id)?.oid ?? []));
+    const { missing } = this;
+    // A foreign key of a partitioned table judges the rows of its partitions, also of each that is attached later.
+    const attaching = missing.flatMap(({ kind, needs }) => (kind === 'TABLE ATTACH' ? needs : []));
+    const parents = ancestorsOf(attaching, this.byId);
+    const keys = [...this.byId.values()].filter(({ kind }) => kind === 'FK CONSTRAINT');
+    const keyed = keys.filter((key) => !this.kept.has(keyOf(key)) || key.needs.some((id) => parents.has(id)));
+    const ids = [
+      ...missing.filter(judges).flatMap(({ needs }) => needs),
+      ...descendantsOf(
+        keyed.flatMap(({ needs }) => needs),
+        this.byId,
+      ),
+    ];
+    return new Set(ids.flatMap((id) => this.byId.get(id)?.oid ?? []));
   }
 
   /** Keeps the objects that have the same text in both dumps, although they have no record. */
@@ -171,6 +188,17 @@ export class SchemaChange {
 
   /** Creates what must exist before the rows are copied. Row security is on by then, without policies. */
   async createTables(): Promise<void> {
+    // A new child table would inherit these as valid, although its rows may violate them. They are added again later.
+    const children = this.missing.filter(
+      ({ kind, create }) => kind === 'TABLE' && create.includes('\nINHERITS ('),
+    );
+    const parents = ancestorsOf(
+      children.map(({ id }) => id),
+      this.byId,
+    );
+    for (const entry of this.byId.values())
+      if (isInherited(entry) && entry.needs.some((id) => parents.has(id)) && this.kept.delete(keyOf(entry)))
+        await this.drop(removal(entry));
     for (const entry of this.missing)
       if (entry.isPostData ? entry.kind === 'ROW SECURITY' : entry.kind !== 'TABLE ATTACH')
         await this.create(this.main, entry);
@@ -245,7 +273,7 @@ export class SchemaChange {
       const wanted = this.wanted.get(keyOf(entry));
       const isKept = entry.kind === 'ACL' ? this.isGranted(entry) : this.kept.has(keyOf(entry));
       if (!wanted || !isKept || this.unfinished.has(wanted)) continue;
-      if (records.push(recordOf(wanted, entry)) % ENTRIES_PER_TURN === 0) await turn();
+      if (records.push(recordOf(wanted.digest, entry)) % ENTRIES_PER_TURN === 0) await turn();
     }
     return records;
   }
@@ -256,12 +284,14 @@ export class SchemaChange {
     );
   }
 
+  private isRecorded({ digest, formerDigest = digest }: Wanted, entry: Entry): boolean {
+    return this.known.has(recordOf(digest, entry)) || this.known.has(recordOf(formerDigest, entry));
+  }
+
   /** Privileges may have been withheld since they were found up to date, so only their present text counts. */
   private isGranted(entry: Entry): boolean {
     const wanted = this.wanted.get(keyOf(entry));
-    return (
-      this.granted.has(keyOf(entry)) || (wanted !== undefined && this.known.has(recordOf(wanted, entry)))
-    );
+    return this.granted.has(keyOf(entry)) || (wanted !== undefined && this.isRecorded(wanted, entry));
   }
 
   private async beforeHarm(): Promise<void> {
@@ -282,16 +312,13 @@ export class SchemaChange {
     records: readonly string[],
     suspects: readonly number[],
   ): Promise<void> {
-    const [known, doomed] = [(this.known = new Set(records)), new Set(suspects)];
+    const doomed = new Set(suspects);
+    this.known = new Set(records);
     this.kept = new Set();
     for (const [i, entry] of present.entries()) {
       const wanted = this.wanted.get(keyOf(entry));
       const isSuspect = wanted && tableOid(wanted).some((oid) => doomed.has(oid));
-      if (
-        wanted &&
-        !isSuspect &&
-        (known.has(recordOf(wanted, entry)) || this.accepted.has(acceptance(entry)))
-      )
+      if (wanted && !isSuspect && (this.isRecorded(wanted, entry) || this.accepted.has(acceptance(entry))))
         this.kept.add(keyOf(entry));
       if (i % ENTRIES_PER_TURN === 0) await turn();
     }
@@ -350,7 +377,10 @@ export class SchemaChange {
     if (waiting && [entry.id, ...entry.needs].some((id) => waiting.has(id)))
       return void waiting.add(entry.id);
     if (!mayWait) await this.beforeHarm();
-    const err = await this.refusalOf(session, statementsOf(entry));
+    const err = await this.refusalOf(
+      session,
+      entry.kind === 'TABLE ATTACH' ? attachment(entry, this.byId) : statementsOf(entry),
+    );
     if (!err) return void this.kept.add(keyOf(entry));
     const state = sqlstate(err)!;
     if (waiting && state === INSUFFICIENT_PRIVILEGE) return void waiting.add(entry.id);
