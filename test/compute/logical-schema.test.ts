@@ -72,7 +72,7 @@ describe('following a schema', function () {
       new Connections({ main: { socketDir, port, superuser: 'postgres', database } });
     const kept = await at('copy').during(async (connections) => {
       const main = await connections.main();
-      const { entries } = adapt(await dumpMain(install.bindir, at('source')), {
+      const { entries, atRelease } = adapt(await dumpMain(install.bindir, at('source')), {
         service: await serviceOf(main),
         role: 'postgres',
         groups: [],
@@ -89,6 +89,8 @@ describe('following a schema', function () {
       if (!isCutShort) await change.createRest().then(() => change.setPrivileges(() => true));
       records = await change.records();
       assert.deepEqual(change.leftOut, []);
+      assert.deepEqual(await main.query(`select from pg_event_trigger where evtenabled <> 'D'`), []);
+      for (const statement of atRelease) await main.query(statement);
       return entries
         .filter(({ kind, oid }) => kind === 'TABLE' && keptTables.has(oid))
         .map(({ name }) => name);

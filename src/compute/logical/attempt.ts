@@ -132,7 +132,7 @@ export class Attempt {
       tables: [...positions.values()],
       exclusions: from.exclusions,
       roles: [...new Set([...before.roles, ...schema.roles.names])],
-      atRelease: [...new Set([...before.atRelease, RESUME_CHECKS])],
+      atRelease: [...new Set([...before.atRelease, ...schema.atRelease, RESUME_CHECKS])],
     });
     await this.withholding.begin();
     change.leftOut.push(...(await applyRoles(main, schema.roles, before.roles)));

@@ -88,6 +88,15 @@ export function adapt(
         adapted.atRelease.push(statement);
         return `${table} ${mode === 'ALWAYS' ? 'ENABLE' : 'DISABLE'} ${what}`;
       });
+    // A login trigger would fail on the read-only main, and any would record what the source has not done.
+    if (kind === 'EVENT TRIGGER') {
+      const alter = `ALTER EVENT TRIGGER ${identifier(name)}`;
+      const mode = / (DISABLE|ENABLE(?: ALWAYS| REPLICA)?);\s*$/.exec(create)?.[1] ?? 'ENABLE';
+      if (mode !== 'DISABLE') {
+        adapted.atRelease.push(`${alter} ${mode};`);
+        create += `${alter} DISABLE;\n`;
+      }
+    }
     if (kind === 'SCHEMA') create = `CREATE SCHEMA IF NOT EXISTS ${identifier(name)};`;
     adapted.entries.push({ ...entry, create, owner: isTheirs(owner) ? role : owner });
   }

@@ -39,6 +39,11 @@ const SEQUENCES_MS = 5000;
 
 /** Runs while main equals the source at this moment. */
 export type Inspection<T> = (connections: Connections, moment: Moment, schema: Schema) => Promise<T>;
+interface RefreshOptions {
+  readonly locksTables?: boolean;
+  /** Returns whether to continue. */
+  readonly onceLoggedIn?: () => Promise<boolean>;
+}
 type Outcome = 'reached' | 'changed' | 'locked';
 
 export class Link {
@@ -125,11 +130,17 @@ export class Link {
   /**
    * Main stays consistent apart from what it names as older, so any snapshot will do, and none must be waited for. With
    * `locksTables`, a statement that writes one of the tables meanwhile makes it give way, and the outcome is "locked".
+   * With `onceLoggedIn`, all sessions with the source are opened before that is called, and none after it.
    */
-  refresh({ locksTables = false } = {}): Promise<Outcome> {
+  refresh({ locksTables = false, onceLoggedIn }: RefreshOptions = {}): Promise<Outcome> {
     const { refresher } = this;
     return this.givingWay(async (connections, shortage) => {
       if (shortage !== null) return locksTables ? 'locked' : this.catchUp(this.source);
+      if (onceLoggedIn) {
+        // One keeps the snapshot, and one reads large objects.
+        await connections.openAhead(connections.lanes + 2);
+        if (!(await onceLoggedIn())) return 'changed';
+      }
       const [reader, timeMs] = [await connections.source(), Date.now()];
       const locked = locksTables
         ? refresher.tablesOf(this.schema!).filter(({ isLockable }) => isLockable)

@@ -17,6 +17,11 @@ const SECOND_TIME_BYTES = 128 * 1024 * 1024;
 const OTHER_SESSIONS = `from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()
   and usesysid is not null and application_name <> current_setting('application_name')`;
 
+interface Comparing {
+  readonly verified: Verified;
+  readonly isQuiet: boolean;
+}
+
 function refusal(message: string, hint: string): DbError {
   return new DbError('FOLLOW_INCOMPLETE', message, { reaction: 'usage', hint });
 }
@@ -75,30 +80,67 @@ async function assertNoWriter({ source }: Link, graceMs = 0): Promise<void> {
   if (writers[0]) throw stillWritten(`${writers[0][1]} has changes that are not committed`);
 }
 
-/** Brings main to the source's final state. Returns lines for the user. Throws FOLLOW_INCOMPLETE. */
-export async function prepareToPromote(link: Link): Promise<string[]> {
-  const { source, refresher } = link;
-  const snapshot = (): Promise<string | null> => source.value('select pg_current_snapshot()');
+async function assertRefreshed(link: Link, onceLoggedIn?: () => Promise<boolean>): Promise<void> {
+  const outcome = await link.refresh({ locksTables: true, ...(onceLoggedIn && { onceLoggedIn }) });
+  if (outcome !== 'reached' || link.refresher.failure !== null)
+    throw stillWritten('a table that is not streamed has been written or locked');
   await assertNoWriter(link);
-  refresher.hurry();
+}
+
+/** Compares the two sides. `isQuiet`: the source has not been written from before that until now. */
+async function compareWhileQuiet(link: Link, compare: () => Promise<Verified>): Promise<Comparing> {
+  const snapshot = (): Promise<string | null> => link.source.value('select pg_current_snapshot()');
+  link.refresher.hurry();
   await link.synchronize();
   const { changes } = link;
   await sleep(QUIET_MS);
   const before = await snapshot();
-  const verified = await verify(link, (tables) => dueInPause(link, tables));
-  assertEqual(verified);
+  const verified = await compare();
   // In this order, a transaction is either found open, or has committed and is noticed.
   await assertNoWriter(link);
   // The stream shows no write to what is refreshed, and may lack an asynchronous commit yet.
   if (before !== (await snapshot())) {
-    const isQuiet = (await link.refresh({ locksTables: true })) === 'reached' && refresher.failure === null;
-    if (!isQuiet) throw stillWritten('a table that is not streamed has been written or locked');
-    await assertNoWriter(link);
+    await assertRefreshed(link);
     await link.synchronize();
   }
-  const isCurrent = (await link.isCurrent()) && link.changes === changes;
-  if (!isCurrent || !(await link.setSequences()))
-    throw stillWritten('it has changed since the command began');
+  return { verified, isQuiet: (await link.isCurrent()) && link.changes === changes };
+}
+
+/**
+ * A login trigger may write at each of our own logins, and only a superuser could turn it off. So the source must be quiet
+ * only after the comparison, when we log in no more. A table that is not streamed may have got such rows by then.
+ */
+async function compareDespiteLogins(link: Link, compare: () => Promise<Verified>): Promise<Comparing> {
+  const streamed = (): number => link.changes - link.refresher.changes;
+  const verified = await compare();
+  let changes = NaN;
+  await assertRefreshed(link, async () => {
+    // The first of these logs in for the stream, and the second brings what that has written.
+    if (!(await link.isCurrent()) || !(await link.isCurrent())) return false;
+    changes = streamed();
+    await sleep(QUIET_MS);
+    return true;
+  });
+  return { verified, isQuiet: (await link.isCurrent()) && streamed() === changes };
+}
+
+/** Brings main to the source's final state. Returns lines for the user. Throws FOLLOW_INCOMPLETE. */
+export async function prepareToPromote(link: Link): Promise<string[]> {
+  const { source } = link;
+  const compare = async (): Promise<Verified> => {
+    const found = await verify(link, (tables) => dueInPause(link, tables));
+    assertEqual(found);
+    return found;
+  };
+  await assertNoWriter(link);
+  const hasLoginTrigger = await source.value(
+    "select exists (select from pg_event_trigger where evtevent = 'login' and evtenabled <> 'D')",
+  );
+  const { verified, isQuiet } = await (hasLoginTrigger === 't' ? compareDespiteLogins : compareWhileQuiet)(
+    link,
+    compare,
+  );
+  if (!isQuiet || !(await link.setSequences())) throw stillWritten('it has changed since the command began');
   const sessions = await source.value(`select nullif(count(*), 0) ${OTHER_SESSIONS}`);
   const [all, now] = [link.parts.keeper.tables.length, verified.tables.length];
   return [

@@ -71,6 +71,8 @@ export class Connections {
     readonly servers: Servers,
     /** So many tables of the source may be read at once. */
     readonly lanes = LANES,
+    /** Sessions with the source that have been opened ahead, here or by the connections that these belong to. */
+    private spare: Session[] = [],
   ) {}
 
   get signal(): AbortSignal {
@@ -79,6 +81,8 @@ export class Connections {
 
   /** `replicates`: as a WAL sender, which also takes SQL. Throws FOLLOW_NO_SOURCE. */
   async source(replicates = false): Promise<Session> {
+    const spare = replicates ? undefined : this.spare.pop();
+    if (spare) return this.keep(spare);
     const { connection, name } = this.servers.source!;
     const target = resolveConnection({ dbname: connection }, {}, null);
     const extra = {
@@ -105,6 +109,11 @@ export class Connections {
     return session;
   }
 
+  /** The next `count` sessions with the source, here or within during(), need no login. Throws as source(). */
+  async openAhead(count: number): Promise<void> {
+    this.spare = await Promise.all(Array.from({ length: count }, () => this.source()));
+  }
+
   /** Throws PSQL_CONNECT. */
   main(): Promise<Session> {
     const { socketDir: host, port, superuser: user, database } = this.servers.main!;
@@ -117,7 +126,7 @@ export class Connections {
 
   /** Runs `work` with connections of its own, which end with it, or with these. */
   async during<T>(work: (inner: Connections) => Promise<T>, lanes = this.lanes): Promise<T> {
-    const inner = this.keep(new Connections(this.servers, lanes));
+    const inner = this.keep(new Connections(this.servers, lanes, this.spare));
     try {
       return await work(inner);
     } catch (err) {
