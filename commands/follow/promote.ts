@@ -12,7 +12,7 @@ It also refuses if the superuser could not log in, or this host lacks a locale, 
 
 --force promotes with the WAL that has arrived, and with warnings instead of those refusals. It cannot stop the source, so make sure that clients no longer write there.
 
-With logical replication, run it with --check while the source's applications still run: that compares all tables, as "aurora follow verify" does. Then stop the applications and leave the source running. The command first compares each table that has not been compared since its last copy, which --timeout does not limit and only --force skips. It copies what replication does not carry, refuses if the source is still written or differs, and removes its slot and publications.`;
+With logical replication, run it with --check while the source's applications still run: that compares all tables, as "aurora follow verify" does. Then stop the applications and leave the source running. The command first compares each table that has not been compared since its last copy, which --timeout does not limit and only --force skips. It copies what replication does not carry, refuses if the source is still written, if anything differs, or if main lacks an object that it should have, and removes its slot and publications.`;
   static override examples = [
     '<%= config.bin %> follow promote -D ./copy --check',
     '<%= config.bin %> follow promote -D ./copy --create-slot',
@@ -23,6 +23,9 @@ With logical replication, run it with --check while the source's applications st
     after: Flags.string({
       description: "refuse unless the WAL ends with the source's shutdown checkpoint at this position",
       helpValue: 'LSN',
+    }),
+    'allow-missing': Flags.boolean({
+      description: 'with logical replication, do without the objects that main could not create',
     }),
     check: Flags.boolean({
       description: 'only check that main would work afterwards',
@@ -41,6 +44,7 @@ With logical replication, run it with --check while the source's applications st
     const { flags } = await this.parse(FollowPromote);
     if (flags.check) {
       const checked = await this.cluster(flags.pgdata).follow.checkPromotion({
+        allowsMissing: flags['allow-missing'],
         warn: this.printWarning,
         timeoutMs: flags.timeout * 1000,
       });
@@ -50,6 +54,7 @@ With logical replication, run it with --check while the source's applications st
     }
     const promoted = await this.cluster(flags.pgdata).follow.promote({
       force: flags.force,
+      allowsMissing: flags['allow-missing'],
       after: flags.after,
       createsSlot: flags['create-slot'],
       warn: this.printWarning,

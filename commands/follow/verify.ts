@@ -9,7 +9,7 @@ export default class FollowVerify extends ClusterCommand {
   static override summary = 'Compare main with the database that it follows, table by table.';
   static override description = `This is for "aurora follow start --logical". Both sides are read as of the same commit, so the source's applications can go on writing. It reads all rows at both ends, and main applies no changes meanwhile.
 
-The exit status is 1 if anything differs, or cannot be compared. What differs is then copied again.`;
+The exit status is 1 if anything differs, is missing, or cannot be compared. What differs is then copied again.`;
   static override examples = ['<%= config.bin %> follow verify -D ./copy'];
   static override flags = { ...directoryFlag, ...timeoutFlag('seconds to wait', 3600) };
   static override enableJsonFlag = true;
@@ -29,8 +29,9 @@ The exit status is 1 if anything differs, or cannot be compared. What differs is
             ? `DIFFERS  ${printable(table)}: its generated columns`
             : `DIFFERS  ${printable(table)}: ${rows} rows here, ${sourceRows} at the source`,
       );
-    for (const line of verified.notCompared ?? []) this.log(`MISSING  ${printable(line)}`);
-    for (const line of verified.leftOut)
+    const { notCompared = [], missing = [] } = verified;
+    for (const line of [...notCompared, ...missing]) this.log(`MISSING  ${printable(line)}`);
+    for (const line of verified.leftOut.filter((one) => !missing.includes(one)))
       this.printNotice(`warning: not as at the source: ${printable(line)}`);
     this.log(
       verified.isEqual

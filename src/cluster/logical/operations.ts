@@ -4,7 +4,7 @@ import type { FollowStatus } from '../../compute/control/status.js';
 import { Connections } from '../../compute/logical/sessions/connections.js';
 import type { LogicalPromotion } from '../../compute/logical/follower.js';
 import { removalAdvice, removeAll } from '../../compute/logical/source/publication.js';
-import { differing, remedyOf, type Verified } from '../../compute/logical/verify.js';
+import { differing, isOtherwiseEqual, remedyOf, type Verified } from '../../compute/logical/verify.js';
 import {
   disownLogicalSource,
   readLogicalSource,
@@ -45,10 +45,17 @@ export interface Waiting {
   readonly timeoutMs: number;
   /** Is told what the command is waiting for. */
   readonly warn: (line: string) => void;
+  /** For a promotion: objects that main could not create are no obstacle. */
+  readonly allowsMissing?: boolean;
 }
 
 /** Gives an order that needs the source, again if following is interrupted meanwhile. */
-function order<T>(root: string, name: string, { timeoutMs, warn }: Waiting, workMs = timeoutMs): Promise<T> {
+function order<T>(
+  root: string,
+  name: string,
+  { timeoutMs, warn, allowsMissing }: Waiting,
+  workMs = timeoutMs,
+): Promise<T> {
   const said = new Set<string>();
   const note = (text: string): void => {
     if (!said.has(text)) warn(`note: ${text}`);
@@ -60,7 +67,10 @@ function order<T>(root: string, name: string, { timeoutMs, warn }: Waiting, work
     );
     const answer = withWriter(root, async (writer) => {
       if (!writer) throw new DbError('COMPUTE_NOT_READY', 'no primary is running');
-      return (await writer.order(`/logical/${name}?ms=${timeoutMs}`, workMs + ANSWER_MS)) as T;
+      return (await writer.order(
+        `/logical/${name}?ms=${timeoutMs}${allowsMissing ? '&missing' : ''}`,
+        workMs + ANSWER_MS,
+      )) as T;
     });
     while (!(await Promise.race([answer, sleep(WAITING_MS, null, { ref: false })]))) {
       const blocker = await withWriter(root, (writer) => writer?.status?.follow?.logical?.waitingFor);
@@ -81,7 +91,7 @@ const NO_PASSWORDS =
 /** Compares all tables, so that the promotion need not. Throws FOLLOW_OBSTACLE if any differ. */
 export async function rehearseLogical(root: string, waiting: Waiting): Promise<PromotionCheck> {
   const verified = await order<Verified>(root, 'verify', waiting, COMPARISON_MS);
-  if (!verified.isEqual)
+  if (!(waiting.allowsMissing ? isOtherwiseEqual(verified) : verified.isEqual))
     throw new DbError('FOLLOW_OBSTACLE', `main differs from the source in ${differing(verified)}`, {
       hint: remedyOf(verified),
     });

@@ -30,7 +30,12 @@ export interface Following extends FollowStatus {
   readonly rewound: Rewound | null;
 }
 
-export interface FollowPromoteOptions extends OperationOptions {
+export interface PromotionCheckOptions extends OperationOptions {
+  /** With logical replication: do without the objects that main could not create. */
+  readonly allowsMissing?: boolean;
+}
+
+export interface FollowPromoteOptions extends PromotionCheckOptions {
   /** Promote without knowing that the source has stopped, or that all its WAL has arrived. */
   readonly force?: boolean;
   /** The LSN of the source's shutdown checkpoint. */
@@ -105,21 +110,24 @@ export class Follow {
   }
 
   /** Checks, while the source still runs, that main would work after a promotion. Throws FOLLOW_OBSTACLE if not. */
-  async checkPromotion(options: OperationOptions = {}): Promise<PromotionCheck> {
+  async checkPromotion(options: PromotionCheckOptions = {}): Promise<PromotionCheck> {
     const { root, timeoutMs, warn } = await this.begin(options);
     const logical = await logicalOperations(root);
-    if (logical) return logical.rehearseLogical(root, { timeoutMs, warn });
+    const { allowsMissing = false } = options;
+    if (logical) return logical.rehearseLogical(root, { timeoutMs, warn, allowsMissing });
+    if (allowsMissing) throw onlyLogical();
     return (await import('../follow/mode-change.js')).rehearsePromotion(root, timeoutMs);
   }
 
   /** Makes main writable. Throws FOLLOW_INCOMPLETE if that could lose transactions, and as checkPromotion(). */
   async promote(options: FollowPromoteOptions = {}): Promise<Promoted> {
     const { root, timeoutMs, warn } = await this.begin(options);
-    const { force = false, createsSlot = false } = options;
+    const { force = false, createsSlot = false, allowsMissing = false } = options;
     if (createsSlot || options.after !== undefined)
       await assertPhysical(root, '--after or --create-slot', 'Leave that option out.');
     const logical = await logicalOperations(root);
-    if (logical) return logical.promoteLogical(root, force, { timeoutMs, warn });
+    if (logical) return logical.promoteLogical(root, force, { timeoutMs, warn, allowsMissing });
+    if (allowsMissing) throw onlyLogical();
     const after = options.after === undefined ? null : parseLsn(options.after);
     const { promoteMain } = await import('../follow/mode-change.js');
     return promoteMain({ root, force, after, createsSlot, timeoutMs });
@@ -166,6 +174,11 @@ async function assertPhysical(root: string, what: string, hint: string): Promise
       hint,
     });
 }
+
+const onlyLogical = (): DbError =>
+  new DbError('USAGE_ARGUMENTS', '--allow-missing applies only to following by logical replication', {
+    hint: 'Leave that option out.',
+  });
 
 async function copyAndStart(operation: Operation, options: FirstCopyOptions): Promise<void> {
   const { root, timeoutMs, progress, cancellation } = operation;

@@ -47,6 +47,8 @@ export class Attempt {
   private readonly failures = new Map<number, Failure>();
   /** The tables that have been copied or compared in this snapshot. */
   private readonly current = new Set<number>();
+  /** Lines for LogicalState.leftOut. */
+  private readonly ofRoles: string[] = [];
 
   constructor(
     private readonly parts: AttemptParts,
@@ -135,7 +137,7 @@ export class Attempt {
       atRelease: [...new Set([...before.atRelease, ...schema.atRelease, RESUME_CHECKS])],
     });
     await this.withholding.begin();
-    change.leftOut.push(...(await applyRoles(main, schema.roles, before.roles)));
+    this.ofRoles.push(...(await applyRoles(main, schema.roles, before.roles)));
     await withChecks(main, async () => {
       if (!before.tables) await change.keepIdentical();
       await change.dropStale(before.objects, this.withoutPosition);
@@ -292,7 +294,7 @@ export class Attempt {
       change.leftOut.push(WITHOUT_CHILD);
     } else {
       await change.setPrivileges(() => true);
-      change.leftOut.push(...(await grantAllData(this.parts.main, schema.roles)));
+      this.ofRoles.push(...(await grantAllData(this.parts.main, schema.roles)));
     }
     await change.createWaiting();
   }
@@ -344,7 +346,10 @@ export class Attempt {
       main,
       keeper.state.roles.filter((name) => !schema.roles.names.includes(name)),
     );
-    const leftOut = [...schema.leftOut, ...stream.leftOut, ...change.leftOut];
+    const leftOut = [...schema.leftOut, ...stream.leftOut, ...this.ofRoles, ...change.leftOut];
+    const missing = [...change.lacking].flatMap(([line, oids]) =>
+      oids.some((oid) => schema.excused.has(oid)) ? [] : line,
+    );
     const refreshed = await refresher.run(this.connections, moment, schema, {
       current: this.current,
       leftOut,
@@ -363,6 +368,7 @@ export class Attempt {
       schema: schema.digest,
       roles: [...schema.roles.names, ...staying],
       troubles,
+      missing: [...this.ofRoles, ...missing],
       hasSuspendedChecks: await hasSuspendedChecks(main),
     });
     return true;

@@ -23,7 +23,7 @@ import { Retries } from './retries.js';
 import { isFrom } from './sessions/session.js';
 import { StateKeeper } from './state-keeper.js';
 import { isWorkerLost, WorkerSocket } from './subscription.js';
-import { verify, type Verified } from './verify.js';
+import { retryMissing, verify, type Verified } from './verify.js';
 
 const POLL_MS = 500;
 /** Looks at the catalogs, and copies that fail, take at most one part in so many of the source's time. */
@@ -145,18 +145,17 @@ export class LogicalFollower {
 
   /** `patienceMs`: see Link. Throws FOLLOW_INCOMPLETE, COMPUTE_NOT_READY, COMPUTE_BUSY, and whatever interrupts following meanwhile. */
   verify(patienceMs: number): Promise<Verified> {
-    return this.order(patienceMs, (link) => verify(link));
+    return this.order(patienceMs, (link) => retryMissing(link).then(() => verify(link)));
   }
 
   /** The part of a promotion during which applications may still write. Throws FOLLOW_INCOMPLETE, and as verify(). */
-  async compareUnverified(patienceMs: number): Promise<{ notice: string[] }> {
-    return {
-      notice: this.keeper.state.volumeId === null ? [] : await this.order(patienceMs, compareUnverified),
-    };
+  async compareUnverified(patienceMs: number, allowsMissing: boolean): Promise<{ notice: string[] }> {
+    if (this.keeper.state.volumeId === null) return { notice: [] };
+    return { notice: await this.order(patienceMs, (link) => compareUnverified(link, allowsMissing)) };
   }
 
   /** It does not take place later than `withinMs` from now. Throws FOLLOW_INCOMPLETE, and as verify(). */
-  async promote(force: boolean, withinMs: number): Promise<LogicalPromotion> {
+  async promote(force: boolean, withinMs: number, allowsMissing: boolean): Promise<LogicalPromotion> {
     const { keeper } = this;
     const deadline = performance.now() + withinMs;
     const commit = async (): Promise<void> => {
@@ -174,7 +173,7 @@ export class LogicalFollower {
     let notice: string[] = [];
     if (keeper.state.volumeId !== null && !force)
       notice = await this.order(withinMs, async (link) => {
-        const lines = await prepareToPromote(link);
+        const lines = await prepareToPromote(link, allowsMissing);
         await commit();
         return lines;
       });

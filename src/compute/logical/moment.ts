@@ -4,7 +4,14 @@ import type { Trouble } from '../../engine/copies/table-positions.js';
 import { DbError, reworded } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Entry } from './archive.js';
-import { isStreamed, readingObstacles, readRelations, type Relation, type Scope } from './source/catalog.js';
+import {
+  isStreamed,
+  readExcused,
+  readingObstacles,
+  readRelations,
+  type Relation,
+  type Scope,
+} from './source/catalog.js';
 import type { Connections } from './sessions/connections.js';
 import { adapt, digestOf, type Adapted } from './definitions.js';
 import { dumpSource } from './dump.js';
@@ -74,6 +81,8 @@ interface Definitions extends Omit<Adapted, 'entries'> {
   readonly wanted: ReadonlyMap<string, Wanted>;
   readonly roles: Roles;
   readonly rights: Rights;
+  /** The oids of the objects that main need not have, because they need something that is never followed. */
+  readonly excused: ReadonlySet<number>;
   /** The objects that were altered meanwhile, and of those the relations that are not in `wanted`, by their oids. */
   readonly altered: readonly Trouble[];
   readonly undumped: ReadonlyMap<number, Trouble>;
@@ -178,6 +187,7 @@ async function readDefinitions(
     wanted: await wantedOf(entries),
     roles,
     rights: await readRights(snapshot.reader, scope),
+    excused: await readExcused(snapshot.reader, scope),
     leftOut,
     atRelease,
     altered: [...skipped, ...altered].map(troubleOf),

@@ -5,7 +5,8 @@ import { DbError } from '../../engine/errors.js';
 import type { Relation } from './source/catalog.js';
 import type { Link } from './link.js';
 import { literal } from './sessions/session.js';
-import { differing, remedyOf, verify, type Verified } from './verify.js';
+import { missingOf } from './refresh.js';
+import { differing, isOtherwiseEqual, remedyOf, retryMissing, verify, type Verified } from './verify.js';
 
 /** The source must not be written for this long. */
 const QUIET_MS = 1000;
@@ -32,8 +33,8 @@ const stillWritten = (why: string): DbError =>
 const warningsOf = (leftOut: readonly string[]): string[] =>
   leftOut.map((line) => `warning: not as at the source: ${line}`);
 
-function assertEqual(verified: Verified): void {
-  if (!verified.isEqual)
+function assertEqual(verified: Verified, allowsMissing: boolean): void {
+  if (!(allowsMissing ? isOtherwiseEqual(verified) : verified.isEqual))
     throw refusal(`main differs from the source in ${differing(verified)}`, remedyOf(verified));
 }
 
@@ -46,12 +47,14 @@ function unverified({ parts }: Link, tables: readonly Relation[]): Relation[] {
  * Compares the tables that have not been compared since their last copy. Applications may be writing. Returns lines for
  * the user. Throws FOLLOW_INCOMPLETE.
  */
-export async function compareUnverified(link: Link): Promise<string[]> {
+export async function compareUnverified(link: Link, allowsMissing: boolean): Promise<string[]> {
   const { keeper } = link.parts;
-  if (keeper.troubles.length === 0 && keeper.tables.every(({ rows }) => rows === 'verified')) return [];
+  const isComplete = keeper.troubles.length === 0 && (allowsMissing || missingOf(keeper.state).length === 0);
+  if (isComplete && keeper.tables.every(({ rows }) => rows === 'verified')) return [];
   await assertNoWriter(link, OPEN_MS);
+  await retryMissing(link);
   const verified = await verify(link, (tables) => unverified(link, tables));
-  assertEqual(verified);
+  assertEqual(verified, allowsMissing);
   return warningsOf(verified.leftOut);
 }
 
@@ -125,11 +128,11 @@ async function compareDespiteLogins(link: Link, compare: () => Promise<Verified>
 }
 
 /** Brings main to the source's final state. Returns lines for the user. Throws FOLLOW_INCOMPLETE. */
-export async function prepareToPromote(link: Link): Promise<string[]> {
+export async function prepareToPromote(link: Link, allowsMissing: boolean): Promise<string[]> {
   const { source } = link;
   const compare = async (): Promise<Verified> => {
     const found = await verify(link, (tables) => dueInPause(link, tables));
-    assertEqual(found);
+    assertEqual(found, allowsMissing);
     return found;
   };
   await assertNoWriter(link);
@@ -143,8 +146,9 @@ export async function prepareToPromote(link: Link): Promise<string[]> {
   if (!isQuiet || !(await link.setSequences())) throw stillWritten('it has changed since the command began');
   const sessions = await source.value(`select nullif(count(*), 0) ${OTHER_SESSIONS}`);
   const [all, now] = [link.parts.keeper.tables.length, verified.tables.length];
+  const but = verified.leftOut.length > 0 ? ' except for what the warnings name' : '';
   return [
-    `note: the schema and ${all} tables were compared with the source, and are equal`,
+    `note: the schema and ${all} tables were compared with the source, and are equal${but}`,
     ...(all > now ? [`note: ${all - now} of them were compared before the pause, and not copied since`] : []),
     ...(sessions
       ? [`warning: ${sessions} sessions are still connected to the source; what they write stays there`]

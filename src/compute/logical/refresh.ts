@@ -15,6 +15,12 @@ const SHARE = 10;
 const LARGE_OBJECTS = 'large objects';
 export const VIEW_FAILURE = 'rows of materialized view ';
 
+/** The objects that should have been followed, and that main could not create or compute. Each has its reason. */
+export const missingOf = ({ missing = [], leftOut }: LogicalState): string[] => [
+  ...missing,
+  ...leftOut.filter((line) => line.startsWith(VIEW_FAILURE)),
+];
+
 export type Refreshed = Pick<LogicalState, 'refreshed' | 'refreshedAtMs' | 'leftOut'>;
 
 export class Refresher {

@@ -30,6 +30,7 @@ export async function release(
     ...blank,
     troubles: [],
     rights: [],
+    missing: [],
     hasSuspendedChecks: false,
     changing: null,
     isReleased: true,

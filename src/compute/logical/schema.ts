@@ -58,6 +58,8 @@ const acceptance = (entry: Entry): string =>
 export class SchemaChange {
   /** See LogicalState. */
   readonly leftOut: string[] = [];
+  /** Those lines of `leftOut` that name an object which main lacks, each with the oids of it and of what it needs. */
+  readonly lacking = new Map<string, readonly number[]>();
   /** Why tables cannot be created or attached, by the source's oids. */
   readonly refusedTables = new Map<number, string>();
   /** The tables whose rows or objects contradict a new object, with its label. */
@@ -132,8 +134,10 @@ export class SchemaChange {
     const present = await this.dump();
     await this.findKept(present, records, []);
     const stale = present.filter((entry) => !this.kept.has(keyOf(entry)));
-    const isObject = (entry: Entry): boolean => !isProperty(entry) && entry.kind !== 'SCHEMA';
-    return [...new Set([...stale, ...this.missing].filter(isObject).map(labelOf))];
+    // A dump has no entry for privileges that are the default, nor always one for the schema public and its comment.
+    const counts = ({ kind, name }: Entry): boolean => kind !== 'SCHEMA' && name !== 'SCHEMA public';
+    const missing = this.missing.filter((entry) => !isProperty(entry) || this.hasObjectOf(entry));
+    return [...new Set([...stale, ...missing].filter(counts).map(labelOf))];
   }
 
   /** `records` are those of an earlier records(). The tables in `suspects` are dropped in any case. Throws FOLLOW_COPY_FAILED. */
@@ -252,8 +256,7 @@ export class SchemaChange {
       if (mayBeGrantor && !(await this.refusalOf(this.main, `${reset};\n${asOwner(grants)}`)))
         this.leftOut.push(`${labelOf(acl)}: a grantor could not grant it now, so the owner has`);
       else if (refusal) {
-        if (isLast && (object || !isUndefined(refusal)))
-          this.leftOut.push(`${labelOf(acl)}: ${reasonOf(refusal)}`);
+        if (isLast && (object || !isUndefined(refusal))) this.lack(acl, reasonOf(refusal));
         continue;
       }
       for (const entry of wanted) this.granted.add(keyOf(entry));
@@ -292,6 +295,22 @@ export class SchemaChange {
   private isGranted(entry: Entry): boolean {
     const wanted = this.wanted.get(keyOf(entry));
     return this.granted.has(keyOf(entry)) || (wanted !== undefined && this.isRecorded(wanted, entry));
+  }
+
+  /** A property of an object that is left out needs no mention of its own. */
+  private hasObjectOf({ needs }: Entry): boolean {
+    const objects = needs.flatMap((id) => this.byId.get(id) ?? []);
+    return objects.length > 0 && objects.every((object) => this.kept.has(keyOf(object)));
+  }
+
+  private lack(
+    entry: Entry,
+    reason: string,
+    oids = [entry.oid, ...entry.needs.flatMap((id) => this.byId.get(id)?.oid ?? [])],
+  ): void {
+    const line = `${labelOf(entry)}: ${reason}`;
+    this.leftOut.push(line);
+    this.lacking.set(line, oids);
   }
 
   private async beforeHarm(): Promise<void> {
@@ -389,12 +408,12 @@ export class SchemaChange {
     if (table) this.refusedTables.set(table.oid, `it cannot be created here: ${reasonOf(err)}`);
     else if (state === FOREIGN_KEY_VIOLATION) {
       await session.query(entry.create.replace(/;\s*$/, ' NOT VALID'));
-      this.leftOut.push(`${labelOf(entry)}: rows of the source violate it, so it is NOT VALID`);
+      this.lack(entry, 'rows of the source violate it, so it is NOT VALID');
     } else if (entry.kind === 'POLICY' && entry.create.startsWith(restrictive(entry))) {
       await session.query(`${restrictive(entry)} USING (false)`);
-      this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}. It is restrictive, so here it hides all rows`);
-    } else if (!isProperty(entry) || !isUndefined(err)) {
-      this.leftOut.push(`${labelOf(entry)}: ${reasonOf(err)}`);
+      this.lack(entry, `${reasonOf(err)}. It is restrictive, so here it hides all rows`, []);
+    } else if (!isProperty(entry) || !isUndefined(err) || this.hasObjectOf(entry)) {
+      this.lack(entry, reasonOf(err));
       if (CONTRADICTION.test(state)) for (const { oid } of tables) this.contradicted.set(oid, labelOf(entry));
     }
   }

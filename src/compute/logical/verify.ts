@@ -6,6 +6,7 @@ import type { Relation } from './source/catalog.js';
 import { withChecks } from './checks.js';
 import { dumpMain } from './dump.js';
 import type { Link } from './link.js';
+import { missingOf } from './refresh.js';
 import { SchemaChange } from './schema.js';
 import { compareTable, forEachTable, needsCopy, type Comparison } from './tables.js';
 
@@ -25,6 +26,8 @@ export interface Verified {
   readonly leftOut: readonly string[];
   /** What is not followed or could not be read, each with the reason. Absent from older releases. */
   readonly notCompared?: readonly string[];
+  /** The objects that main could not create or compute, each with the reason. Absent from older releases. */
+  readonly missing?: readonly string[];
 }
 
 /** Main does not change meanwhile. What differs is copied again afterwards. */
@@ -80,10 +83,11 @@ export async function verify(
         ].flat(),
       ),
     ];
+    const missing = missingOf(keeper.state);
     return {
       lsn: formatLsn(moment.lsn),
       at: new Date(moment.timeMs).toISOString(),
-      isEqual: definitions.length + notCompared.length === 0 && tables.every((table) => table.isEqual),
+      isEqual: missing.length === 0 && isOtherwiseEqual({ tables, definitions, notCompared }),
       tables,
       definitions,
       leftOut: [
@@ -91,8 +95,22 @@ export async function verify(
         ...tables.flatMap((one) => computedDifferently(one, schema.scope.major)),
       ],
       notCompared,
+      missing,
     };
   });
+}
+
+/** Apart from the objects that are missing. */
+export const isOtherwiseEqual = ({
+  tables,
+  definitions,
+  notCompared = [],
+}: Pick<Verified, 'tables' | 'definitions' | 'notCompared'>): boolean =>
+  definitions.length + notCompared.length === 0 && tables.every((table) => table.isEqual);
+
+/** Its cause may be on this host, and gone by now, so a command has main try to create it again. */
+export async function retryMissing({ parts: { keeper } }: Link): Promise<void> {
+  if (keeper.state.missing?.length) await keeper.beginChange();
 }
 
 function computedDifferently({ table, isComputedDifferently }: Comparison, major: number): string[] {
@@ -100,13 +118,17 @@ function computedDifferently({ table, isComputedDifferently }: Comparison, major
   return isComputedDifferently ? [`generated columns of ${table}: ${why}`] : [];
 }
 
-export function differing({ tables, definitions, notCompared = [] }: Verified): string {
+export function differing({ tables, definitions, notCompared = [], missing = [] }: Verified): string {
   const unequal = tables.filter(({ isEqual }) => !isEqual).map(({ table }) => table);
-  return someNames([...definitions, ...unequal, ...notCompared], notCompared.length > 0 ? '; ' : ', ');
+  const explained = [...notCompared, ...missing];
+  return someNames([...definitions, ...unequal, ...explained], explained.length > 0 ? '; ' : ', ');
 }
 
 /** What to do about the differences. */
-export function remedyOf({ tables, notCompared = [] }: Verified): string {
+export function remedyOf(verified: Verified): string {
+  const { tables, notCompared = [] } = verified;
+  if (isOtherwiseEqual(verified))
+    return 'Remove the cause, here or at the source, and repeat the command. To move in without those objects, give --allow-missing to "aurora follow promote".';
   if (notCompared.length > 0)
     return 'Remove the cause, or exclude the table with "aurora follow start --logical URL --exclude-table". Then repeat the command.';
   const names = tables.filter((table) => table.differsOnlyInGenerated).map(({ table }) => table);

@@ -57,6 +57,8 @@ export interface LogicalState {
   readonly refreshedAtMs: number | null;
   /** What the source has and this volume lacks, each with the reason. */
   readonly leftOut: readonly string[];
+  /** Those lines of `leftOut` whose objects should have been followed. Absent from the states of earlier releases. */
+  readonly missing?: readonly string[];
   /** Statements that give triggers, rules and checks the modes that they have at the source. */
   readonly atRelease: readonly string[];
 }

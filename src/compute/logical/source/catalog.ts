@@ -183,6 +183,20 @@ export async function readRelations(source: Session, scope: Scope): Promise<Rela
   }));
 }
 
+/** The oids of the objects that are excluded or belong to the service, and of all that depend on them. */
+export async function readExcused(source: Session, scope: Scope): Promise<Set<number>> {
+  const rows = await source.query(`with recursive ${excludedTables(scope)}, excused (catalog, object) as (
+      select 'pg_class'::regclass::oid, oid from excluded
+      union select tableoid, oid from pg_namespace where ${like('nspname', scope.schemas)}
+      union select tableoid, oid from pg_extension where ${like('extname', scope.service.extensions)}
+      union select next.* from excused, lateral (
+        select classid, objid from pg_depend where refclassid = catalog and refobjid = object
+        union all select refclassid, refobjid from pg_depend
+        where classid = catalog and objid = object and catalog = 'pg_rewrite'::regclass and deptype = 'i') next)
+    select object from excused`);
+  return new Set(rows.flat().map(Number));
+}
+
 /** Says what our role cannot read in full, and what to do about it. */
 export function readingObstacles(relations: readonly Relation[], { role }: Scope): string[] {
   const names = (is: (one: Relation) => boolean): string =>
