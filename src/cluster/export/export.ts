@@ -6,6 +6,7 @@ import { creationAsLsn, inHistory } from '../branches/create/former.js';
 import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data-dir.js';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
+import { resumeInDirectory } from '../../compute/logical/copies.js';
 import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
 import { logicalStateOf } from '../../engine/copies/logical-state.js';
@@ -118,7 +119,9 @@ async function fill(
     manifest: { ...manifest, relations, files: await plainFiles(withoutCronJobs(copy), warn) },
   };
   const notice = await inheritedNotice(copy);
-  if (logicalStateOf(copy.files)?.hasSuspendedChecks) notice.push(SUSPENDED_CHECKS);
+  const logical = logicalStateOf(copy.files);
+  // A directory that replays WAL must have the very pages that it was written for.
+  if (options.forRecovery && logical?.hasSuspendedChecks) notice.push(SUSPENDED_CHECKS);
   // The WAL that it replays may enable a subscription again, or bring a new one.
   const mayEnable = point.wanted !== null && (await hasSubscriptions(source, [at, point.wanted]));
 
@@ -163,6 +166,8 @@ async function fill(
   await sync(dir, false);
   stop.throwIfAborted();
   await directory.complete(point.controlFile, owner);
+  if (!options.forRecovery && logical?.isReleased === false)
+    notice.push(...(await resumeInDirectory(install, dir, logical)));
   if (owner && !(await reachableBy(owner, path.join(dir, 'PG_VERSION'))))
     warn(
       `account "${owner.name}", which owns ${dir}, cannot reach it: it lacks search permission on a parent directory`,

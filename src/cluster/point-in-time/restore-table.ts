@@ -3,6 +3,7 @@
  * table next to the current one.
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
+import { resumedDefinition } from '../../compute/logical/checks.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
@@ -281,7 +282,12 @@ async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
     const { ownSequence, ...rest } = column;
     columns.push({ ...rest, sequence: ownSequence === null ? null : await readSequence(wire, ownSequence) });
   }
-  const whole = { ...definition, columns };
+  // At that moment main may have been following a database.
+  const constraints = definition.constraints.map((one) => ({
+    ...one,
+    definition: resumedDefinition(one.definition),
+  }));
+  const whole = { ...definition, columns, constraints };
   return kind === 'r' && whole.children > 0 ? forAllChildren(whole) : whole;
 }
 

@@ -30,6 +30,10 @@ function rewrite(where: string, expression: string): string {
   end $$`;
 }
 
+/** The definition that the source has, given one that PostgreSQL has printed of a check that may be suspended. */
+export const resumedDefinition = (definition: string): string =>
+  definition.replace(/^CHECK \(\(\('checked by the source'::text IS NOT NULL\) OR /, 'CHECK ((');
+
 /** Both may be repeated. */
 export const RESUME_CHECKS = rewrite(
   IS_SUSPENDED,

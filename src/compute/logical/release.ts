@@ -1,13 +1,18 @@
 /** Makes an ordinary volume of one that has followed a database: after a promotion, and at the first start of a branch or restore. */
-import { firstLogicalState } from '../../engine/copies/logical-state.js';
+import { firstLogicalState, type LogicalState } from '../../engine/copies/logical-state.js';
 import type { RunDirs } from '../dirs.js';
 import { allowWrites } from '../primary/read-only.js';
 import type { RunContext } from '../run/context.js';
-import { RESUME_CHECKS } from './checks.js';
+import { resume } from './copies.js';
 import { Connections } from './sessions/connections.js';
-import { isRefusal } from './sessions/session.js';
 import type { StateKeeper } from './state-keeper.js';
 import { dropSubscription } from './subscription.js';
+
+/** For a scratch compute, whose subscription is disabled, and which has no volume to record anything in. */
+export function releaseScratch({ config, log }: RunContext, state: LogicalState): Promise<void> {
+  const connections = new Connections({ main: { ...config, database: state.database } });
+  return connections.during(async (inner) => resume(await inner.main(), state, log));
+}
 
 /** May be repeated. */
 export async function release(
@@ -15,15 +20,11 @@ export async function release(
   dirs: RunDirs,
   keeper: StateKeeper,
 ): Promise<void> {
-  const { database, exclusions, atRelease } = keeper.state;
+  const { database, exclusions } = keeper.state;
   await new Connections({ main: { ...config, database } }).during(async (connections) => {
     const main = await connections.main();
     await dropSubscription(main);
-    for (const statement of atRelease)
-      await main.query(statement).catch((err: unknown) => {
-        if (!isRefusal(err) || statement === RESUME_CHECKS) throw err;
-        log.warn({ statement, err: err.message }, 'a trigger or rule that was left out cannot be enabled');
-      });
+    await resume(main, keeper.state, log);
   });
   const blank = firstLogicalState({ volumeId: null, database, exclusions });
   await keeper.store({

@@ -6,6 +6,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { splitPages } from '../../engine/copies/catalog.js';
 import { withoutCronJobs } from '../../engine/copies/inherited.js';
+import { logicalStateOf } from '../../engine/copies/logical-state.js';
 import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -125,6 +126,9 @@ export async function startPointInTime(
     directories.makeAhead(source.firstFiles);
     const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop });
     cache?.start({ ...cachedPointInTime(reader, lsn, past.scratch), evicted: () => agent.spareDisk() });
+    const logical = past.scratch ? logicalStateOf(contents.frame.files) : null;
+    if (logical?.isReleased === false)
+      await untilStopped((await import('../logical/release.js')).releaseScratch(context, logical), stop);
     useDirectories(dirs, context);
     if (past.session)
       addOtherWorkers(dirs.data, postgres, (err) =>
