@@ -343,6 +343,7 @@ export const ERROR_CODES = {
     COMPUTE_LISTEN: 'The compute daemon could not listen on a socket or port.',
     COMPUTE_LOG_CUT: "The stored WAL does not end with PostgreSQL's shutdown checkpoint.",
     COMPUTE_NO_STREAM: "The compute daemon cannot receive PostgreSQL's WAL.",
+    COMPUTE_MINOR_RELEASE: 'The data needs a later minor release of PostgreSQL than this host has.',
     COMPUTE_OLD_POSTGRES: 'A PostgreSQL process from an earlier start could not be terminated.',
     COMPUTE_OLD_STORAGE: 'Only from earlier releases: a storage node is too old.',
     COMPUTE_PG_CRASH: 'PostgreSQL exited unexpectedly.',

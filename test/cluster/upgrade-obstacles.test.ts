@@ -47,6 +47,19 @@ describe('the obstacles to an upgrade', () => {
       'ICU locale "sv" of database "shop" has version 153.120, but does not exist in PostgreSQL 18.6 on this host',
     ]));
 
+  it('include a minor release that is older than the versions of the columns', () => {
+    const survey = {
+      ...SURVEY,
+      preloaded: [],
+      databases: [{ ...SURVEY.databases[0]!, libraries: [], hasColumnVersions: true }],
+    };
+    assert.match(
+      installObstacles(survey, INVENTORY, 'on this host').join(),
+      /^PostgreSQL 18\.6 .* install 18\.7 or later$/,
+    );
+    assert.deepEqual(installObstacles(survey, { ...INVENTORY, version: '18.10' }, 'on this host'), []);
+  });
+
   it('come with the indexes that use those locales', () =>
     assert.deepEqual(
       collationCautions(SURVEY, [INVENTORY]).map(({ kind, database, objects }) => [kind, database, objects]),

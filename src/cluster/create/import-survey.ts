@@ -20,6 +20,7 @@ import {
   type UsedLocale,
 } from '../../compute/postgres/needs.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
+import { versionedColumns, versionObstacles } from '../../compute/postgres/type-versions.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
 import { superuserObstacles } from '../../engine/copies/superuser.js';
@@ -35,7 +36,7 @@ import {
 import { column, readServer, type Database, type Server } from '../survey.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
 import { checkDirectoryNeeds } from './import-needs.js';
-import { extensionsIn, unloggedRelations } from './source-catalogs.js';
+import { extensionsIn, unloggedRelations, versionObstaclesIn } from './source-catalogs.js';
 
 export interface ImportSurvey {
   /** PostgreSQL's major version. */
@@ -92,6 +93,7 @@ export async function assertImportable(
   superuser: string,
 ): Promise<string[]> {
   const { obstacles, orders, warnings } = await checkDirectoryNeeds(install, source.dataDir, superuser);
+  obstacles.push(...(await versionObstaclesIn(source, install.version)));
   const hint = 'Correct it on this host or in the original, and import again.';
   refuseFor(obstacles, 'IMPORT_OBSTACLE', `cannot import ${source.dataDir}`, hint);
   const names = await extensionsIn(source);
@@ -140,7 +142,10 @@ export async function surveyDirectory(dataDir: string, find: FindInstall): Promi
     await giveTo(install, scratch);
     await checkAdoptedSettings(install, dataDir, scratch);
     const found = await checkDirectoryNeeds(install, dataDir, await superuserOf(dataDir));
-    obstacles.push(...found.obstacles);
+    obstacles.push(
+      ...found.obstacles,
+      ...(await versionObstaclesIn({ dataDir, directories, control }, install.version)),
+    );
     notes.push(...found.orders.map(reindexNote), ...found.warnings);
   } catch (err) {
     if (!isDbError(err)) throw err;
@@ -210,13 +215,14 @@ export async function examineServer(
     ofDatabase: async ({ query }, _, server) => ({
       unlogged: await column(query, UNLOGGED),
       foreignServers: await column(query, FOREIGN_SERVERS),
+      versioned: server.major ? await versionedColumns(query) : [],
       trigrams: hasOtherChar(server) ? await column(query, TRIGRAM_INDEXES) : [],
     }),
     // Managed services have internal databases that customers cannot connect to.
     onRefused: ({ name }, err) => unchecked.push(`database "${name}" was not checked: ${err.message}`),
   });
   const { major, superuser, databases, slots, tablespaces, checksums } = found;
-  const inAll = (list: 'extensions' | 'unlogged' | 'foreignServers' | 'trigrams'): string[] =>
+  const inAll = (list: 'extensions' | 'unlogged' | 'foreignServers' | 'trigrams' | 'versioned'): string[] =>
     databases.flatMap((database) => database[list]);
   // What counts is the version that the server sorts by, whichever it has recorded.
   const needOf = (used: UsedLocale): Need => ({ ...used, version: used.isUnsorted ? null : used.actual });
@@ -226,6 +232,7 @@ export async function examineServer(
   const { obstacles, orders, warnings } = await checkNeeds(install, needs, own.searchPath);
   const version = String(found.version);
   obstacles.unshift(...(major ? superuserObstacles(superuser.name, superuser) : [otherVersion(version)]));
+  obstacles.push(...versionObstacles(install.version, inAll('versioned')));
   const trigrams = inAll('trigrams').join(', ');
   if (trigrams !== '') orders.push(`this kind of processor sorts trigrams differently, for ${trigrams}`);
   return {

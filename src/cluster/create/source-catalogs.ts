@@ -1,20 +1,27 @@
 /**
- * Reads the extensions and unlogged relations of a data directory from its catalog files. An import leaves
+ * Reads the extensions, unlogged relations and composite columns of a data directory from its catalog files. An import leaves
  * the contents of unlogged relations behind: PostgreSQL keeps them over a clean stop, but every start of a
  * compute resets them.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { majorOf } from '../../engine/majors.js';
+import { firstWithVersions, VERSION_OPTION, versionObstacles } from '../../compute/postgres/type-versions.js';
+import { majorOf, type Major } from '../../engine/majors.js';
 import { list, type SourceCluster } from '../../storage/import/import-source.js';
 import { CatalogFiles, RELMAP_FILE } from './catalog-files.js';
 
+const PG_TYPE = 1247;
+const PG_ATTRIBUTE = 1249;
 const PG_CLASS = 1259;
 const PG_DATABASE = 1262;
 const PG_NAMESPACE = 2615;
 const PG_EXTENSION = 3079;
+const PG_RANGE = 3541;
+const FIRST_NORMAL_OID = 16384;
 /** The offsets of columns in a row of pg_class. */
-const AT = { relnamespace: 68, relfilenode: 88 };
+const AT = { relnamespace: 68, reltype: 72, relfilenode: 88 };
+/** Likewise for pg_attribute, pg_type and pg_range. */
+const TYPE_AT = { atttypid: 68, typelem: 92, typbasetype: 132, rngsubtype: 4, rngmultitypid: 8 };
 /** The adjacent columns relpersistence and relkind, for unlogged tables and sequences. */
 const UNLOGGED_KINDS = ['ur', 'uS'];
 
@@ -57,6 +64,67 @@ export async function unloggedRelations(source: Source & Pick<SourceCluster, 'co
     }
   }
   return [...found].sort();
+}
+
+/** Says why PostgreSQL of this version must not run the data. */
+export async function versionObstaclesIn(
+  source: Source & Pick<SourceCluster, 'control'>,
+  version: string,
+): Promise<string[]> {
+  if (firstWithVersions(version) === null) return [];
+  const { dataDir, directories } = source;
+  const catalogs = new CatalogFiles(dataDir);
+  const found: string[] = [];
+  for (const database of await catalogs.mappedRows('global', PG_DATABASE)) {
+    const home = directories.find(
+      ({ dir, dbOid }) => dbOid === database.oid && existsSync(path.join(dataDir, dir, RELMAP_FILE)),
+    );
+    for (const names of home ? await versionedIn(catalogs, home.dir, majorOf(source.control)) : [])
+      found.push([database.name, ...names].map(quoted).join('.'));
+  }
+  return versionObstacles(version, [...new Set(found)].sort());
+}
+
+/** As versionedColumns(), with the schema, table and name of each. */
+async function versionedIn(
+  catalogs: CatalogFiles,
+  dir: string,
+  { relpersistenceAt }: Major,
+): Promise<string[][]> {
+  // The first column of pg_attribute is the relation's oid.
+  const columns = (await catalogs.mappedRows(dir, PG_ATTRIBUTE)).filter(({ oid }) => oid >= FIRST_NORMAL_OID);
+  const withVersion = columns.filter(({ data }) => data.includes(VERSION_OPTION));
+  if (withVersion.length === 0) return [];
+  const relations = new Map((await catalogs.mappedRows(dir, PG_CLASS)).map((row) => [row.oid, row]));
+  const ofRelation = (oid: number, at: number): number => relations.get(oid)?.data.readUInt32LE(at) ?? 0;
+  const wholes = new Map<number, number[]>();
+  const holds = (whole: number, part: number): void => {
+    if (whole !== 0 && part !== 0) (wholes.get(part) ?? wholes.set(part, []).get(part)!).push(whole);
+  };
+  for (const { oid, data } of columns)
+    holds(ofRelation(oid, AT.reltype), data.readUInt32LE(TYPE_AT.atttypid));
+  for (const { oid, data } of await catalogs.mappedRows(dir, PG_TYPE))
+    for (const at of [TYPE_AT.typelem, TYPE_AT.typbasetype]) holds(oid, data.readUInt32LE(at));
+  for (const { oid, data } of await catalogs.rows(
+    dir,
+    ofRelation(PG_RANGE, AT.relfilenode),
+    TYPE_AT.rngmultitypid + 4,
+  ))
+    for (const whole of [oid, data.readUInt32LE(TYPE_AT.rngmultitypid)])
+      holds(whole, data.readUInt32LE(TYPE_AT.rngsubtype));
+  const versioned = new Set(
+    withVersion.map(({ oid }) => ofRelation(oid, AT.reltype)).filter((type) => type !== 0),
+  );
+  for (const type of versioned) for (const whole of wholes.get(type) ?? []) versioned.add(whole);
+  const schemas = new Map(
+    (await catalogs.rows(dir, ofRelation(PG_NAMESPACE, AT.relfilenode))).map(({ oid, name }) => [oid, name]),
+  );
+  return columns.flatMap(({ oid, name, data }) => {
+    const table = relations.get(oid);
+    const kind = table?.data.toString('latin1', relpersistenceAt, relpersistenceAt + 2) ?? '';
+    if (!/^[pu][rpm]$/.test(kind) || !versioned.has(data.readUInt32LE(TYPE_AT.atttypid))) return [];
+    return [[schemas.get(ofRelation(oid, AT.relnamespace)) ?? '', table!.name, name]];
+  });
 }
 
 /** Finds the numbers of relations that have an init fork, and pages in their main fork. */

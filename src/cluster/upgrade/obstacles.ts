@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { Inventory } from '../../compute/postgres/inventory.js';
 import { refuseFor } from '../../compute/postgres/needs.js';
+import { firstWithVersions } from '../../compute/postgres/type-versions.js';
 import { bytesOf } from '../../pgwire/text/text.js';
 import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';
@@ -53,7 +54,13 @@ export function installObstacles(
   // Only pg_upgrade can tell whether a module with a path of its own can be loaded.
   const missing = (names: readonly string[]): string[] =>
     names.filter((name) => !name.includes('/') && !libraries.includes(name));
+  const needed = survey.databases.some((one) => one.hasColumnVersions) ? firstWithVersions(version) : null;
   return [
+    ...(needed
+      ? [
+          `PostgreSQL ${version} ${where} is older than the minor release that has written the data: install ${needed} or later`,
+        ]
+      : []),
     ...missing(survey.preloaded).map((name) => `${lacks} the preloaded library "${name}": install it`),
     ...survey.databases.flatMap((database) => [
       ...database.extensions

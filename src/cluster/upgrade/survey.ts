@@ -1,6 +1,7 @@
 /** What an upgrade must know of the old database. It asks a private server on a copy, so main need not be awake. */
 import { LIBC_LOCALE, libraryName } from '../../compute/postgres/inventory.js';
 import type { Query, UsedLocale } from '../../compute/postgres/needs.js';
+import { HAS_VERSIONS } from '../../compute/postgres/type-versions.js';
 import type { Major } from '../../engine/majors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
@@ -26,6 +27,8 @@ export interface Survey {
 export interface DatabaseSurvey extends Omit<SurveyedDatabase, 'locales'> {
   /** The modules of C functions that belong to no extension. */
   readonly libraries: readonly string[];
+  /** A minor release has given its columns versions, which an earlier pg_upgrade cannot keep. */
+  readonly hasColumnVersions?: boolean;
   /** The version of each ICU locale that is in use. */
   readonly collations: Readonly<Record<string, string>>;
   readonly icuIndexes: readonly { readonly name: string; readonly locale: string }[];
@@ -75,6 +78,7 @@ export async function surveyOf(server: DefaultServer, from: Major, to: Major): P
       const files = await sql(wire, FILES);
       return {
         libraries: (await column(query, LIBRARIES)).map(libraryName),
+        hasColumnVersions: (await query<{ so: boolean }>(HAS_VERSIONS))[0]!.so,
         icuIndexes: await query<DatabaseSurvey['icuIndexes'][number]>(ICU_INDEXES),
         catalogFiles: files.flatMap(([file, , isData]) => (isData === 'f' ? file! : [])),
         dataFiles: files.flatMap(([file, isValid, isData]) =>

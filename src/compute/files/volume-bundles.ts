@@ -8,7 +8,7 @@ import type { DataDirManifest } from '../../engine/pages/types.js';
 import { packFiles, unpackFiles, writeFiles } from './file-bundle.js';
 import { packKeptFiles } from './kept-files.js';
 import { namedFiles } from './named-files.js';
-import { KEPT_FILES, NAMED_FILES, USED_FEATURES_FILE } from './volume-files.js';
+import { KEPT_FILES, NAMED_FILES, TYPE_VERSIONS_FILE, USED_FEATURES_FILE } from './volume-files.js';
 import type { PgInstall } from '../postgres/install.js';
 
 /** Files that no data directory has under their names. */
@@ -20,6 +20,7 @@ const APART: readonly string[] = [
   MAPPINGS_FILE,
   EARLIER_WAL_FILE,
   LOGICAL_STATE_FILE,
+  TYPE_VERSIONS_FILE,
 ];
 
 type VolumeFiles = DataDirManifest['files'];

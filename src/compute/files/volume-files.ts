@@ -27,6 +27,9 @@ export const KEPT_FILES = 'aurora.kept-files';
  */
 export const USED_FEATURES_FILE = 'aurora.used-features';
 
+/** Exists once a minor release that gives columns versions has run the volume (primary/minor-release.ts). */
+export const TYPE_VERSIONS_FILE = 'aurora.type-versions';
+
 /** Tells postgresql.conf and postgresql.auto.conf from the files with access rules. */
 export function isConf(name: string): boolean {
   return name.startsWith('postgresql.');

@@ -27,6 +27,7 @@ import {
 } from '../postgres/needs.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { sqlstateOf } from '../postgres/some-database.js';
+import { firstWithVersions, versionedColumns, versionObstacles } from '../postgres/type-versions.js';
 import type { Source } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { readContents } from '../run/data-dir.js';
@@ -181,10 +182,13 @@ async function askStandby({ config, install, log }: RunContext, values: Values):
       'select datname as name from pg_database where datallowconn and datconnlimit <> -2 order by 1',
     );
     const [obstacles, warnings]: [string[], string[]] = [[], []];
+    const versioned: string[] = [];
     const visitNext = async (): Promise<void> => {
       for (let database; (database = databases.shift()) !== undefined;)
         try {
           used.push(...(await collationLocales(inDatabase(database), database)));
+          if (firstWithVersions(install.version))
+            versioned.push(...(await versionedColumns(inDatabase(database))));
           for (const name of await names(inDatabase(database), 'select extname as name from pg_extension'))
             if (!available.includes(name))
               obstacles.push(`this host lacks extension ${name}, for database "${database}": install it`);
@@ -205,7 +209,7 @@ async function askStandby({ config, install, log }: RunContext, values: Values):
       hasLibrary: await librarySearch(install, values.get('dynamic_library_path')),
     });
     return {
-      obstacles: [...found.obstacles, ...obstacles],
+      obstacles: [...found.obstacles, ...obstacles, ...versionObstacles(install.version, versioned.sort())],
       orders: found.orders,
       warnings: [...found.warnings, ...warnings],
     };

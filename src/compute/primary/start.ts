@@ -17,6 +17,7 @@ import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { SlotKeeper } from '../slots/slot-keeper.js';
 import type { RunContext } from '../run/context.js';
 import { prepareDataDir } from './data-dir.js';
+import { guardMinorRelease } from './minor-release.js';
 import { markIfFollowing } from './read-only.js';
 import { recover } from './recovery.js';
 import { startPageServices, startServer, type PageServices, type ServerServices } from './services.js';
@@ -56,10 +57,12 @@ export async function startPrimaryRun(
     const dataDir = await prepareDataDir(context, local, recovery, onFailure, stop);
     const { files: volumeFiles } = recovery.beginning.contents.frame;
     const logical = await onDisk(context, () => markIfFollowing(config, dataDir.dirs, volumeFiles));
+    const checkRelease = await onDisk(context, () => guardMinorRelease(context, dataDir.dirs, volumeFiles));
     const start = { ...recovery, ...dataDir, onFailure, stop };
     const pages = await startPageServices(context, start);
     const loans = pages.borrower && orAfter(pages.borrower.begun, LOANS_MS, null);
     const server = await startServer(context, start, pages, onStreamLost);
+    await untilStopped(checkRelease(), stop);
     await loans;
 
     const { core, lease, writer } = recovery.epoch;
