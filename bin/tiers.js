@@ -158,7 +158,7 @@ export const LONG_TIER = {
   'logical-versions': {
     program: 'test/logical/versions.ts',
     args: [
-      ...['', '-sources', '-tables'].map((part) => `test/e2e/follow-logical${part}.test.ts`),
+      ...['', '-rights', '-sources', '-tables'].map((part) => `test/e2e/follow-logical${part}.test.ts`),
       'test/psql/older-server.test.ts',
     ],
   },

@@ -142,6 +142,12 @@ describe('following a schema', function () {
     assert.deepEqual(kept, ['bird', 'bough', 'child', 'leaf', 'part', 'split', 'steady', 't', 'tree']);
   });
 
+  it('keeps a partition whose index is rebuilt', async () => {
+    const all = await follow('select');
+    await server.sql('reindex table concurrently s.part', 'source');
+    assert.deepEqual(await follow('select'), all);
+  });
+
   it('drops them', async () => assert.deepEqual(await follow(DROPPED), ['part', 'split', 'steady']));
 
   it('replaces all that has no record', async () => {

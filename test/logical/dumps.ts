@@ -21,6 +21,8 @@ const OPTIONS = [
 ];
 /** What following has created at the source. */
 const GUARD = /^(?:CREATE|ALTER) EVENT TRIGGER aurora_follower_[^;]*;/gm;
+/** What an earlier pg_dump prints for each column of a server with the minor releases of November 2026. */
+const COLUMN_VERSION = /^ALTER .* SET \(pg_attver=\d+\);$|, pg_attver=\d+|pg_attver=\d+, /gm;
 
 const addressOf = ({ socketDir: host, port }: PlainPostgres): Address => ({ host, port, user: 'postgres' });
 
@@ -34,7 +36,7 @@ async function run(
   const options = { maxBuffer: 2 ** 28, env: { PGTZ: 'UTC' } };
   const running = promisify(execFile)(file, ['-h', host, '-p', String(port), '-U', user, ...args], options);
   running.child.stdin!.end(input);
-  return (await running).stdout;
+  return (await running).stdout.replace(COLUMN_VERSION, '');
 }
 
 /** Each row names its table, so that sorting cannot hide one that is in another. */

@@ -1,0 +1,212 @@
+/**
+ * A logical follower shows no role more than its source does, copies a table with all that it depends on, and is promoted
+ * only if it is equal. SOURCE_MAJOR chooses the source's version.
+ */
+import assert from 'node:assert/strict';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import pg from 'pg';
+import { exportCluster } from '../../src/cluster/export/export.js';
+import { restoreTable } from '../../src/cluster/point-in-time/restore-table.js';
+import { startNamedPointInTime } from '../../src/cluster/point-in-time/start.js';
+import { eventually } from '../helpers/cluster.js';
+import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { Followed } from '../logical/followed.js';
+import { DATABASE } from '../logical/source.js';
+import { askAsTenants, askAt, TENANT_ROLES, TENANT_SCHEMA, TenantChanges } from '../logical/tenant.js';
+
+const PATIENCE_MS = 120_000;
+const S = 'unfollowed_by_model';
+
+describe('the rights and definitions of a logical follower', function () {
+  this.timeout(240_000);
+  this.bail(true);
+  let followed: Followed;
+  let major: number;
+  const changes = new TenantChanges();
+  const source = (text: string): Promise<Record<string, unknown>[]> => followed.source.sql(text);
+  const asSuperuser = (text: string): Promise<unknown> => followed.source.server.sql(text, DATABASE);
+  const main = (text: string): Promise<Record<string, unknown>[]> => followed.main(text);
+  const assertSame = async (query: string): Promise<void> =>
+    assert.deepEqual(await main(query), await source(query));
+  const assertNoLeak = async (): Promise<void> => assert.deepEqual((await askAt(followed.address)).leaks, []);
+  const readsSteady = async (): Promise<unknown> =>
+    (await main(`select has_table_privilege('tenant', '${S}.steady', 'select') as so`))[0]!['so'];
+
+  /** Main is asked all the time until it has the change, and then gives the source's answers. */
+  async function follow(statements: string): Promise<void> {
+    let isOver = false;
+    const ask = async (): Promise<void> => {
+      while (!isOver) await assertNoLeak();
+    };
+    const changing = source(statements).then(() => followed.caughtUp());
+    await Promise.all([ask(), changing].map((one) => one.finally(() => (isOver = true))));
+    const { socketDir: host, port } = followed.source.server;
+    assert.deepEqual(await askAt(followed.address), await askAt({ host, port, user: 'postgres' }));
+  }
+
+  async function inExport(check: (server: PlainPostgres) => Promise<void>): Promise<void> {
+    const { root } = followed.cluster.layout;
+    const dataDir = path.join(followed.cluster.root, 'exported');
+    const quiet = { onPages: () => undefined, warn: () => undefined, stop: AbortSignal.timeout(PATIENCE_MS) };
+    await exportCluster({ root, dataDir, moment: null, checksums: false, forRecovery: false, ...quiet });
+    const server = await startPlainPostgres({ copyOf: dataDir });
+    await fs.rm(dataDir, { recursive: true });
+    await check(server).finally(() => server.destroy());
+  }
+
+  async function connected<T>(
+    address: { host: string; port: number },
+    work: (client: pg.Client) => Promise<T>,
+  ): Promise<T> {
+    const client = new pg.Client({ ...address, user: followed.address.user, database: DATABASE });
+    await client.connect();
+    return work(client).finally(() => client.end());
+  }
+
+  before(async () => {
+    followed = await Followed.prepare('rds');
+    major = followed.major ?? 18;
+    await followed.source.server.sql(TENANT_ROLES);
+    await source(`${TENANT_SCHEMA}; create table pause (id int primary key)`);
+    await followed.start();
+  });
+
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') await followed.printState();
+  });
+
+  after(() => followed?.destroy());
+
+  it('hide what the source hides during a copy, in an export of that moment, and after a crash', async () => {
+    // The stream waits for this lock after the tables have been copied, and before they get their policies.
+    const holder = await followed.cluster.client(DATABASE);
+    holder.on('error', () => undefined); // it ends with the compute
+    await holder.query('set session_replication_role = replica');
+    await holder.query('begin; lock pause in share mode');
+    await source(
+      `${changes.copy('own', 'banned', 'forced')}; ${changes.functions()}; insert into pause values (1)`,
+    );
+    await eventually(
+      'the stream waits',
+      async () => (await main('select from pg_locks where not granted')).length > 0,
+    );
+    await assertNoLeak();
+    assert.equal(await readsSteady(), true);
+    await inExport(async ({ socketDir: host, port }) =>
+      assert.deepEqual((await connected({ host, port }, askAsTenants)).leaks, []),
+    );
+    await followed.cluster.killCompute();
+    await followed.cluster.startPrimary({});
+    await follow(changes.policies());
+  });
+
+  it('grant a right only when the rows that it was not meant for are gone', async () => {
+    await follow((['moving', 'keyless', 'summary'] as const).map((name) => changes.toggle(name)).join(';'));
+    await follow(changes.toggle('of_staff'));
+  });
+
+  it('stream no row under a right that the source has revoked, while a snapshot waits', async () => {
+    const load = await followed.source.server.client(DATABASE);
+    await load.query('begin; insert into pause values (2)');
+    for (const name of ['moving', 'of_staff'] as const) {
+      await source(changes.toggle(name));
+      await eventually('the row arrives', async () => (await main(`select from ${S}.${name}`)).length > 0);
+      await assertNoLeak();
+      assert.equal(await readsSteady(), name === 'moving');
+    }
+    await load.query('commit').finally(() => load.end());
+    await follow('select');
+    await followed.assertEqual('main');
+  });
+
+  it('copy partitions and child tables with their constraints, and tables with their types', async () => {
+    const unchecked = (table: string): string =>
+      `alter table ${table} add check (n > 0) not valid ${major < 18 ? '' : ', add not null m not valid'}`;
+    await source(`create table kind (id int unique); insert into kind values (1);
+      create table payment (id int primary key, n int, m int, kind int references kind (id)) partition by range (id);
+      create table payment_1 partition of payment default partition by hash (id);
+      create table payment_1_0 partition of payment_1 for values with (modulus 1, remainder 0);
+      create table parent (n int, m int); create table child (id int primary key) inherits (parent);
+      insert into payment values (1, -1, null, 1); insert into child values (-1, null, 1);
+      ${unchecked('payment')}; ${unchecked('parent')};
+      create type address as (street text, code text); create domain addresses as address[]; create type side as enum ('l', 'r');
+      create table customer (id int primary key, homes addresses); create table visit (home address); create table hand (side side primary key);
+      insert into customer values (1, '{"(a,b)"}'); insert into visit values ('(a,b)'); insert into hand values ('l');
+      create function kinds(int) returns int immutable language plpgsql as 'begin return $1 + (select count(*) from public.kind where false); end';
+      create index computed on customer (kinds(id))`);
+    await followed.caughtUp();
+    const swap = ["'l' to 'x'", "'r' to 'l'", "'x' to 'r'"]
+      .map((one) => `alter type side rename value ${one};`)
+      .join('');
+    await source(`alter table payment_1_0 alter m set default 1; alter table child add note text;
+      insert into kind values (2); insert into payment values (2, 2, 2, 2);
+      alter type address drop attribute code, add attribute code text; ${swap} update hand set side = 'l'; ${swap}`);
+    await followed.caughtUp();
+    assert.deepEqual((await followed.follow.status()).logical!.leftOut, []);
+    for (const table of ['payment', 'child', 'customer', 'visit', 'hand'])
+      await assertSame(`table ${table} order by 1`);
+    await followed.assertEqual('a branch');
+    await source('drop table payment, parent, kind, customer cascade');
+  });
+
+  it("fire no event trigger, and give each writable copy the source's checks and triggers", async () => {
+    await source(`create table login (id serial primary key, who name); create table seen (who name);
+      create table person (id int primary key, born date check (born <= current_date))`);
+    await asSuperuser(`create function noted() returns event_trigger language plpgsql security definer as
+        'begin insert into public.login (who) values (session_user); insert into public.seen values (session_user); end';
+      create event trigger noted on ${major < 17 ? 'sql_drop' : 'login'} execute function noted()`);
+    await followed.caughtUp();
+    const mode = `select evtenabled from pg_event_trigger where evtname = 'noted'`;
+    assert.deepEqual(await main(mode), [{ evtenabled: 'D' }]);
+    const assertOrdinary = async (client: pg.Client): Promise<void> => {
+      await assert.rejects(client.query(`insert into person values (1, '2999-01-01')`), /violates check/);
+      assert.deepEqual((await client.query(mode)).rows, [{ evtenabled: 'O' }]);
+    };
+    await inExport(({ socketDir: host, port }) => connected({ host, port }, assertOrdinary));
+    const { root } = followed.cluster.layout;
+    const wishes = { root, asOf: 'now', timeoutMs: PATIENCE_MS, expiresMs: PATIENCE_MS };
+    await connected(await startNamedPointInTime({ ...wishes, name: 'clone', scratch: true }), assertOrdinary);
+  });
+
+  it('are promoted only if nothing is missing, or that is allowed', async () => {
+    await followed.tamper('grant select on person to tenant');
+    assert.deepEqual((await followed.follow.verify()).definitions, ['acl public.TABLE person']);
+    await source(`create table sale (id int primary key) with (fillfactor = 70); insert into sale values (1);
+      create materialized view total as select count(*) from sale;
+      create function far() returns int language plpgsql as $$ begin
+        if session_user = 'aurora_admin' then raise 'not here'; end if; return 1; end $$;
+      create function near(int) returns int immutable language plpgsql as 'begin return public.far(); end';
+      create index lost on sale (near(id))`);
+    // As the minor releases of November 2026 do.
+    await asSuperuser(`update pg_attribute set attoptions = '{pg_attver=1}'
+      where attrelid in ('sale'::regclass, 'total'::regclass) and attnum > 0 and attoptions is null`);
+    await followed.caughtUp();
+    const refusal = {
+      message: /^main differs from the source in index public\.lost: [^;]*$/,
+      hint: /--allow-missing/,
+    };
+    await assert.rejects(followed.follow.checkPromotion(), refusal);
+    await assert.rejects(followed.follow.promote(), refusal);
+    await followed.whileRepeating('insert into pause select max(id) + 1 from pause', () =>
+      assert.rejects(followed.follow.promote({ allowsMissing: true }), /still being written/),
+    );
+    const asOf = (await main('select pg_current_wal_lsn() as lsn'))[0]!['lsn'] as string;
+    const { notice } = await followed.follow.promote({ allowsMissing: true });
+    assert.match(notice.join('\n'), /are equal except for what the warnings name[^]*index public\.lost/);
+    await assertSame(`select count, reloptions from total, pg_class where relname = 'sale'`);
+
+    const { root } = followed.cluster.layout;
+    await restoreTable({
+      root,
+      database: DATABASE,
+      table: 'person',
+      asOf,
+      timeoutMs: PATIENCE_MS,
+      warn: assert.fail,
+    });
+    const checks = (table: string): string =>
+      `select pg_get_constraintdef(oid) from pg_constraint where conrelid = '${table}'::regclass and contype = 'c'`;
+    assert.deepEqual(await main(checks('person_restored')), await source(checks('person')));
+  });
+});
