@@ -120,6 +120,30 @@ describe('the rights and definitions of a logical follower', function () {
     await followed.assertEqual('main');
   });
 
+  it('keep rows hidden if a policy cannot be created, or a partition that it reads is left out', async () => {
+    await asSuperuser(`create schema aws_s3; create function aws_s3.is_fine(int) returns bool language sql return true;
+      create table aws_s3.banned (id int); create policy c_not on ${S}.own as restrictive for select to tenant
+      using (id not in (table aws_s3.banned))`);
+    await followed.caughtUp();
+    assert.match(
+      String((await followed.follow.status()).logical!.leftOut),
+      /policy .*own c_not: .*no row passes it/,
+    );
+    assert.deepEqual(await main(`set local role tenant; table ${S}.own`), []);
+    await asSuperuser(
+      `alter table ${S}.banned_1 add constraint theirs check (aws_s3.is_fine(id)); drop table aws_s3.banned cascade`,
+    );
+    await followed.caughtUp({ notFollowed: 1 });
+    assert.match(
+      String((await followed.follow.status()).logical!.leftOut),
+      /banned_1: .*withheld while a partition/,
+    );
+    await assertNoLeak();
+    assert.equal(await readsSteady(), true);
+    await asSuperuser('drop schema aws_s3 cascade');
+    await follow('select');
+  });
+
   it('copy partitions and child tables with their constraints, and tables with their types', async () => {
     const unchecked = (table: string): string =>
       `alter table ${table} add check (n > 0) not valid ${major < 18 ? '' : ', add not null m not valid'}`;

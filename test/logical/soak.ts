@@ -219,7 +219,8 @@ for (const one of (process.env['SOURCES'] ?? '14:rds,16:cloud-sql,18:supabase').
     await trial.run();
     console.log('passed:', JSON.stringify(trial.counts));
     console.log(
-      (await followed.cluster.logs(100_000)).match(/[^"]*(?:all tables|its tables) are copied again/g) ?? [],
+      (await followed.cluster.logs(100_000)).match(/[^"\n]*(?:all tables|its tables) are copied again/g) ??
+        [],
     );
   } catch (err) {
     await followed.printState();

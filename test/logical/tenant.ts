@@ -120,6 +120,8 @@ export interface Asked {
 /** Asks each question once, in a superuser's session that takes the roles in turn. */
 export async function askAsTenants(client: pg.Client): Promise<Asked> {
   const asked = { leaks: [] as string[], answers: 0, refusals: 0 };
+  // The refusals would fill the log.
+  await client.query('set log_min_messages = fatal');
   for (const [role, questions] of Object.entries(QUESTIONS))
     for (const question of questions) {
       const text = `set local role ${role}; select count(*) as rows, count(*) filter (where what ~ 'secret') as secrets from (${question}) q (what)`;

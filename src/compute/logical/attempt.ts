@@ -210,8 +210,9 @@ export class Attempt {
   private async refreshConstrained(): Promise<void> {
     const { main } = this.parts;
     const { constrained } = this.change;
-    const isDue = ({ oid, namesObjects }: Relation): boolean =>
-      (constrained.has(oid) || (!namesObjects && !this.withholding.unchanged.has(oid))) &&
+    // A table that names objects is compared later, when they exist.
+    const isDue = ({ oid, kind, namesObjects }: Relation): boolean =>
+      (constrained.has(oid) || ((kind === 'm' || !namesObjects) && !this.withholding.unchanged.has(oid))) &&
       !this.current.has(oid);
     await this.repair(
       this.unfailed.filter((one) => isDue(one) && !isStreamed(one) && this.positions.has(one.oid)),

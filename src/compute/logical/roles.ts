@@ -99,6 +99,8 @@ export async function applyRoles(main: Session, roles: Roles, former: readonly s
     where name not in (select rolname from pg_roles)
     union all select format('revoke %s from %s granted by %s cascade', roleid::regrole, member::regrole, grantor::regrole)
     from pg_auth_members where member in ${ours} and roleid <> '${READS_ALL}'::regrole
+    union all select format('alter role %I nosuperuser nologin nobypassrls', rolname) from pg_roles
+    where oid in ${ours} and rolname <> all (${textArray(roles.names)})
     union all select format('revoke all on database %I from %s cascade', current_database(), name)
     from (select oid::regrole::text from ${ours} r union all select 'public') grantees (name)`);
   const forget = `delete from pg_db_role_setting where setrole = 0 or setrole in ${ours}`;
@@ -123,13 +125,12 @@ async function tryEach(main: Session, statements: readonly string[]): Promise<st
   return [...leftOut];
 }
 
-/** Returns those that must stay, because something here still belongs to them. They cannot log in. */
+/** Returns those that must stay, because something here still belongs to them. applyRoles() has taken their LOGIN away. */
 export async function dropRoles(main: Session, names: readonly string[]): Promise<string[]> {
   const staying: string[] = [];
   for (const name of names)
-    await main.query(`drop role if exists ${identifier(name)}`).catch(async (err: unknown) => {
+    await main.query(`drop role if exists ${identifier(name)}`).catch((err: unknown) => {
       if (sqlstate(err) !== DEPENDENT_OBJECTS) throw err;
-      await main.query(`alter role ${identifier(name)} nologin`);
       staying.push(name);
     });
   return staying;

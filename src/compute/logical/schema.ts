@@ -410,8 +410,11 @@ export class SchemaChange {
       await session.query(entry.create.replace(/;\s*$/, ' NOT VALID'));
       this.lack(entry, 'rows of the source violate it, so it is NOT VALID');
     } else if (entry.kind === 'POLICY' && entry.create.startsWith(restrictive(entry))) {
-      await session.query(`${restrictive(entry)} USING (false)`);
-      this.lack(entry, `${reasonOf(err)}. It is restrictive, so here it hides all rows`, []);
+      // If one of its roles does not exist here, it must apply to all.
+      const [head] = entry.create.slice(restrictive(entry).length).split(/ (?:USING|WITH CHECK) \(|;\s*$/);
+      const denial = `${restrictive(entry)}${head} ${head!.startsWith(' FOR INSERT') ? 'WITH CHECK' : 'USING'} (false)`;
+      if (await this.refusalOf(session, denial)) await session.query(`${restrictive(entry)} USING (false)`);
+      this.lack(entry, `${reasonOf(err)}. It is restrictive, so here no row passes it`, []);
     } else if (!isProperty(entry) || !isUndefined(err) || this.hasObjectOf(entry)) {
       this.lack(entry, reasonOf(err));
       if (CONTRADICTION.test(state)) for (const { oid } of tables) this.contradicted.set(oid, labelOf(entry));

@@ -189,6 +189,8 @@ export async function readExcused(source: Session, scope: Scope): Promise<Set<nu
       select 'pg_class'::regclass::oid, oid from excluded
       union select tableoid, oid from pg_namespace where ${like('nspname', scope.schemas)}
       union select tableoid, oid from pg_extension where ${like('extname', scope.service.extensions)}
+      union select p.tableoid, p.oid from pg_policy p join pg_roles r on r.oid = any (polroles)
+        where ${isServiceRole('rolname', scope)}
       union select next.* from excused, lateral (
         select classid, objid from pg_depend where refclassid = catalog and refobjid = object
         union all select refclassid, refobjid from pg_depend
