@@ -9,6 +9,7 @@ import { VolumeSessions } from '../postgres/sessions.js';
 import { sqlstateOf } from '../postgres/some-database.js';
 import { firstWithVersions, versionedColumns, versionObstacles } from '../postgres/type-versions.js';
 import type { RunContext } from '../run/context.js';
+import { allowWrites } from './read-only.js';
 
 const DATABASES =
   'select datname as name from pg_database where datallowconn and datconnlimit <> -2 order by 1';
@@ -46,7 +47,7 @@ export async function guardMinorRelease(
   await fs.writeFile(marker, '');
   return async () => {
     await withSessions((sessions) => assertWritable(context, sessions));
-    if (!staysReadOnly) await fs.rm(marker);
+    if (!staysReadOnly) await allowWrites(dirs);
   };
 }
 
