@@ -50,7 +50,7 @@ import { postgresOf } from './postgres/install.js';
 import { inventoryOf } from './postgres/inventory.js';
 import { refusalOf } from './settings/refusal.js';
 import { type RunContext, knownQuorum } from './run/context.js';
-import { mendSocketDirectory } from './run/places.js';
+import { restoreSocketDirectory } from './run/places.js';
 import { makeContext } from './run/make-context.js';
 import { onDisk } from './run/start-steps.js';
 import type { Activator } from './sleep/activator.js';
@@ -214,14 +214,14 @@ export class ComputeDaemon {
     );
     answerQuestions(daemon.control, links, log);
     const controlSocket = controlSocketPath(config.socketDir, config.name);
-    const mendSockets = (): void => {
+    const restoreSockets = (): void => {
       checkPlace();
-      mendSocketDirectory(context);
+      restoreSocketDirectory(context);
       activator.listenAgain();
     };
-    await onDisk(context, mendSockets);
+    await onDisk(context, restoreSockets);
     await daemon.control.listenOnSocket(controlSocket);
-    daemon.control.keepSocket(controlSocket, mendSockets, log);
+    daemon.control.keepSocket(controlSocket, restoreSockets, log);
     if (config.metricsPort !== null)
       await daemon.control.listenOnPort(config.metricsHost, config.metricsPort, log);
     return daemon;

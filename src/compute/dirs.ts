@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, mkdirSync, promises as fs, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
+import { makeSubdirectory } from '../engine/absent-files.js';
 import { execFile, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
@@ -90,7 +91,7 @@ export function spreadDirectories(...dirs: string[]): Promise<boolean> {
  * its own directory is new, in a parent for which other computes have set the flag.
  */
 export async function newRunDirs(dirs: ComputeDirs, isOnly = false): Promise<RunDirs> {
-  mkdirSync(dirs.root, { recursive: true, mode: 0o711 });
+  makeSubdirectory(dirs.root, 0o711);
   if (!isOnly) await spreadDirectories(dirs.root, path.dirname(dirs.root));
   const run = path.join(dirs.root, `${RUN_DIRECTORY_PREFIX}${randomBytes(4).toString('hex')}`);
   mkdirSync(run, { mode: 0o711 });

@@ -1,5 +1,6 @@
 /** Work on files that need not exist. */
 import { mkdirSync, promises as fs, readFileSync } from 'node:fs';
+import path from 'node:path';
 import { hasErrno } from './errors.js';
 
 /** `alike`: the codes of other errors that count as absence, such as ENOTDIR. */
@@ -57,5 +58,16 @@ export function makeSubdirectory(directory: string, mode: number): void {
     mkdirSync(directory, { mode });
   } catch (err) {
     if (!hasErrno(err, 'EEXIST')) throw err;
+  }
+}
+
+/** Node.js's "recursive" option would loop forever below a held directory (held-paths.ts) that has been deleted. */
+export function makeWithParents(directory: string, mode: number): void {
+  try {
+    makeSubdirectory(directory, mode);
+  } catch (err) {
+    if (!hasErrno(err, 'ENOENT') || path.dirname(directory) === directory) throw err;
+    makeWithParents(path.dirname(directory), mode);
+    makeSubdirectory(directory, mode);
   }
 }

@@ -25,6 +25,7 @@ import { DIRECTORY_VARIABLE } from '../../net/daemon/held-directory.js';
 import { INSTALLATION_VARIABLE } from '../../net/daemon/installation.js';
 import { recordUnwanted, recordWanted } from '../../net/daemon/wanted-file.js';
 import { answerStarts, askService } from './service-link.js';
+import { unwritableIn } from '../directory/file-trouble.js';
 import { clusterLayout, homeLayout } from '../directory/layout.js';
 import { pidFile, configFile, readPid, runningPid, watchdogPid } from '../directory/running.js';
 import { keepSpare, takeSpare } from './spare-process.js';
@@ -124,10 +125,19 @@ function entryPoint(kind: DaemonKind): string[] {
 
 type Spawned = Pick<DaemonSpec, 'kind' | 'name' | 'runDir' | 'logFile' | 'variables'>;
 
+function openLog(root: string, file: string): number {
+  try {
+    makeSubdirectory(path.dirname(file), 0o700);
+    return openSync(file, 'a', 0o600);
+  } catch (err) {
+    const layout = clusterLayout(root);
+    throw unwritableIn(layout, file, 0) ?? unwritableIn(layout, path.dirname(file), 0) ?? err;
+  }
+}
+
 function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProcess {
   const root = path.dirname(spec.runDir);
-  makeSubdirectory(path.dirname(spec.logFile), 0o700);
-  const log = openSync(spec.logFile, 'a', 0o600);
+  const log = openLog(root, spec.logFile);
   try {
     return spawn(process.execPath, [...entryPoint(spec.kind), config], {
       detached: true,

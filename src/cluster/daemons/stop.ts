@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
-import { DbError, isDbError, withHint } from '../../engine/errors.js';
+import { DbError, hasErrno, isDbError, withHint } from '../../engine/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { recordAutostart } from './autostart.js';
@@ -73,14 +73,14 @@ export async function stopCluster(options: StopOptions): Promise<void> {
   try {
     await stopDaemons(options, false, found);
   } catch (err) {
-    const isUnreadable = isWithoutManifest(err);
-    if (!isUnreadable && !isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
+    const isUnusable = isWithoutManifest(err) || hasErrno(err, 'EACCES', 'EROFS');
+    if (!isUnusable && !isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
     const ended = [
       await stopUnlisted(found, 'compute', options),
       await stopUnlisted(found, 'storage', options),
     ];
     if (!wereMoved && !ended.includes(true)) throw err;
-    if (isUnreadable) options.warn?.(`warning: ${withHint(err)}`);
+    if (isUnusable) options.warn?.(`warning: ${withHint(err)}`);
   }
 }
 

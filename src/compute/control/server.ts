@@ -99,7 +99,7 @@ const SOCKET_CHECK_MS = 1000;
 export class ControlServer {
   private readonly servers: http.Server[] = [];
   private stopChecks: Cancel | undefined;
-  private mending: Promise<unknown> | undefined;
+  private relistening: Promise<unknown> | undefined;
   private traces: Promise<Pick<TraceService, 'answer'>> | undefined;
   private registry: Promise<Registry> | null = null;
 
@@ -117,11 +117,11 @@ export class ControlServer {
     await fs.chmod(path, 0o600);
   }
 
-  /** Listens again whenever the socket's file has been removed. `mend` makes its directory, or throws. */
-  keepSocket(path: string, mend: () => void, log: Logger): void {
+  /** Listens again whenever the socket's file has been removed. `prepare` makes its directory, or throws. */
+  keepSocket(path: string, prepare: () => void, log: Logger): void {
     let [isBusy, warnedOf] = [false, ''];
     const listenAgain = async (): Promise<void> => {
-      mend();
+      prepare();
       // Closing a server removes whichever file has its path, so that comes first.
       this.servers.find((server) => server.listening && server.address() === path)?.close();
       await this.listenOnSocket(path);
@@ -130,7 +130,7 @@ export class ControlServer {
     this.stopChecks = everyTick(SOCKET_CHECK_MS, () => {
       if (isBusy || existsSync(path)) return;
       isBusy = true;
-      this.mending = listenAgain()
+      this.relistening = listenAgain()
         .catch((err: unknown) => {
           if (errorMessage(err) !== warnedOf)
             log.warn({ err: (warnedOf = errorMessage(err)) }, 'could not make the control socket again');
@@ -151,7 +151,7 @@ export class ControlServer {
 
   async close(): Promise<void> {
     this.stopChecks?.();
-    await this.mending;
+    await this.relistening;
     for (const server of this.servers) {
       server.closeAllConnections();
       await new Promise<void>((resolve) => server.close(() => resolve()));

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import type { ComputeDirs, RunDirs } from '../dirs.js';
-import { mendDirectory } from '../mend-directory.js';
+import { restoreDirectory } from '../restore-directory.js';
 import type { ComputeConfig } from '../config.js';
 import type { PgInstall } from './install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
@@ -123,7 +123,7 @@ export function standbySettings(
  * are included after that.
  */
 export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install: PgInstall): void {
-  mendDirectory(dirs.managed, 0o755);
+  restoreDirectory(dirs.managed, 0o755);
   const accounts = new Set([os.userInfo().username, ...(install.runAs ? [install.runAs.name] : [])]);
   const role = `"${config.superuser.replaceAll('"', '""')}"`;
   const hba = [

@@ -19,7 +19,7 @@ import {
 import { historyFileName } from '../../engine/wal/segments.js';
 import type { Timelines } from './timelines.js';
 import { WholeRecords } from './whole-records.js';
-import { mendDirectory } from '../mend-directory.js';
+import { restoreDirectory } from '../restore-directory.js';
 import type { FileOwner } from '../pagein/files.js';
 
 /**
@@ -88,7 +88,7 @@ export class ReplicationServer extends EventEmitter<ReplicationServerEvents> {
   async start(): Promise<void> {
     const { socketPath, owner } = this.options;
     try {
-      mendDirectory(path.dirname(socketPath), 0o700);
+      restoreDirectory(path.dirname(socketPath), 0o700);
       await fs.rm(socketPath, { force: true });
       this.server.listen(socketPath);
       await once(this.server, 'listening');

@@ -29,7 +29,7 @@ export function filesLost(what: string): DbError {
 interface Watched {
   readonly file: string;
   readonly first: Stats;
-  /** A user or the server may write it anew. */
+  /** A user or the server may replace it. */
   readonly isRewritten: boolean;
 }
 

@@ -16,7 +16,7 @@ import { freeSharedMemory } from '../postgres/former.js';
 import { findEdits } from '../settings/edits.js';
 import type { RunContext } from './context.js';
 import { diskShortage } from './disk-shortage.js';
-import { mendComputeDirectory, mendSocketDirectory } from './places.js';
+import { restoreComputeDirectory, restoreSocketDirectory } from './places.js';
 
 /** A disk with this much free space can hold another data directory. */
 const AMPLE_SHARE = 0.5;
@@ -113,8 +113,8 @@ export async function directoriesOfStart(
   const { past, ofBranch } = context.config;
   const isOnly = past?.session || (ofBranch && !existsSync(context.dirs.current));
   const dirs = await onDisk(context, async () => {
-    mendComputeDirectory(context);
-    mendSocketDirectory(context);
+    restoreComputeDirectory(context);
+    restoreSocketDirectory(context);
     return newRunDirs(context.dirs, isOnly).catch(async (err: unknown) => {
       if (!hasErrno(err, 'ENOSPC', 'EDQUOT')) throw err;
       // The earlier runs may hold the very inode or block that this directory needs.

@@ -7,7 +7,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { makeWithParents, unlessAbsentNow } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
 import { withDirectoryNames } from '../../engine/held-paths.js';
 import { ownRelease } from '../../engine/package-root.js';
@@ -83,7 +83,7 @@ export class HostPool implements Pool {
     this.isKept = directory !== null;
     this.takesAll = this.isKept || Boolean(config.fabric?.provider);
     this.directory = directory ?? defaultPoolDirectory();
-    fs.mkdirSync(config.dir, { recursive: true, mode: 0o700 });
+    makeWithParents(config.dir, 0o700);
     this.owner = fs.realpathSync(path.dirname(withDirectoryNames(config.dir)));
     const { dev, ino } = fs.statSync(this.owner, { bigint: true });
     this.ownerId = `${dev}:${ino}`;

@@ -2,9 +2,10 @@
  * Opens and closes the stores in a volume's directory, in whatever state a crash or a lost disk has left
  * them.
  */
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { makeWithParents } from '../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { loadPolicies } from '../../engine/policies/load.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
@@ -87,7 +88,7 @@ export async function openStores(
   const onStoreFault: OnStoreFault = (fault, err) => faults.report((to) => to.onStoreFault(fault, err));
   const { dir, nodeId, volumeId } = config;
   if (nodeDir !== undefined) assertWalPresent({ dir: nodeDir, nodeId });
-  mkdirSync(dir, { recursive: true, mode: 0o700 });
+  makeWithParents(dir, 0o700);
   if (nodeDir === undefined) restoreWalLink(config);
   const walDir = nodeDir === undefined ? claimWalDirectory(config) : null;
   const logDir = logDirectory(dir, nodeDir);

@@ -2,7 +2,7 @@
  * Creates, finds and removes the directory of a branch on this host. It has a manifest, computes and sockets
  * of its own.
  */
-import { existsSync, promises as fs } from 'node:fs';
+import { existsSync, lstatSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { spreadDirectories } from '../../../compute/dirs.js';
 import { copyFirstReads } from '../../../compute/pagein/first-reads.js';
@@ -69,14 +69,15 @@ export async function restoreDirectories(home: string, warn: (line: string) => v
       registry.all
         .filter(({ name, state }) => name !== MAIN && state === 'ready')
         .map((branch) => ({ ...branch, layout: clusterLayout(registry.directory(branch)) }))
-        .filter(({ layout }) => !existsSync(layout.manifest)),
+        .filter(({ layout }) => !existsSync(layout.manifest) || lostLinks(layout, home).length > 0),
     );
   if (findLost().length === 0) return false;
   return whileChanging(clusterLayout(home), async () => {
     let hasMade = false;
     for (const { name, volumeId, layout } of findLost()) {
       const hint = spareHint(layout.manifest);
-      if (hint) warn(`warning: branch "${name}" has lost its cluster.db. ${hint}`);
+      if (existsSync(layout.manifest)) await linkToHome(layout, home);
+      else if (hint) warn(`warning: branch "${name}" has lost its cluster.db. ${hint}`);
       else {
         await ensureDirectory(home, volumeId);
         warn(
@@ -155,11 +156,15 @@ export async function makeDirectory(
  * moved or copied.
  */
 async function linkToHome(layout: ClusterLayout, home: string): Promise<void> {
-  for (const [own, shared] of [
-    [layout.secret, clusterLayout(home).secret],
-    [layout.tls, clusterLayout(home).tls],
-  ] as const)
+  for (const [own, shared] of lostLinks(layout, home))
     await fs.symlink(path.relative(layout.root, shared), own);
+}
+
+function lostLinks(layout: ClusterLayout, home: string): (readonly [own: string, shared: string])[] {
+  const { secret, tls } = clusterLayout(home);
+  return [[layout.secret, secret] as const, [layout.tls, tls] as const].filter(
+    ([own]) => !lstatSync(own, { throwIfNoEntry: false }),
+  );
 }
 
 /** Removes a branch's directory. No daemon may run in it. */

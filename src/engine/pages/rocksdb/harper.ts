@@ -11,7 +11,6 @@ import {
   closeSync,
   existsSync,
   lstatSync,
-  mkdirSync,
   openSync,
   readlinkSync,
   realpathSync,
@@ -28,6 +27,7 @@ import { CollectedBatch, Family, type LiveFile } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
 import { Rewriter } from './harper-rewrite.js';
 import type { RowMemory } from './row-memory.js';
+import { makeWithParents } from '../../absent-files.js';
 import { guard } from '../../guards.js';
 import { syncPathNow } from '../../sync-path.js';
 
@@ -78,7 +78,7 @@ export const binding = {
 function mark(dir: string): void {
   const file = path.join(dir, MARK_FILE);
   if (existsSync(file)) return;
-  mkdirSync(dir, { recursive: true });
+  makeWithParents(dir, 0o777);
   closeSync(openSync(file, 'w'));
   syncPathNow(dir);
 }

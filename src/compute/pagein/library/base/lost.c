@@ -8,7 +8,7 @@
 
 #include "server.h"
 
-/* The postmaster's exit status; see run/lost-files.ts. The daemon's socket and the disk may both be gone. */
+/* The postmaster's exit status; see run/file-watch.ts. The daemon's socket and the disk may both be gone. */
 #define EXIT_FILES_LOST 74
 
 static bool *is_lost;

@@ -3,7 +3,7 @@ import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
 import { hasErrno } from '../engine/errors.js';
 
 /** Creates one directory, or gives it back the permissions of `mode`. Throws the file system's error. */
-export function mendDirectory(
+export function restoreDirectory(
   directory: string,
   mode: number,
   owner: { readonly uid: number; readonly gid: number } | null = null,
