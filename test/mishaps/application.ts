@@ -8,7 +8,7 @@ import type { Random } from '../chaos/random.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import type { UserCluster } from './user-cluster.js';
 
-const ITEMS = 20_000;
+const ITEMS = 50_000;
 const IDS_OF_A_ROUND = 100_000;
 const LOOKUPS = 40;
 
@@ -32,31 +32,34 @@ export class Application {
     await client.end();
   }
 
-  /** Runs `mishap` while transfers are under way, and then goes on working in the same sessions. */
-  async during(
-    mishap: () => Promise<void>,
-    random: Random,
-    readerPorts: readonly number[] = [],
-  ): Promise<void> {
-    const [writer, stocker, ...readers] = await Promise.all(
+  /** Begins to transfer money. The result continues to work in the same sessions, and then ends the transfers. */
+  async begin(random: Random, readerPorts: readonly number[] = []): Promise<() => Promise<void>> {
+    const [writer, ...clients] = await Promise.all(
       [this.port, this.port, ...readerPorts].map((port) => this.cluster.connect(port)),
     );
-    // These sessions have the table's files open from now on.
-    for (const client of [stocker!, ...readers]) await client.query('select name from item where id = 1');
+    const work = (lookups: number): Promise<unknown> =>
+      Promise.all(clients.map((client, i) => useItems(client, random, i === 0, lookups)));
+    // The sessions cache the index, because zeros cause an error there, but pass for an empty page in the table.
+    for (const client of clients) await client.query('set enable_seqscan = off; select count(id) from item');
+    // From now on, they have all the files open that their statements need.
+    await work(1);
     const stop = new AbortController();
     const transfers = runBank([writer!], (this.nextId += IDS_OF_A_ROUND), stop.signal);
-    try {
-      await mishap();
-      await Promise.all([
-        useItems(stocker!, random, true),
-        ...readers.map((one) => useItems(one, random, false)),
-      ]);
-    } finally {
-      stop.abort();
-      const { acknowledged, unknown } = await transfers;
-      for (const id of acknowledged) this.acknowledged.add(id);
-      for (const id of unknown) this.unknown.add(id);
-    }
+    return async () => {
+      try {
+        await work(LOOKUPS);
+      } finally {
+        stop.abort();
+        const { acknowledged, unknown } = await transfers;
+        for (const id of acknowledged) this.acknowledged.add(id);
+        for (const id of unknown) this.unknown.add(id);
+      }
+    };
+  }
+
+  async during(mishap: () => Promise<void>, random: Random): Promise<void> {
+    const end = await this.begin(random);
+    await mishap().finally(end);
   }
 
   /** PostgreSQL is the judge: all acknowledged rows are there, and amcheck finds nothing. */
@@ -75,8 +78,8 @@ export class Application {
 }
 
 /** A statement may fail, which ends the session's work. It may not give a wrong answer. */
-async function useItems(client: pg.Client, random: Random, writes: boolean): Promise<void> {
-  const pairs = Array.from({ length: LOOKUPS }, () => [1 + random.below(ITEMS), 1 + random.below(ITEMS)]);
+async function useItems(client: pg.Client, random: Random, writes: boolean, lookups: number): Promise<void> {
+  const pairs = Array.from({ length: lookups }, () => [1 + random.below(ITEMS), 1 + random.below(ITEMS)]);
   for (const [from, to] of pairs) {
     const move = `update item set stock = stock - 1 where id = ${from}; update item set stock = stock + 1 where id = ${to};`;
     const result = await client

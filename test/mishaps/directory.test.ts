@@ -38,7 +38,7 @@ describe("a running cluster's directory", function () {
     await sleepingBranch();
     const node = cluster.pid('storage-1');
     await application.during(async () => {
-      // When the node goes on, its pages are due to be written, and it has a stop to carry out.
+      // When the node continues, its pages are due to be written, and it has a stop to carry out.
       process.kill(node, 'SIGSTOP');
       await cluster.must('mv db moved && mv copy db');
       const before = await listing('db');

@@ -88,11 +88,10 @@ export class Rounds {
     // The other actions would reach the target of a link, which is a victim of its own or no file of the cluster's.
     if (!stats || (!stats.isFile() && !stats.isDirectory() && !['remove', 'rename'].includes(action)))
       return 'not possible';
-    const mishap = async (): Promise<void> => {
-      await cluster.run(`set -- ${shellWord(victim)}; ${ACTIONS[action]}`);
-      if (kind === 'db' && action === 'rename') await this.moveOn();
-    };
-    await this.main.during(() => this.branch.during(mishap, random), random, [this.replicaPort]);
+    const ends = [await this.main.begin(random, [this.replicaPort]), await this.branch.begin(random)];
+    await cluster.run(`set -- ${shellWord(victim)}; ${ACTIONS[action]}`);
+    if (kind === 'db' && action === 'rename') await this.moveOn();
+    await Promise.all(ends.map((end) => end()));
     await this.assertQuiet();
     cluster.closeSessions();
     const losesAll = ['db', 'db/storage'].includes(kind) && ['remove', 'empty'].includes(action);
@@ -113,7 +112,7 @@ export class Rounds {
     return advice.length === 0 ? 'started' : `started after: ${advice.join('; ')}`;
   }
 
-  /** The user goes on at the new path. */
+  /** The user continues at the new path. */
   private async moveOn(): Promise<void> {
     const { cluster } = this;
     const [former, moved] = [cluster.dir, path.join(cluster.home, `db${++this.moves}`)];
