@@ -11,6 +11,8 @@
  * - They are strict, as ES modules are, and as all but a few of the packages are by themselves.
  * - COMMANDS is what oclif's "explicit" strategy wants
  *   (package.json), with a getter for each file in commands/.
+ * - HELP is oclif's "helpClass". It has a getter too, because
+ *   oclif must not be loaded before runCommand() has prepared for it.
  */
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -99,7 +101,11 @@ const COMMON = {
 const commandsMade = await build({
   ...COMMON,
   stdin: {
-    contents: `export { commandNotFound, runCommand } from './src/cli/run-command.ts';\nexport const COMMANDS = {\n${commands.join('\n')}\n};\n`,
+    contents: [
+      "export { commandNotFound, runCommand } from './src/cli/run-command.ts';",
+      `export const COMMANDS = {\n${commands.join('\n')}\n};`,
+      "export const HELP = { get default() { return require('./src/cli/help.ts').default; } };",
+    ].join('\n'),
     resolveDir: ROOT,
     sourcefile: 'main.js',
   },

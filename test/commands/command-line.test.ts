@@ -26,6 +26,17 @@ describe('the command line', function () {
       assert.equal((await aurora(args)).stdout, add);
   });
 
+  it('lists each command and topic once in its help, and begins with those of a first session', async () => {
+    const config = await Config.load(path.resolve(import.meta.dirname, '../..'));
+    const names = config.commands.filter(({ hidden }) => !hidden).map(({ id }) => id.split(':')[0]!);
+    const { stdout, status } = await aurora(['--help']);
+    const listed = [...stdout.matchAll(/^ {2}([a-z_]+)(?: \.{3})? {2,}\S/gm)].map(([, name]) => name!);
+    assert.equal(status, 0);
+    assert.deepEqual(listed.toSorted(), [...new Set(names)].sort(), 'see GROUPS in src/cli/help.ts');
+    assert.deepEqual(listed.slice(0, 4), ['initdb', 'start', 'createdb', 'psql']);
+    assert.equal((await aurora([])).stdout, stdout);
+  });
+
   it('describes each topic, and has no usage line with an empty alternative', async () => {
     const config = await Config.load(path.resolve(import.meta.dirname, '../..'));
     const described = [...config.commandIDs, ...Object.keys(config.pjson.oclif.topics ?? {})];
