@@ -117,6 +117,7 @@ describe('the headline benchmark', function () {
     it('gives the README the size and release of its run, and only rows that compare', () => {
       assert.match(blocks.largeSummary, /3\.2 GB.*release 1\.2\.3,/s);
       assert.doesNotMatch(blocks.largeSummary, /failover/);
+      assert.match(blocks.largeSummary, /"neither" means/);
     });
 
     it('shows no figure before a run is published, and is no part of the nightly check', () => {

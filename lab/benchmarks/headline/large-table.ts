@@ -82,9 +82,12 @@ function conditions({ size, settings, starts }: LargeResults): string {
   ].join('\n');
 }
 
-function shortConditions({ release, starts }: LargeResults): string {
+function shortConditions({ release, starts }: LargeResults, shownTable: string): string {
+  const ofTies = shownTable.includes('| neither |')
+    ? '; "neither" means that repeated measurements overlap'
+    : '';
   return [
-    `These figures are of release ${release.split('+')[0]}, with all servers on one machine; ${starts.failover.length > 1 ? '"neither" means that repeated measurements overlap' : 'each was measured once, and may vary by a factor of two'}.`,
+    `These figures are of release ${release.split('+')[0]}, with all servers on one machine${starts.failover.length > 1 ? ofTies : '; each was measured once, and may vary by a factor of two'}.`,
     "PostgreSQL's reads are its primary's, and its updates follow a checkpoint, when it writes the most WAL.",
   ].join('\n');
 }
@@ -107,8 +110,9 @@ function runText({ date, release, postgres, machine, tookSeconds, figures, start
 
 export function largeBlocks(results: LargeResults | undefined): Record<'largeSummary' | 'large', string> {
   if (!results) return { largeSummary: UNPUBLISHED, large: UNPUBLISHED };
+  const summary = tableOf(results, false);
   return {
-    largeSummary: [tableOf(results, false), shortConditions(results)].join('\n\n'),
+    largeSummary: [summary, shortConditions(results, summary)].join('\n\n'),
     large: [tableOf(results, true), conditions(results), runText(results)].join('\n\n'),
   };
 }
