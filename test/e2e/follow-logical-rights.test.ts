@@ -104,6 +104,17 @@ describe('the rights and definitions of a logical follower', function () {
   it('grant a right only when the rows that it was not meant for are gone', async () => {
     await follow((['moving', 'keyless', 'summary'] as const).map((name) => changes.toggle(name)).join(';'));
     await follow(changes.toggle('of_staff'));
+    await follow(changes.toggle('viewed'));
+  });
+
+  it('compute a view under the policies that apply to its owner, and give the schema public back', async () => {
+    await asSuperuser(`create materialized view of_keeper as select count(*) from ${S}.forced; grant select on of_keeper to public;
+      alter materialized view of_keeper owner to keeper; refresh materialized view of_keeper; alter schema public owner to replicator`);
+    await followed.caughtUp();
+    await assertSame('table of_keeper');
+    await asSuperuser('drop materialized view of_keeper; alter schema public owner to pg_database_owner');
+    await followed.caughtUp();
+    await assertSame(`select nspowner::regrole::text from pg_namespace where nspname = 'public'`);
   });
 
   it('stream no row under a right that the source has revoked, while a snapshot waits', async () => {
@@ -171,6 +182,12 @@ describe('the rights and definitions of a logical follower', function () {
     for (const table of ['payment', 'child', 'customer', 'visit', 'hand'])
       await assertSame(`table ${table} order by 1`);
     await followed.assertEqual('a branch');
+    await source('alter table parent add later int');
+    await followed.caughtUp();
+    assert.match(
+      String((await followed.follow.verify()).missing),
+      /^order of the columns of public\.child: /,
+    );
     await source('drop table payment, parent, kind, customer cascade');
   });
 

@@ -39,6 +39,9 @@ export const TENANT_SCHEMA = `create schema if not exists ${S}; set search_path 
   create view barrier with (security_barrier) as select * from hidden where id not in (table banned);
   create function lent() returns setof text language plpgsql security definer
     as 'begin return query select what from ${S}.hidden h where not exists (select from ${S}.banned b where b.id = h.id); end';
+  create function lent_immutable() returns setof text language plpgsql immutable security definer
+    as 'begin return query select what from ${S}.hidden h where not exists (select from ${S}.banned b where b.id = h.id); end';
+  create table scrubbed (what text); insert into scrubbed values ('secret');
   create table steady (id int primary key, what text); insert into steady values (1, 'open');
   create table moving (id serial primary key, what text); create table keyless (what text); insert into keyless values ('secret'); insert into moving (what) values ('secret');
   create table of_staff (id serial primary key, what text); insert into of_staff (what) values ('secret');
@@ -52,10 +55,12 @@ export const TENANT_SCHEMA = `create schema if not exists ${S}; set search_path 
 /** By the role that asks. */
 const QUESTIONS: Readonly<Record<string, readonly string[]>> = {
   [TENANT]: [
-    ...'own by_table by_function barrier hidden moving keyless of_staff summary'
+    ...'own by_table by_function barrier hidden moving keyless of_staff summary viewed'
       .split(' ')
       .map((name) => `select what from ${S}.${name}`),
-    ...['lent', 'forbidden_plain', 'forbidden_definer'].map((name) => `select ${S}.${name}()`),
+    ...['lent', 'lent_immutable', 'forbidden_plain', 'forbidden_definer'].map(
+      (name) => `select ${S}.${name}()`,
+    ),
     `select most_common_vals::text from pg_stats where tablename in ('own', 'forced', 'hidden')`,
   ],
   auditor: ['own', 'by_table', 'forced'].map((name) => `select what from ${S}.${name}`),
@@ -65,7 +70,7 @@ const QUESTIONS: Readonly<Record<string, readonly string[]>> = {
 /** Each is one transaction. A right is granted only while the rows that it would show are gone. */
 export class TenantChanges {
   private columns = 0;
-  private readonly isOpen = { moving: false, keyless: false, of_staff: false, summary: false };
+  private readonly isOpen = { moving: false, keyless: false, of_staff: false, summary: false, viewed: false };
 
   /** Changes of columns, which have their tables copied again. */
   copy(...tables: string[]): string {
@@ -76,6 +81,10 @@ export class TenantChanges {
     const right = name === 'of_staff' ? 'staff' : `select on ${S}.${name}`;
     const isOpening = (this.isOpen[name] = !this.isOpen[name]);
     const [grant, revoke] = [`grant ${right} to ${TENANT}`, `revoke ${right} from ${TENANT}`];
+    if (name === 'viewed')
+      return isOpening
+        ? `delete from ${S}.scrubbed; create view ${S}.viewed as table ${S}.scrubbed; ${grant}`
+        : `drop view ${S}.viewed; insert into ${S}.scrubbed values ('secret')`;
     if (name === 'summary') {
       const query = `select ${isOpening ? "'open'" : "'secret'"}::text as what`;
       return `drop materialized view ${S}.summary; create materialized view ${S}.summary as ${query}; ${isOpening ? grant : ''}`;
@@ -102,7 +111,7 @@ export class TenantChanges {
     return pick([
       () => this.copy(pick(['own', 'banned', 'by_table', 'forced', 'hidden'])),
       () => `alter table ${S}.banned_0 alter id set default ${++this.columns}`,
-      () => this.toggle(pick(['moving', 'keyless', 'of_staff', 'summary'] as const)),
+      () => this.toggle(pick(['moving', 'keyless', 'of_staff', 'summary', 'viewed'] as const)),
       () => this.functions(),
       () => this.policies(),
     ])();

@@ -13,6 +13,7 @@ import { hasSuspendedChecks, RESUME_CHECKS, withChecks } from './checks.js';
 import type { Connections } from './sessions/connections.js';
 import { dumpMain } from './dump.js';
 import { readFingerprint } from './source/fingerprint.js';
+import { reorderedChildren } from './inheritance.js';
 import { hasLargeObjects } from './large-objects.js';
 import type { Moment, Schema } from './moment.js';
 import type { LinkParts } from './parts.js';
@@ -28,7 +29,7 @@ import { Withholding } from './withholding.js';
 /** The state has a line for each table, so it is not written after each small one. */
 const SAVE_MS = 2000;
 const WITHOUT_CHILD =
-  'privileges on views, SECURITY DEFINER functions and tables with row security: they are withheld while a partition or child table is left out';
+  'privileges on views, SECURITY DEFINER functions and tables with row security: they are withheld while a partition or child table is left out, unless you exclude it';
 
 export interface AttemptParts extends LinkParts {
   readonly source: Session;
@@ -115,7 +116,7 @@ export class Attempt {
       mayDangle ||
       isDoubtful(table) ||
       !this.positions.has(table.oid) ||
-      !this.withholding.unchanged.has(table.oid);
+      this.withholding.needsFreshRows(table);
     await this.repair(this.unfailed.filter((table) => table.namesObjects && isDue(table)));
     return this.finish();
   }
@@ -211,9 +212,10 @@ export class Attempt {
     const { main } = this.parts;
     const { constrained } = this.change;
     // A table that names objects is compared later, when they exist.
-    const isDue = ({ oid, kind, namesObjects }: Relation): boolean =>
-      (constrained.has(oid) || ((kind === 'm' || !namesObjects) && !this.withholding.unchanged.has(oid))) &&
-      !this.current.has(oid);
+    const isDue = (one: Relation): boolean =>
+      (constrained.has(one.oid) ||
+        ((one.kind === 'm' || !one.namesObjects) && this.withholding.needsFreshRows(one))) &&
+      !this.current.has(one.oid);
     await this.repair(
       this.unfailed.filter((one) => isDue(one) && !isStreamed(one) && this.positions.has(one.oid)),
     );
@@ -300,10 +302,10 @@ export class Attempt {
     await change.createWaiting();
   }
 
-  /** Older large objects could be shown to a role that has since become a member of another. Null: they are not older. */
+  /** Older large objects could be shown to a role that was never meant to see them. Null: they are not older. */
   private async refreshLargeObjects(): Promise<string | null> {
     const { main, refresher } = this.parts;
-    if (this.withholding.hasSameRoles || !(await hasLargeObjects(main))) return null;
+    if (!this.withholding.mayShowMore || !(await hasLargeObjects(main))) return null;
     return refresher.copyObjects(this.connections, this.moment, this.schema);
   }
 
@@ -347,7 +349,8 @@ export class Attempt {
       main,
       keeper.state.roles.filter((name) => !schema.roles.names.includes(name)),
     );
-    const leftOut = [...schema.leftOut, ...stream.leftOut, ...this.ofRoles, ...change.leftOut];
+    const reordered = await reorderedChildren(main, schema.tables);
+    const leftOut = [...schema.leftOut, ...stream.leftOut, ...this.ofRoles, ...change.leftOut, ...reordered];
     const missing = [...change.lacking].flatMap(([line, oids]) =>
       oids.some((oid) => schema.excused.has(oid)) ? [] : line,
     );
@@ -369,7 +372,7 @@ export class Attempt {
       schema: schema.digest,
       roles: [...schema.roles.names, ...staying],
       troubles,
-      missing: [...this.ofRoles, ...missing],
+      missing: [...this.ofRoles, ...missing, ...reordered],
       hasSuspendedChecks: await hasSuspendedChecks(main),
     });
     return true;

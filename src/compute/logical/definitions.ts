@@ -124,6 +124,8 @@ export function creation({ kind, name, create, drop, owner, accessMethod }: Entr
 
 /** The statements that remove an object with all that depends on it; none if it cannot be removed by itself. */
 export function removal({ kind, name, create, drop }: Entry): string[] {
+  // A dump has an entry for it only while it has another owner.
+  if (kind === 'SCHEMA' && name === 'public') return ['ALTER SCHEMA public OWNER TO pg_database_owner'];
   if (kind === 'COMMENT') {
     const usual = name === 'SCHEMA public' ? "'standard public schema'" : 'NULL';
     return [create.replace(/ IS E?'.*/s, ` IS ${usual}`)];

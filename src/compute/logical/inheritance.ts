@@ -1,6 +1,7 @@
 /** Partitions and child tables among the entries of a dump, and the constraints that they get from their parents. */
 import type { Entry } from './archive.js';
-import { identifier, literal } from './sessions/session.js';
+import { identifier, literal, type Session } from './sessions/session.js';
+import type { Relation } from './source/catalog.js';
 
 type Entries = ReadonlyMap<number, Entry>;
 
@@ -54,4 +55,19 @@ export function attachment(entry: Entry, byId: Entries): string {
           where theirs.attrelid = conrelid and theirs.attnum = conkey[1] and ours.attrelid = ${child} and ours.attnotnull) end
     loop execute one; end loop; end`;
   return `do ${literal(body)}; ${entry.create}`;
+}
+
+/** A dump puts a child's inherited columns first, also those that its parent got later. Returns lines for `leftOut`. */
+export async function reorderedChildren(main: Session, tables: readonly Relation[]): Promise<string[]> {
+  const rows =
+    await main.query(`select format('%I.%I', nspname, relname), array_to_string(array(select quote_ident(attname)
+      from pg_attribute where attrelid = c.oid and attnum > 0 and not attisdropped and attgenerated = '' order by attnum), ', ')
+    from pg_class c join pg_namespace n on n.oid = relnamespace
+    where not relispartition and c.oid in (select inhrelid from pg_inherits)`);
+  const here = new Map(rows.map(([name, columns]) => [name, columns]));
+  return tables.flatMap(({ name, columns }) =>
+    !here.has(name) || here.get(name) === columns.join(', ')
+      ? []
+      : `order of the columns of ${name}: it is (${here.get(name)}) here, which changes "*", INSERT without a column list, and stored values of its row type`,
+  );
 }

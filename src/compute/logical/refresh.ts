@@ -146,11 +146,11 @@ export class Refresher {
     const failures: string[] = [];
     for (const { name } of views.filter(isDue)) {
       onActivity(`computing materialized view ${name}`);
-      // Only a new session has the database's present settings.
+      // Only a new session has the database's present settings. Policies apply to the view's owner, as at the source.
       await connections
         .during(async (inner) =>
           (await inner.main()).query(
-            `${settingsOfView(name, schema.settings)}; refresh materialized view ${name}`,
+            `${settingsOfView(name, schema.settings)}; set row_security = on; refresh materialized view ${name}`,
           ),
         )
         .catch((err: unknown) => {

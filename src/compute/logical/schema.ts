@@ -147,8 +147,7 @@ export class SchemaChange {
       const present = (this.present = await this.dump());
       await this.findKept(present, records, suspects);
       const staysAnyway = (entry: Entry): boolean =>
-        entry.kind === 'ACL' ||
-        (entry.kind === 'SCHEMA' && (this.wanted.has(keyOf(entry)) || entry.name === 'public'));
+        entry.kind === 'ACL' || (entry.kind === 'SCHEMA' && this.wanted.has(keyOf(entry)));
       const stale = present.filter((entry) => !this.kept.has(keyOf(entry)) && !staysAnyway(entry)).reverse();
       if (await this.changeFunctions(stale, present, tried)) continue;
       this.hasDropped ||= stale.some((entry) => !isProperty(entry));

@@ -8,20 +8,24 @@ import type { Entry } from './archive.js';
 import { catalogOf, withholding } from './privileges.js';
 import { READS_ALL } from './roles.js';
 import { textArray, type Session } from './sessions/session.js';
+import { isStreamed, type Relation } from './source/catalog.js';
 import type { RelationRights, Rights } from './source/rights.js';
 import type { StateKeeper } from './state-keeper.js';
 
-/** Other functions read only what their caller may, and an index may need one that is immutable. */
-const LENDS_RIGHTS = `prosecdef and provolatile <> 'i' and not exists (
-  select from pg_depend where classid = 'pg_proc'::regclass and objid = pg_proc.oid and deptype = 'e')`;
+/** Other functions read only what their caller may. One that an index calls cannot depend on rows, and is needed early. */
+const lendsRights = ({ indexed }: Rights): string => `oid >= 16384 and prosecdef
+  and (select nspname || '.' || proname from pg_namespace n where n.oid = pronamespace) <> all (${textArray(indexed)})
+  and not exists (select from pg_depend where classid = 'pg_proc'::regclass and objid = pg_proc.oid and deptype = 'e')`;
 /** Large objects have their own privileges, but each read begins with one of these. */
 const OBJECT_READERS = ['lo_get', 'lo_open'];
 
 export class Withholding {
   /** Whether the source's roles are those for which main's privileges were granted. */
-  readonly hasSameRoles: boolean;
+  private readonly hasSameRoles: boolean;
+  /** A role may have a new way to the rows of any relation: through a parent, a view, a policy or a function. */
+  readonly mayShowMore: boolean;
   /** The source's oids of the relations whose rights are those that main has granted. */
-  readonly unchanged: ReadonlySet<number>;
+  private readonly unchanged: ReadonlySet<number>;
   private readonly held: readonly string[];
   private readonly isAnyChanged: boolean;
   private isWithheld = false;
@@ -41,10 +45,19 @@ export class Withholding {
     );
     this.unchanged = new Set(relations.map(({ oid }) => oid));
     this.held = this.hasSameRoles ? this.digestsOf(relations).filter((one) => recorded.has(one)) : [];
-    this.isAnyChanged =
+    this.mayShowMore =
       !this.hasSameRoles ||
+      rights.others.some((digest) => !recorded.has(digest)) ||
+      this.relationsWith(right).some((one) => (!one.isPlain || one.hasChildren) && !recorded.has(one.digest));
+    this.isAnyChanged =
+      this.mayShowMore ||
       new Set(this.held).size < recorded.size ||
       positions.some(({ oid }) => !this.unchanged.has(oid));
+  }
+
+  /** Whether the rows that main has of a relation could be shown to a role that was never meant to see them. */
+  needsFreshRows(relation: Relation): boolean {
+    return !this.unchanged.has(relation.oid) || (this.mayShowMore && !isStreamed(relation));
   }
 
   /** Must precede anything that brings later rows or roles. Main must be recorded as changing. */
@@ -68,7 +81,7 @@ export class Withholding {
           and not exists (select from ${names} kept (schema, name) where schema = nspname::text and name = relname::text)
           and not exists (select from pg_depend where classid = c.tableoid and objid = c.oid and deptype = 'e')
         union select inhparent from pg_inherits join closed on inhrelid = closed.oid) table closed)`;
-    const functions = `oid >= 16384 and ${LENDS_RIGHTS}
+    const functions = `${lendsRights(rights)}
       or ${!hasSameRoles} and oid < 16384 and proname = any (${textArray(OBJECT_READERS)})`;
     // Its members need no privileges, so they could read what they no longer may, or a table that lacks its policies.
     const revocations = await main.query(`select
@@ -87,7 +100,7 @@ export class Withholding {
 
   /** Tells the privileges that must wait until main has all rows and policies from those that building it may need. */
   async grantedLast(): Promise<(object: Entry | null, acl: Entry) => boolean> {
-    const functions = await this.main.query(`select oid from pg_proc where oid >= 16384 and ${LENDS_RIGHTS}`);
+    const functions = await this.main.query(`select oid from pg_proc where ${lendsRights(this.rights)}`);
     const lending = new Set(functions.flat().map(Number));
     return (object, { schema, name }) =>
       object

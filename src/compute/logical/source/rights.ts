@@ -13,6 +13,7 @@ export interface RelationRights {
   readonly isPlain: boolean;
   readonly hasRows: boolean;
   readonly hasParent: boolean;
+  readonly hasChildren: boolean;
   readonly hasRowSecurity: boolean;
 }
 
@@ -22,6 +23,8 @@ export interface Rights {
   readonly relations: readonly RelationRights[];
   /** Of what a policy or a view may compute with: each function, and each role's settings. */
   readonly others: readonly string[];
+  /** The SECURITY DEFINER functions that an index calls, as schema.name. */
+  readonly indexed: readonly string[];
 }
 
 export async function readRights(source: Session, scope: Scope): Promise<Rights> {
@@ -37,7 +40,8 @@ export async function readRights(source: Session, scope: Scope): Promise<Rights>
   const relations = await source.objects<RelationRights>(`with recursive ${excludedTables(scope)}
     select c.oid::int8, nspname as schema, relname as name, ${digestSql(ofRelation)} as digest,
       relkind in ('r', 'p', 'S') and not relrowsecurity as "isPlain", relkind = 'r' as "hasRows",
-      exists (select from pg_inherits where inhrelid = c.oid) as "hasParent", relrowsecurity as "hasRowSecurity"
+      exists (select from pg_inherits where inhrelid = c.oid) as "hasParent",
+      exists (select from pg_inherits where inhparent = c.oid) as "hasChildren", relrowsecurity as "hasRowSecurity"
     from pg_class c join pg_namespace n on n.oid = relnamespace
     where relkind in ('r', 'p', 'S', 'v', 'm', 'f') and ${isFollowed('c')} and c.oid not in (table excluded) order by 1`);
   const roles = await source.value(`select ${digestSql(`row(datdba, datacl,
@@ -50,5 +54,11 @@ export async function readRights(source: Session, scope: Scope): Promise<Rights>
     await source.query(`select ${digestSql('row(p.oid, p.xmin, nspname, nspowner, nspacl)::text')}
     from pg_proc p join pg_namespace n on n.oid = pronamespace where ${isFollowed('p')}
     union all select ${digestSql('s::text')} from pg_db_role_setting s order by 1`);
-  return { roles: roles!, relations, others: others.map(([digest]) => digest!) };
+  const indexed = await source.query(`select distinct nspname || '.' || proname
+    from pg_proc p join pg_namespace n on n.oid = pronamespace
+      join pg_depend on refclassid = p.tableoid and refobjid = p.oid and classid = 'pg_class'::regclass
+      join pg_index on indexrelid = objid
+    where prosecdef`);
+  const first = ([value]: readonly (string | null)[]): string => value!;
+  return { roles: roles!, relations, others: others.map(first), indexed: indexed.map(first) };
 }
