@@ -322,6 +322,7 @@ describe('on a running cluster,', function () {
         ['fsync=on', /parameter "fsync" is fixed on PostgreSQL's command line\n.*hint: /],
         ['no_such=1', /unrecognized configuration parameter "no_such"\n.*hint: /],
         ['work_mem=lots', /could not set "work_mem": ERROR: +invalid value for parameter "work_mem": "lots"/],
+        ['session_preload_libraries=', /an empty name of a library\n.*hint: .*config reset/],
         ['work_mem', /"work_mem" is not NAME=VALUE/],
       ] as const) {
         const { status, stderr } = await run(['config', 'set', setting]);

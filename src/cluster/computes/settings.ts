@@ -188,6 +188,7 @@ export async function changeSettings(
             : 'The cluster depends on it, or "aurora start -o" sets it; the port is changed with "aurora start -p".',
       },
     );
+  for (const [i, { value }] of changes.entries()) assertLibrariesNamed(known[i]!.name, value);
   for (const [i, { value }] of changes.entries()) {
     const { name } = known[i]!;
     const sql =
@@ -206,6 +207,14 @@ export async function changeSettings(
     .filter(({ source }, i) => source === PLACEHOLDER && changes[i]!.value !== null)
     .map(({ name }) => name);
   return { restart, unchecked, lsn: rows[0]!.lsn };
+}
+
+/** ALTER SYSTEM cannot store an empty list. It would store an empty name, which no session could load. */
+function assertLibrariesNamed(name: string, value: string | null): void {
+  if (value !== null && NAME_LISTS.has(name) && name.endsWith('_libraries') && namesIn(value).includes(''))
+    throw new DbError('USAGE_SETTING', `parameter "${name}" cannot have an empty name of a library`, {
+      hint: `To go back to the default, run: aurora config reset ${name}`,
+    });
 }
 
 /** A name with a dot belongs to an extension, and is quoted as two identifiers. */
