@@ -17,10 +17,10 @@ const PACKAGES = CAN_USE_PREBUILT ? ['better-sqlite3-13', 'better-sqlite3'] : ['
 let Sqlite: typeof Database | undefined;
 
 /**
- * Opens `file`, and creates it if it does not exist. Throws INSTALL_NATIVE if better-sqlite3 or its binary is
+ * Opens `file`, and creates it if it does not exist. A buffer becomes a database in memory. Throws INSTALL_NATIVE if better-sqlite3 or its binary is
  * missing or was built for another Node.js, and SQLite's errors.
  */
-export function openSqlite(file: string, options: Database.Options = {}): Database.Database {
+export function openSqlite(file: string | Buffer, options: Database.Options = {}): Database.Database {
   try {
     Sqlite ??= require(installedPackage()) as typeof Database;
     const db = new Sqlite(file, options);

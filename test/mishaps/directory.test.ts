@@ -69,6 +69,16 @@ describe("a running cluster's directory", function () {
     await application.audit();
   });
 
+  it('keeps running if a link at its former path leads to it', async () => {
+    const node = cluster.pid('storage-1');
+    await cluster.must('mv db linked && ln -s linked db && aurora status --check');
+    await cluster.must('aurora storage stop 1 && aurora storage start 1 && aurora status --check -D linked');
+    assert.notEqual(cluster.pid('storage-1'), node);
+    await cluster.must('aurora stop && rm db && mv linked db');
+    assert.doesNotMatch(await cluster.must('aurora start 2>&1'), /moved/);
+    await application.audit();
+  });
+
   it('can lose its run/ without hiding its daemons', async () => {
     await sleepingBranch();
     const node = cluster.pid('storage-1');
@@ -87,8 +97,10 @@ describe("a running cluster's directory", function () {
       await cluster.must(`${damage} && aurora stop`);
       await cluster.untilAllEnded(END_MS);
       const advice = await cluster.followAdvice(await cluster.run('aurora start'));
-      assert.match(advice.join(), /^cp -p \S+spare\S+ \S+$/);
-      await cluster.must('aurora start && aurora status --check && aurora status --check --branch idle');
+      assert.match(advice.join(), /^mv \S+spare\S+ \S+$/);
+      // A copy would get a new secret, and lose its backups.
+      assert.doesNotMatch(await cluster.must('aurora start 2>&1'), /copied/);
+      await cluster.must('aurora status --check && aurora status --check --branch idle');
       await application.audit();
     });
 

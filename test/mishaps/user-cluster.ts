@@ -17,7 +17,7 @@ const COMMAND_MS = 120_000;
 /** Longer than any wait for a daemon that comes back by itself would hold up a test. */
 const STATEMENT_MS = 10_000;
 /** The last command in a line of advice, up to the end of the line or of its parenthesis. */
-const ADVICE = /.*: ((?:aurora|cp|chmod) [^()\n]*)\)?$/gm;
+const ADVICE = /.*: ((?:aurora|mv|chmod) [^()\n]*)\)?$/gm;
 
 export class UserCluster {
   /** The cluster's directory. A test that moves it sets this. */

@@ -13,7 +13,7 @@ import { isRestartOn } from '../../net/daemon/restart-policy.js';
 import { poolOverrides } from '../../storage/config.js';
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
-import { assertSecret } from '../directory/file-trouble.js';
+import { secretOf } from '../directory/file-trouble.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { Manifest } from '../directory/manifest.js';
 import { assertOwner } from '../directory/owner.js';
@@ -69,7 +69,7 @@ async function checkNeeds(
   pgBindir: string | undefined,
 ): Promise<PgInstall> {
   const { volume, storageNodes } = manifest;
-  assertSecret(layout);
+  secretOf(layout);
   const unwritable = unwritableForStart(layout, manifest);
   if (unwritable) throw unwritable;
   const missing = storageNodes.filter(({ dir }) => dir !== '' && !existsSync(dir));

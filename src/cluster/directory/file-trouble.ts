@@ -10,10 +10,10 @@ import { accountName } from './owner.js';
 import { spareHint } from './spare-copies.js';
 
 /** Throws USAGE_SECRET. */
-export function assertSecret(layout: ClusterLayout): void {
+export function secretOf(layout: ClusterLayout): Buffer {
   const { secret } = homeLayout(layout);
   try {
-    loadSecret(secret);
+    return loadSecret(secret);
   } catch (err) {
     const hint = spareHint(secret);
     throw isDbError(err) && !err.hint && hint ? reworded(err, err.message, { hint }) : err;

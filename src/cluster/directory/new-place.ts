@@ -30,7 +30,7 @@ import { freePort, portIsFree } from '../ports.js';
 import { shellWord } from '../shell-word.js';
 import { unassignedPort } from './cluster-ports.js';
 import { makeComputeDirectories, outsideNotice } from './compute-directories.js';
-import { assertSecret } from './file-trouble.js';
+import { secretOf } from './file-trouble.js';
 import { ENDED_MOVED, endFormerDaemons, findDaemons, restorePidFiles } from './find-daemons.js';
 import { clusterLayout, type ClusterLayout } from './layout.js';
 import { whileStarting, type StartTurn } from './lock.js';
@@ -77,7 +77,7 @@ async function settleInPlace(
 ): Promise<void> {
   const manifest = Manifest.open(layout);
   try {
-    assertSecret(layout);
+    secretOf(layout);
     offerInstallation(layout.root);
     await settle(layout, manifest, say, isSameMember);
     manifest.keepSpare();

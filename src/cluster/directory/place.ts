@@ -45,8 +45,10 @@ export function placeOf(layout: ClusterLayout): Place {
  */
 export function standingOf(here: Place, noted: Place | undefined, storedRoot: string | null): Standing {
   const before = noted?.path ?? (storedRoot === null ? here.path : realPath(storedRoot));
-  if (before !== here.path) return 'elsewhere';
-  return !noted || (noted.inode === here.inode && noted.born === here.born) ? 'here' : 'restored';
+  const isSameFile = !noted || (noted.inode === here.inode && noted.born === here.born);
+  if (before === here.path) return isSameFile ? 'here' : 'restored';
+  // If a link at the former path leads here, the daemons keep running, and all stored paths hold.
+  return isSameFile && realPath(before) === here.path ? 'here' : 'elsewhere';
 }
 
 /** Moves the path `file` from below `from` to below `to`. Returns null if it is not below `from`. */

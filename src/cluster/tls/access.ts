@@ -1,6 +1,6 @@
 /** Certificates for daemons and tools of a cluster, from its own CA or from given files. */
 import { DbError } from '../../engine/errors.js';
-import { loadSecret } from '../../net/security/secret.js';
+import { secretOf } from '../directory/file-trouble.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { ensureMember, memberFiles } from './certificates.js';
 import type { ClusterLayout } from '../directory/layout.js';
@@ -34,7 +34,7 @@ export function toolAccess(layout: ClusterLayout, volume: VolumeInfo): ToolAcces
   const { volumeId, tls } = volume;
   const files = !tls ? null : tls.kind === 'own' ? memberFiles(layout.tls, 'tool') : filesOf(tls);
   return {
-    secret: loadSecret(layout.secret),
+    secret: secretOf(layout),
     volumeId,
     role: 'tool',
     tls: files === null ? null : TlsCredentials.load(files),
