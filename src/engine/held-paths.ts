@@ -6,6 +6,17 @@ import path from 'node:path';
 
 const DESCRIPTOR_PATH = /\/proc\/\d+\/fd\/\d+/g;
 const namesByPath = new Map<string, string>();
+const placeChecks: (() => void)[] = [];
+
+/** `check` must not return if its directory has been moved. */
+export function addPlaceCheck(check: () => void): void {
+  placeChecks.push(check);
+}
+
+/** Must precede work that creates or removes files by a directory's name. RocksDB does, because its add-on resolves the path. */
+export function checkPlaces(): void {
+  for (const check of placeChecks) check();
+}
 
 export function recordHeld(heldAs: string, name: string): void {
   namesByPath.set(heldAs, name);

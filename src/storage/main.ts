@@ -57,7 +57,6 @@ export async function run(args: readonly string[]): Promise<number> {
     if (loss) leave(loss);
   };
   checkPlace();
-  home?.watch(leave);
   const commands = pidFile === undefined ? null : new OwnCommands(path.dirname(pidFile), checkPlace);
   const isRestart = pidFile !== undefined && deathsBefore() > 0;
   try {
@@ -68,6 +67,8 @@ export async function run(args: readonly string[]): Promise<number> {
     const config = loadStorageConfig(args[0]!);
     logger = daemonLogger('storage', config.logLevel, { node: config.nodeId }, new LogOutput(config.logFile));
     logCrashes(logger);
+    const warn = logger.warn.bind(logger);
+    home?.watchClosely(leave, warn);
     for (const name of unknownStorageSettings(config)) logger.warn(`unknown setting "${name}" has no effect`);
     // A start would recreate the directory, perhaps where a disk is no longer mounted.
     if (isRestart && !existsSync(path.join(config.dir, IDENTITY_FILE)))
@@ -80,7 +81,7 @@ export async function run(args: readonly string[]): Promise<number> {
     checkPlace();
     mkdirSync(config.dir, { recursive: true, mode: 0o700 });
     const own = new HeldDirectory(config.dir);
-    own.watch(leave);
+    own.watchClosely(leave, warn);
     node = await StorageNode.start({ ...config, dir: own.path }, logger, commands);
     // A node whose files are all deleted would otherwise acknowledge WAL that is on no disk.
     own.keepsOneOf([IDENTITY_FILE, LOG_DIRECTORY, WAL_LINK]);

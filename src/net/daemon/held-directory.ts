@@ -3,11 +3,11 @@
  * then appear under its name. So the process keeps it open, reaches its files through that descriptor, and ends when the
  * name leads elsewhere. docs/architecture/program.md has the rule.
  */
-import { fstatSync, openSync, readlinkSync, statSync, type BigIntStats } from 'node:fs';
+import { fstatSync, openSync, readlinkSync, statSync, watch, type BigIntStats } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
-import { recordHeld } from '../../engine/held-paths.js';
+import { errorMessage, hasErrno } from '../../engine/errors.js';
+import { addPlaceCheck, recordHeld } from '../../engine/held-paths.js';
 import { everyTick, type Cancel } from '../time/clock.js';
 
 /** A command starts a daemon inside the directory of its cluster or branch, and names that directory here. */
@@ -60,6 +60,26 @@ export class HeldDirectory {
       const { loss } = this;
       if (loss !== null) onLoss(loss);
     });
+  }
+
+  /**
+   * The same for a process with RocksDB, which writes by the directory's name. It also checks before each such write, and
+   * as soon as the kernel reports a rename, because a compaction may be under way.
+   */
+  watchClosely(onLoss: (loss: string) => never, warn: (line: string) => void): void {
+    const check = (): void => {
+      const { loss } = this;
+      if (loss !== null) onLoss(loss);
+    };
+    const failed = (err: unknown): void =>
+      warn(`a move of "${this.name}" may go unnoticed for ${CHECK_MS / 1000} s: ${errorMessage(err)}`);
+    this.watch(onLoss);
+    addPlaceCheck(check);
+    try {
+      watch(this.path, { persistent: false }, (event) => event === 'rename' && check()).on('error', failed);
+    } catch (err) {
+      failed(err);
+    }
   }
 
   /** Options of spawn() for a process that will start this daemon again, and belongs to the same directory. */

@@ -29,6 +29,7 @@ import { Rewriter } from './harper-rewrite.js';
 import type { RowMemory } from './row-memory.js';
 import { makeWithParents } from '../../absent-files.js';
 import { guard } from '../../guards.js';
+import { checkPlaces } from '../../held-paths.js';
 import { syncPathNow } from '../../sync-path.js';
 
 const MARK_FILE = 'ROCKSDB-11';
@@ -159,7 +160,9 @@ class HarperStore {
       const { rows, hidden } = this.parts;
       if (!hidden.isEmpty) for (const key of batch.keysPut()) hidden.uncover(key);
       rows.write((transaction) => batch.addTo(transaction));
-      if (sync) rows.db.flushSync(AT_ONCE);
+      if (!sync) return;
+      checkPlaces();
+      rows.db.flushSync(AT_ONCE);
     });
   }
 
@@ -183,6 +186,7 @@ class HarperStore {
 
   async flush(): Promise<void> {
     const { rows, rewriter } = this.parts;
+    checkPlaces();
     await new Promise<void>((resolve, reject) => rows.db.flush(resolve, reject, AT_ONCE));
     rewriter.flushed();
   }
@@ -249,6 +253,7 @@ class HarperStore {
 
   private openNow(): void {
     const { addon, dir, options } = this;
+    checkPlaces();
     forceClose(dir);
     mark(dir);
     const families: Family[] = [];
@@ -285,6 +290,7 @@ class HarperStore {
   }
 
   private release(families: Family[]): void {
+    checkPlaces();
     openStores.delete(this.dir);
     this.resizeCache();
     for (const family of families) this.closeHandle(family);
