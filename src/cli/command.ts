@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
 import { clusterDenied } from '../cluster/directory/owner.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
-import { DbError, errnoWords, errorMessage, failureMessage } from '../engine/errors.js';
+import { DbError, errnoWords, errorMessage, failureMessage, hasErrno } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
 import { withBranch, withHintFields, type HintedBranch } from './hints/branch-hints.js';
 import { directoryHint } from './hints/directory-hint.js';
@@ -241,6 +241,11 @@ export abstract class AuroraCommand extends Command {
       void process.stderr.write(`${this.program}: ${what}: ${printable(text, '\n\t')}\n`);
     say('error', message);
     if (err instanceof DbError && err.hint) say('hint', this.forBranch(err.hint));
+    else if (hasErrno(err, 'ENOSPC', 'EDQUOT', 'SQLITE_FULL'))
+      say(
+        'hint',
+        'Free some space, and try again. If the disk is the cluster\'s, "aurora status" lists what takes it.',
+      );
     if (/^(create|drop)db$/.test(this.id ?? '')) this.hintAtHome(this.argv);
     if (usage) say('hint', `Try "${this.program} --help" for more information.`);
     const signal =

@@ -123,6 +123,12 @@ describe('e2e: a cluster on one small disk', function () {
         (await aurora(['status', '-D', home])).stdout,
         /is full: .*\n(.*\n)* +[\d.]+ \w+ {2}WAL \(kept for/,
       );
+      if (what !== 'inodes') {
+        await eventually('the nodes refuse WAL', async () =>
+          (await clusterStatus(home)).storage.every(({ state }) => state === 'disk-full'),
+        );
+        assert.match((await aurora(['restart', '-D', home])).stderr, /is full\n.*was not stopped\. .*du /);
+      }
       for (const line of [
         'storage configure --history-window 2h',
         'backup configure --retention 2d',

@@ -23,7 +23,7 @@ import { lastStartOf, type LastStart } from './last-start.js';
 import { assertNodeDirectory, type StartOptions } from './start.js';
 import { namedPrograms, unwritableForStart } from './start-needs.js';
 
-const UNCHANGED = 'The server was not stopped.';
+export const UNCHANGED = 'The server was not stopped.';
 
 /** Throws CLUSTER_MISSING, CLUSTER_PORT_IN_USE, COMPUTE_PG_START, and as checkNeeds(). */
 export function checkRestart(

@@ -35,7 +35,7 @@ import {
 } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
 import { stopUnlisted } from './unlisted.js';
-import { hasLessFree, useSpareSpace } from '../directory/spare-space.js';
+import { FULL_BYTES, hasLessFree, useSpareSpace } from '../directory/spare-space.js';
 import { warnOfUnlogged, type WarningOptions } from './unlogged-warning.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
@@ -45,8 +45,6 @@ const ASK_IMMEDIATE_MS = 2000;
 const IMMEDIATE_MS = 10_000;
 /** Time that a stopping primary gets to reconnect to the storage nodes of other hosts. */
 const NO_QUORUM_MS = 2000;
-/** With the default reserve, a storage node whose disk has less free may be refusing WAL. */
-const FULL_BYTES = 80 * 1024 * 1024;
 /** The longest that replicas wait for the primary's stop. It is less than they would need to take over. */
 const PRIMARY_FIRST_MS = 3000;
 

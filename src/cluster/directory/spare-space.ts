@@ -9,6 +9,8 @@ import { makeSubdirectory, unlessAbsentNow } from '../../engine/absent-files.js'
 import { hasErrno } from '../../engine/errors.js';
 import { homeLayout, type ClusterLayout } from './layout.js';
 
+/** With the default reserve, a storage node whose disk has less free may be refusing WAL. */
+export const FULL_BYTES = 80 * 1024 * 1024;
 const FILES = 32;
 const FILE_BYTES = 32 * 1024;
 /** The files that one command gets. Daemons' logs may use up what it leaves, so the rest is kept for later commands. */
