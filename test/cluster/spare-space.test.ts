@@ -1,5 +1,6 @@
 /** The files that a cluster keeps for a full disk. e2e/small-disk runs the commands that use them. */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';
@@ -36,7 +37,7 @@ describe('the spare space of a cluster', () => {
     keepSpareSpace(layout);
     assert.equal(count(), 28);
     pretend({ files: 100, ffree: 0 });
-    useSpareSpace(clusterLayout(branchDirectory(layout, 'branch')));
+    useSpareSpace(clusterLayout(branchDirectory(layout, randomUUID())));
     assert.equal(count(), 24);
     pretend({});
     keepSpareSpace(layout);
