@@ -221,6 +221,16 @@ describe('e2e: a cluster on one small disk', function () {
     }
   });
 
+  it("keeps the computes' own WAL small, whatever max_wal_size allows", async () => {
+    await run('restart', '-o', '-c max_wal_size=4GB -c min_wal_size=32MB');
+    await rewrite(50);
+    const [{ bytes }] = (await sql('select sum(size)::float8 as bytes from pg_ls_waldir()')) as [
+      { bytes: number },
+    ];
+    assert.ok(bytes <= 128 * MIB, `${bytes} bytes`);
+    await run('restart', '-o', '-c max_wal_size=64MB -c min_wal_size=32MB');
+  });
+
   it('keeps more history again once there is space', async () => {
     execFileSync('mount', ['-o', `remount,size=${2 * DISK_MIB}m`, disk]);
     await rewrite(3);

@@ -52,6 +52,10 @@ export class PrimaryRun extends PostgresRun {
     return run;
   }
 
+  protected override get walPosition(): number {
+    return this.parts.writer.commitLsn;
+  }
+
   override async stop(mode: StopMode): Promise<void> {
     if (mode === 'immediate') this.immediate.abort();
     const quorumCheck = mode === 'fast' ? this.hurryWithoutQuorum() : undefined;

@@ -106,6 +106,10 @@ export class ReplicaRun extends PostgresRun {
     return new ReplicaRun(context, parts, state);
   }
 
+  protected override get walPosition(): number {
+    return this.progress.replayed;
+  }
+
   /** The WAL that is known to be committed but is not replayed yet. */
   get lagBytes(): number {
     return Math.max(0, this.parts.relay.commitLsn - this.progress.replayed);

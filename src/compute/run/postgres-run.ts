@@ -6,6 +6,7 @@ import type { PostgresProcess, StopMode } from '../postgres/process.js';
 import type { RunContext } from './context.js';
 import { EXIT_FILES_LOST, filesLost, FileWatch } from './file-watch.js';
 import { blameDisk } from './start-steps.js';
+import { WalSpace } from './wal-space.js';
 
 /**
  * One run of a compute's PostgreSQL, with all the services around it. It ends when PostgreSQL does: by a
@@ -18,6 +19,7 @@ export abstract class PostgresRun {
   protected stopping: Promise<void> | null = null;
   private readonly postgres: PostgresProcess;
   private readonly fileWatch: FileWatch;
+  private readonly walSpace: WalSpace;
 
   protected constructor(
     protected readonly context: RunContext,
@@ -29,6 +31,7 @@ export abstract class PostgresRun {
     this.ended = new Promise((resolve) => (this.finish = resolve));
     context.hasLostFiles = false;
     this.fileWatch = new FileWatch(context, dirs, (reason) => this.filesAreLost(reason));
+    this.walSpace = new WalSpace(context, dirs.data, () => this.walPosition);
     void postgres.exited.then(({ code, signal }) => this.postgresExited(code, signal));
   }
 
@@ -38,6 +41,11 @@ export abstract class PostgresRun {
     else if (mode === 'immediate') await this.postgres.kill();
     else if (mode === 'fast') this.postgres.signal('SIGINT');
     return this.stopping;
+  }
+
+  /** The end of the volume's WAL that it has written or replayed. A point-in-time compute never advances. */
+  protected get walPosition(): number {
+    return 0;
   }
 
   /** Shuts PostgreSQL down in this mode and releases everything. `ended` then resolves with null. */
@@ -67,6 +75,7 @@ export abstract class PostgresRun {
 
   private async postgresExited(code: number | null, signal: NodeJS.Signals | null): Promise<void> {
     this.fileWatch.close();
+    this.walSpace.close();
     if (this.stopping) return;
     const reason = this.reasonOfExit(code, signal);
     this.context.hasLostFiles = reason?.code === 'COMPUTE_FILES_LOST';
