@@ -236,8 +236,9 @@ describe('a cluster with TLS, from outside', function () {
       seen.set(name, await fs.readFile(path.join(layout.root, 'log', name), 'latin1'));
     for (const file of await filesBelow(cluster.computeDir))
       if (/\.log$/.test(file)) seen.set(file, await fs.readFile(file, 'latin1'));
-    for (const name of await fs.readdir(layout.run))
-      seen.set(name, await fs.readFile(path.join(layout.run, name), 'latin1'));
+    for (const entry of await fs.readdir(layout.run, { withFileTypes: true }))
+      if (entry.isFile())
+        seen.set(entry.name, await fs.readFile(path.join(layout.run, entry.name), 'latin1'));
     assert.ok(
       seen.size > 20 &&
         [...seen].every(
