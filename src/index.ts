@@ -5,7 +5,7 @@
  */
 
 /** Clusters and their branches, on this host or through the HTTP API. */
-export { connectCluster, createCluster, openCluster } from './library/clusters.js';
+export { connectCluster, createCluster, openCluster, openOrCreateCluster } from './library/clusters.js';
 export type {
   ApiOptions,
   Branch,

@@ -6,6 +6,7 @@ import { DbError } from '../engine/errors.js';
 import { MAIN } from '../storage/branch-row.js';
 import { removeOnFailure, type Whereabouts } from './leftovers.js';
 import type { LibraryBranches } from './operations.js';
+import { ACCESS_OPTIONS, BRANCH_OPTIONS, warnOfUnknown } from './options.js';
 import type { Branch, BranchOptions, Cluster } from './types.js';
 
 export class ClusterBranches implements Cluster {
@@ -19,14 +20,17 @@ export class ClusterBranches implements Cluster {
     private readonly whereabouts: Whereabouts | null,
   ) {}
 
-  async createBranch(options: BranchOptions = {}): Promise<Branch> {
+  async createBranch(given: BranchOptions | string = {}): Promise<Branch> {
+    const options = typeof given === 'string' ? { name: given } : given;
+    warnOfUnknown('createBranch', options, BRANCH_OPTIONS);
     return this.beforeClose(this.create(options));
   }
 
   async branch(name: string, options: Pick<BranchOptions, 'database' | 'role'> = {}): Promise<Branch> {
+    warnOfUnknown('branch', options, ACCESS_OPTIONS);
     const { url, jdbcUrl, connection, label } = await this.branches.get(name, options);
     if (url !== null && jdbcUrl !== null && connection !== null)
-      return this.handleOf(name, label, this.urlsOf({ url, jdbcUrl, connection }, label));
+      return this.handleOf(name, label, this.urlsOf(this.usable(name, { url, jdbcUrl, connection }), label));
     throw new DbError('BRANCH_NO_URL', `there is no URL for branch "${name}"`, {
       hint: 'It is unfinished, has no server on this host, or is not available to a restricted API key.',
     });
@@ -52,6 +56,11 @@ export class ClusterBranches implements Cluster {
   /** Whether the URLs of new branches end with this program. */
   protected get hasGateway(): boolean {
     return false;
+  }
+
+  /** Returns the access to an existing branch, with whatever only this object knows about it. */
+  protected usable(_name: string, access: Access): Access {
+    return access;
   }
 
   /** Returns the URLs to hand out for the branch with this label. */

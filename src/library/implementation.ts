@@ -6,6 +6,7 @@ import type { Implementation } from './clusters.js';
 export const implementation: Implementation = {
   create: async (options) => (await import('./local.js')).Local.create(options),
   open: async (directory) => (await import('./local.js')).Local.open(directory),
+  openOrCreate: async (options) => (await import('./local.js')).Local.openOrCreate(options),
   connect: async (options) =>
     new ClusterBranches(new RemoteBranches(options), {
       ...options,

@@ -3,10 +3,11 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Access } from '../cluster/branches/access.js';
-import { DEFAULT_DATABASE, throughGateway, type Urls } from '../cluster/branches/url.js';
+import { DEFAULT_DATABASE, throughGateway, urlsOf, type Urls } from '../cluster/branches/url.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/directory/cluster.js';
-import { isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../engine/errors.js';
+import { MAIN } from '../storage/branch-row.js';
 import { ClusterBranches } from './branches.js';
 import { ChildGateway } from './gateway.js';
 import { clusterIn, removeOnFailure } from './leftovers.js';
@@ -40,6 +41,8 @@ export class Local extends ClusterBranches implements LocalCluster {
     readonly directory: string,
     private readonly isOurs: boolean,
     private readonly temporary: Temporary | null,
+    /** The superuser's, if this object has created the cluster with one. */
+    private readonly password?: string,
   ) {
     super(branchesOf(directory), temporary ? null : directory);
   }
@@ -47,6 +50,20 @@ export class Local extends ClusterBranches implements LocalCluster {
   static open(directory: string): Local {
     const root = Cluster.use(directory, ({ layout }) => layout.root);
     return new Local(root, false, null);
+  }
+
+  static async openOrCreate(options: ClusterOptions & { readonly directory: string }): Promise<Local> {
+    const { directory, start = true, pgBindir, signal } = options;
+    if (!directory)
+      throw new DbError('USAGE_NO_CLUSTER', 'openOrCreateCluster() needs the option "directory"');
+    const root = path.resolve(directory);
+    await operate('createIfMissing', root, {
+      ...options,
+      ...(pgBindir && { pgBindir: path.resolve(pgBindir) }),
+    });
+    const cluster = Local.open(root);
+    if (start) await cluster.startWith({ signal });
+    return cluster;
   }
 
   static async create(options: ClusterOptions): Promise<Local> {
@@ -63,7 +80,7 @@ export class Local extends ClusterBranches implements LocalCluster {
       await temporary?.remove();
       throw err;
     }
-    const cluster = new Local(root, true, temporary);
+    const cluster = new Local(root, true, temporary, options.password);
     try {
       if (start) await operate('start', root, { signal });
       return cluster;
@@ -89,8 +106,12 @@ export class Local extends ClusterBranches implements LocalCluster {
     return this.beforeClose(start());
   }
 
-  async start(): Promise<void> {
-    await operate('start', this.directory, {}).catch((err: unknown) => {
+  start(): Promise<void> {
+    return this.startWith({});
+  }
+
+  private async startWith(options: Pick<ClusterOptions, 'signal'>): Promise<void> {
+    await operate('start', this.directory, options).catch((err: unknown) => {
       if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
     });
   }
@@ -112,6 +133,14 @@ export class Local extends ClusterBranches implements LocalCluster {
 
   protected override get hasGateway(): boolean {
     return this.gateways.some(({ isOpen }) => isOpen);
+  }
+
+  /** A cluster does not store main's passwords, and TCP needs one. */
+  protected override usable(name: string, access: Access): Access {
+    if (name !== MAIN || access.connection.role !== defaultServer(this.directory)!.user) return access;
+    if (this.password === undefined) return { ...access, url: this.url(access.connection.database) };
+    const connection = { ...access.connection, password: this.password };
+    return { ...urlsOf(connection), connection };
   }
 
   protected override urlsOf(access: Access, label: string): Urls {

@@ -80,8 +80,12 @@ export interface Branch extends Closable {
 
 /** A cluster on this host, or behind an API server. Closing it closes the branches that it has created. */
 export interface Cluster extends Closable {
-  createBranch(options?: BranchOptions): Promise<Branch>;
-  /** Returns an existing branch. Throws BRANCH_UNKNOWN. */
+  /** A string is the branch's name. */
+  createBranch(options?: BranchOptions | string): Promise<Branch>;
+  /**
+   * Returns an existing branch. On this host, main's `url` has the superuser's password if createCluster() was given one,
+   * and otherwise names the unix socket, unless a gateway was started. Throws BRANCH_UNKNOWN.
+   */
   branch(name: string, options?: Pick<BranchOptions, 'database' | 'role'>): Promise<Branch>;
   /** Lists the names of all branches but main. */
   branchNames(): Promise<string[]>;

@@ -17,7 +17,7 @@ const run = promisify(execFile);
 const PROMISED =
   `Acceptor DbError ForkNumber Ingester LogStore PageStore QuorumConfig Rmgr Trace WalReader WalStreamDecoder WriterCore applyRecord
   assertReplayable connectCluster createCluster decodeRecord defaultCache defaultImages defaultReadAhead defaultRouting
-  describeRecord fewestSessions formatLsn formatRecord importCluster isDbError lsn openCluster openSourceCluster openWalDirectory parseLsn
+  describeRecord fewestSessions formatLsn formatRecord importCluster isDbError lsn openCluster openOrCreateCluster openSourceCluster openWalDirectory parseLsn
   readPageLsn readTrace recordTypeName restoreImage rmgrName`.split(/\s+/);
 
 describe('the package as a library', function () {

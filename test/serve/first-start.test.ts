@@ -8,7 +8,7 @@ import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import { packageRoot } from '../../src/engine/package-root.js';
 import { scriptOrder } from '../../src/serve/first-start/script-order.js';
-import { withUtf8 } from '../../src/serve/first-start/encoding.js';
+import { withUtf8 } from '../../src/cluster/create/utf8.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';

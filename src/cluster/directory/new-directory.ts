@@ -13,6 +13,7 @@ import {
   readlinkSync,
   rmdirSync,
   rmSync,
+  writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
@@ -184,10 +185,33 @@ export function removeUnfinishedCluster(root: string): void {
     rmSync(file, { recursive: true, force: true });
 }
 
-function makerOf(root: string): number | null {
+/** Removes an unfinished cluster whose creator has died. Throws CLUSTER_BUSY if another process is removing it. */
+export function removeAbandonedCluster(root: string): void {
+  const { run, manifest } = clusterLayout(root);
+  const pid = recordedMaker(root);
+  // Every daemon has a log, so a directory with one may have had data.
+  if (!(pid > 0) || isAlive(pid) || existsSync(manifest) || existsSync(path.join(root, 'log'))) return;
+  try {
+    writeFileSync(path.join(run, `${MAKER}.after-${pid}`), '', { flag: 'wx' });
+  } catch (err) {
+    if (hasErrno(err, 'EEXIST', 'ENOENT')) throw busy(root, null);
+    throw err;
+  }
+  writePid(path.join(run, MAKER), process.pid);
+  removeUnfinishedCluster(root);
+}
+
+/** NaN if there is none. */
+function recordedMaker(root: string): number {
   const file = path.join(clusterLayout(root).run, MAKER);
-  const text = unlessAbsentNow(() => readFileSync(file, 'utf8'), '', 'ENOTDIR', 'EACCES');
-  const pid = Number.parseInt(text, 10);
+  return Number.parseInt(
+    unlessAbsentNow(() => readFileSync(file, 'utf8'), '', 'ENOTDIR', 'EACCES'),
+    10,
+  );
+}
+
+function makerOf(root: string): number | null {
+  const pid = recordedMaker(root);
   return pid > 0 && isAlive(pid) ? pid : null;
 }
 

@@ -5,7 +5,7 @@ import { DbError } from '../../engine/errors.js';
 import { majorOf } from '../../engine/majors.js';
 import type { Say } from '../output.js';
 import type { ServeSettings } from '../settings.js';
-import { initdbOption, withUtf8 } from './encoding.js';
+import { initdbOption, withUtf8 } from '../../cluster/create/utf8.js';
 import { runScripts, scriptsIn } from './scripts.js';
 
 const INITDB_DATABASES = ['postgres', 'template0', 'template1'];

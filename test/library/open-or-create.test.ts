@@ -1,0 +1,51 @@
+/** A development script's cluster: opened or created in one call, also after an interrupted creation. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import pg from 'pg';
+import { openOrCreateCluster, type BranchOptions, type LocalCluster } from '../../src/index.js';
+import { tempDirectory } from '../commands/cli.js';
+
+async function value(url: string, text: string): Promise<unknown> {
+  const client = new pg.Client(url);
+  await client.connect();
+  return (await client.query<unknown[]>({ text, rowMode: 'array' }).finally(() => client.end())).rows[0]?.[0];
+}
+
+describe('openOrCreateCluster', function () {
+  this.timeout(120_000);
+  let temporary: Awaited<ReturnType<typeof tempDirectory>>;
+  let cluster: LocalCluster;
+
+  before(async () => (temporary = await tempDirectory()));
+  after(async () => {
+    await cluster?.stop();
+    await temporary.remove();
+  });
+
+  it('replaces what a killed creation has left, once for two callers, with UTF-8 in any locale', async () => {
+    const directory = path.join(temporary.dir, 'db');
+    await fs.mkdir(path.join(directory, 'run'), { recursive: true });
+    await fs.writeFile(path.join(directory, 'run/initdb.pid'), `${spawnSync('true').pid}\n`);
+    await fs.writeFile(path.join(directory, 'secret'), '');
+    const options = { directory, storageNodes: 1, initdbArgs: ['--locale=C'] };
+    const [first, second] = await Promise.all([openOrCreateCluster(options), openOrCreateCluster(options)]);
+    cluster = first;
+    await second.close();
+    assert.equal(await value((await cluster.branch('main')).url, "select length('größe')"), 5);
+  });
+
+  it('takes a plain name for a branch, and warns of an unknown option', async () => {
+    const { url } = await cluster.createBranch('trial');
+    const warned = once(process, 'warning') as Promise<[Error]>;
+    const again = await cluster.createBranch({
+      name: 'trial',
+      ifNotExists: true,
+      parnet: 'x',
+    } as BranchOptions);
+    assert.equal(again.url, url);
+    assert.match((await warned)[0].message, /unknown option "parnet" of createBranch/);
+  });
+});
