@@ -1,7 +1,7 @@
 /**
- * A branch starts with one I/O worker in place of the many that our postgresql.conf asks for: most branches never
- * read enough to use them, and each is a process. The line that says so is in the file only while PostgreSQL starts,
- * so any reload brings the others, and the daemon asks for one when the first worker is busy.
+ * A branch, or a main that may sleep, starts with one I/O worker in place of the many that our postgresql.conf asks for:
+ * most never read enough to use them, and each is a process. The line that says so is in the file only while PostgreSQL
+ * starts, so any reload brings the others, and the daemon asks for one when the first worker is busy.
  */
 import { promises as fs, statSync } from 'node:fs';
 import path from 'node:path';

@@ -50,7 +50,7 @@ export async function startPostgres(
   const logFile = config.postgresLog ?? dirs.postgresLog;
   const values = await settingValues(dirs.data);
   const settings = { ...insteadOfRefused(values, context.log), ...wanted };
-  const isPrimaryOfBranch = config.ofBranch && walGate !== undefined;
+  const isSmallPrimary = (config.ofBranch || config.suspendAfterMs !== null) && walGate !== undefined;
   const where = "the compute's configuration";
   const given = Object.entries(config.settings).map(([name, value]) => [name, { value, where }] as const);
   context.warnings.set('given', withoutEffect(given, settings));
@@ -60,7 +60,7 @@ export async function startPostgres(
     // The WAL of a point-in-time compute never reaches storage.
     if (!config.past) await untilStopped(refuseCustomRmgrs(server), stop);
     const start = (): Promise<PostgresProcess> => PostgresProcess.start({ ...server, env, logFile }, stop);
-    if (!isPrimaryOfBranch || !hasUsualWorkers(values, inUse)) return start();
+    if (!isSmallPrimary || !hasUsualWorkers(values, inUse)) return start();
     const onError = (err: unknown): void =>
       context.log.warn({ err: errorMessage(err) }, 'could not add I/O workers');
     return startWithOneWorker({ dataDir: dirs.data, given: inUse, pace: context.links.pace, onError }, start);
