@@ -112,6 +112,13 @@ const commandsMade = await build({
   outfile: path.join(OUT, 'aurora.cjs'),
   plugins: [liveViews, framework],
 });
+// For "aurora dev -- COMMAND", which would spend most of its time on reading the bundle of all commands.
+await build({
+  ...COMMON,
+  entryPoints: [path.join(ROOT, 'src/cli/run-dev.ts')],
+  outfile: path.join(OUT, 'dev.cjs'),
+  sourcemap: false,
+});
 const frameworkMade = await build({
   ...COMMON,
   entryPoints: [path.join(ROOT, 'src/net/framework.ts')],

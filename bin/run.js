@@ -7,10 +7,11 @@ import './node-version.js';
 import { requireWithCode } from './with-code.js';
 
 const BUNDLE = path.join(import.meta.dirname, '..', 'dist', 'cli', 'aurora.cjs');
+const DEV_BUNDLE = path.join(path.dirname(BUNDLE), 'dev.cjs');
 // Code compiled with special options is useless to other processes, and is not kept.
 const special = process.execArgv.length > 0 || process.env.NODE_OPTIONS || process.env.NODE_V8_COVERAGE;
 
-const [, , command = ''] = process.argv;
+const [, , command = '', ...words] = process.argv;
 /**
  * Each command has compiled code of its own: that of all would take longer to load than it saves. Its first run may
  * have needed little, so one run in eight looks for more.
@@ -37,12 +38,20 @@ function loadBundle() {
   }
 }
 
-// For stack traces that name the sources, Node.js has to load the bundle itself.
-if (process.env.DEBUG) process.setSourceMapsEnabled(true);
-const { runCommand } = loadBundle();
+/** Runs "aurora dev -- COMMAND" if its database is ready, which needs only a small bundle. */
+async function hasRunDev() {
+  if (command !== 'dev' || words[0] !== '--' || words.length < 2 || !existsSync(DEV_BUNDLE)) return false;
+  return requireWithCode(DEV_BUNDLE, () => !special).runIfReady(words.slice(1));
+}
 
-// There are no plugins: to look for them in a home directory
-// that may not be ours to read would only bring a warning.
-await runCommand({
-  loadOptions: { root: import.meta.filename, userPlugins: false, devPlugins: false },
-});
+if (!(await hasRunDev())) {
+  // For stack traces that name the sources, Node.js has to load the bundle itself.
+  if (process.env.DEBUG) process.setSourceMapsEnabled(true);
+  const { runCommand } = loadBundle();
+
+  // There are no plugins: to look for them in a home directory
+  // that may not be ours to read would only bring a warning.
+  await runCommand({
+    loadOptions: { root: import.meta.filename, userPlugins: false, devPlugins: false },
+  });
+}

@@ -1,6 +1,8 @@
 import { Args, Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
+import { MAIN } from '../../src/cluster/branches/registry/registry.js';
 import type { DiffedDatabase } from '../../src/cluster/schema/schema-diff.js';
+import { DbError } from '../../src/engine/errors.js';
 
 export default class BranchSchemaDiff extends BranchCommand {
   static override summary = 'Show how the schemas of two branches differ.';
@@ -12,7 +14,10 @@ export default class BranchSchemaDiff extends BranchCommand {
   ];
   static override args = {
     from: Args.string({ description: 'BRANCH, or BRANCH@TIME or BRANCH@LSN', required: true }),
-    to: Args.string({ description: 'branch to compare with, in the same form', required: true }),
+    to: Args.string({
+      description: 'branch to compare with, in the same form (default: the branch whose directory -D names)',
+      ignoreStdin: true,
+    }),
   };
   static override flags = {
     ...placeFlags,
@@ -27,7 +32,10 @@ export default class BranchSchemaDiff extends BranchCommand {
   async run(): Promise<{ databases: DiffedDatabase[] }> {
     const { args, flags } = await this.parse(BranchSchemaDiff);
     const service = (await this.remote(flags)) ?? this.cluster(flags.pgdata).databases;
-    const { databases } = await service.diffSchemas(args.from, args.to, {
+    if (args.to === undefined && flags.api !== undefined)
+      throw new DbError('USAGE_ARGUMENTS', 'missing required argument "to"');
+    const to = args.to ?? (await this.cluster(flags.pgdata).branchLocation())?.name ?? MAIN;
+    const { databases } = await service.diffSchemas(args.from, to, {
       database: flags.database,
       warn: this.printWarning,
     });

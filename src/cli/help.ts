@@ -4,6 +4,7 @@ import { Help } from '@oclif/core';
 /** Each command and topic is in exactly one group. A newcomer needs the first group, in its order. */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'COMMANDS TO BEGIN WITH': ['initdb', 'start', 'createdb', 'psql', 'status', 'stop'],
+  'DEVELOP AN APPLICATION': ['dev'],
   'BRANCH, BACK UP AND RESTORE': ['branch', 'backup', 'restore', 'table'],
   'CONFIGURE AND UPGRADE': ['config', 'reload', 'restart', 'upgrade', 'completion'],
   'WATCH A CLUSTER': ['top', 'logs', 'isready'],

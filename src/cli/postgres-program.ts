@@ -1,17 +1,14 @@
 /**
  * The base of commands that run one of PostgreSQL's client programs, such as pg_dump, against the cluster.
  */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import os from 'node:os';
 import path from 'node:path';
 import { defaultServer } from '../cluster/default-server.js';
 import { findProgram } from '../cluster/client-program.js';
 import { installedPostgres } from '../compute/postgres/machine.js';
 import { DbError } from '../engine/errors.js';
 import { AuroraCommand, branchFlag } from './command.js';
+import { runToItsEnd } from './run-program.js';
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 /** An argument that names a server: -h, a URI with a host, or a connection string with one. */
 const NAMES_SERVER =
   /^(-h|--host(=|$))|^(-d|--[\w-]+=)?(postgres(ql)?:\/\/([^@/]*@)?[^@/?]+([/?]|$)|(.*[\s?&])?(host|hostaddr|service)\s*=)/;
@@ -100,16 +97,4 @@ function branchApart(words: readonly string[]): { branch: string | undefined; ar
     }
   }
   return { branch, args };
-}
-
-/** Runs the program, forwards signals to it, and exits with its status or signal. */
-async function runToItsEnd(program: string, args: string[], env: NodeJS.ProcessEnv): Promise<void> {
-  const child = spawn(program, args, { env, stdio: 'inherit' });
-  const passOn = (signal: NodeJS.Signals): void => void child.kill(signal);
-  for (const signal of SIGNALS) process.on(signal, passOn);
-  const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
-  for (const one of SIGNALS) process.off(one, passOn);
-  process.exitCode = status ?? 128 + os.constants.signals[signal!];
-  // A shell breaks out of a loop only if the command was killed by the signal.
-  if (signal === 'SIGINT' || signal === 'SIGTERM' || signal === 'SIGHUP') process.kill(process.pid, signal);
 }

@@ -17,7 +17,7 @@ const FLOORS = [
   ['src/storage', 'src/compute', 'src/gateway', 'src/psql'],
   ['src/cluster'],
   ['src/inspect', 'src/experiment', 'src/api'],
-  ['src/library', 'src/serve'],
+  ['src/library', 'src/serve', 'src/dev'],
   ['src/index.ts'],
   ['src/cli'],
   ['lab'],

@@ -127,6 +127,28 @@ export function whileServing<T>(
   return whileAlone({ ...layout, run: directory }, 'serve.lock', otherwise, work, retryFor(0));
 }
 
+/** A first start may have to download PostgreSQL. */
+const DEVELOPMENT_WAIT_MS = 600_000;
+
+export const developmentLock = ({ run }: ClusterLayout, name: string): string =>
+  path.join(run, `${name}.lock`);
+
+/** Runs `work` as the only `aurora dev` with this lock. `projects`: their common directory. Throws CLUSTER_BUSY. */
+export function whileDeveloping<T>(
+  projects: ClusterLayout,
+  name: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const file = path.basename(developmentLock(projects, name));
+  return whileAlone(
+    projects,
+    file,
+    'is being changed by another "aurora dev"',
+    work,
+    retryFor(DEVELOPMENT_WAIT_MS),
+  );
+}
+
 const SET_UP_LOCK = 'set-up.lock';
 
 /** Takes the lock that shows that a command is setting a branch up. Returns the function that releases it. */

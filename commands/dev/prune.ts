@@ -1,0 +1,22 @@
+import { AuroraCommand } from '../../src/cli/command.js';
+import { say } from '../../src/cli/run-dev.js';
+import { findCheckout } from '../../src/dev/git.js';
+import { pruneBranches } from '../../src/dev/upkeep.js';
+
+export default class DevPrune extends AuroraCommand {
+  static override summary = 'Delete the databases whose Git branches are gone.';
+  static override description =
+    '"aurora dev list" shows them as "(gone)". One stays while it is protected, or while another shares its pages.';
+  static override examples = ['<%= config.bin %> dev prune'];
+  protected override syncsMain = false;
+
+  async run(): Promise<void> {
+    await this.parse(DevPrune);
+    let count = 0;
+    await pruneBranches(findCheckout(), say, (name) => {
+      count++;
+      this.log(`branch "${name}" deleted`);
+    });
+    if (count === 0) this.log('No branch was deleted.');
+  }
+}

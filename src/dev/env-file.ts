@@ -1,0 +1,34 @@
+/** Keeps DATABASE_URL current in a file of variables, such as .env. */
+import { readFileSync, statSync } from 'node:fs';
+import path from 'node:path';
+import { realPath } from '../cluster/directory/place.js';
+import { unlessAbsentNow } from '../engine/absent-files.js';
+import { DbError, errnoWords, isDbError } from '../engine/errors.js';
+import { replaceFileNow } from '../engine/replace-file.js';
+import { withUrl } from './env-text.js';
+import { git } from './git.js';
+
+/** Leaves a file alone that is current, because development servers restart when it changes. Throws USAGE_PATH. */
+export function writeUrl(name: string, url: string): void {
+  try {
+    const file = realPath(name);
+    const stats = statSync(file, { throwIfNoEntry: false });
+    if (stats && !stats.isFile()) throw new Error('it is not a regular file');
+    const before = unlessAbsentNow(() => readFileSync(file, 'latin1'), '');
+    const after = withUrl(before, url);
+    const options = { mode: stats && stats.mode & 0o777, isShared: true };
+    if (after !== before) replaceFileNow(file, Buffer.from(after, 'latin1'), options);
+  } catch (cause) {
+    throw new DbError('USAGE_PATH', `could not write file "${name}": ${errnoWords(cause)}`, { cause });
+  }
+}
+
+export function couldBeCommitted(name: string): boolean {
+  const file = realPath(name);
+  try {
+    return git(['check-ignore', '--', file], { cwd: path.dirname(file) }).length === 0;
+  } catch (err) {
+    if (isDbError(err, 'USAGE_GIT')) return false; // it is in no work tree
+    throw err;
+  }
+}

@@ -1,0 +1,206 @@
+/** Creates and starts whatever a checkout's database lacks. */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { MAIN } from '../cluster/branches/registry/registry.js';
+import { withUtf8 } from '../cluster/create/utf8.js';
+import { Cluster } from '../cluster/directory/cluster.js';
+import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/directory/new-directory.js';
+import { ClusterManager } from '../cluster/manager/manager.js';
+import { freePort } from '../cluster/ports.js';
+import { shellWord } from '../cluster/shell-word.js';
+import { DbError, isDbError } from '../engine/errors.js';
+import {
+  describe,
+  hasStorage,
+  isOlderThanGitBranch,
+  lookUp,
+  OWN_DATABASE,
+  type DevDatabase,
+} from './database.js';
+import {
+  committedBranches,
+  gitBranches,
+  reflogLines,
+  usualDefault,
+  workTreeHeads,
+  type Checkout,
+} from './git.js';
+import { History } from './history.js';
+import { branchNameOf, type Head } from './names.js';
+import {
+  allProjects,
+  clusterOf,
+  hasCluster,
+  hasRepository,
+  namingOf,
+  saveProject,
+  withProject,
+  type Project,
+  type Say,
+} from './project.js';
+
+/** Sleep closes idle sessions, which should not happen during a short break. */
+const SUSPEND_AFTER_MS = 15 * 60_000;
+
+export const managerOf = (project: Project): ClusterManager =>
+  new ClusterManager(clusterOf(project), { handleSignals: true });
+
+export function prepareDatabase(checkout: Checkout, say: Say): Promise<DevDatabase> {
+  return withProject(checkout.commonDir, say, async (stored) => {
+    if (!stored.source) await createIfMissing(stored, say);
+    await startCluster(stored, say);
+    const project = await followRenames(stored, say);
+    const cluster = managerOf(project);
+    const found = lookUp(project, checkout);
+    if (!found) await createBranch(project, checkout.head, say);
+    else {
+      const { name, expiresAt } = found.entry;
+      await cluster.forRunningBranch(name, { warn: say });
+      if (isOlderThanGitBranch(found.entry, checkout)) {
+        say(
+          `note: "${name}" has the data of an earlier Git branch of this name. For a new copy, run: aurora dev reset`,
+        );
+        // This marks the branch as changed, so the note appears once.
+        await cluster.branches.setExpiration(name, expiresAt === null ? null : new Date(expiresAt));
+      }
+    }
+    return describe(project, checkout, lookUp(project, checkout)!);
+  });
+}
+
+async function createIfMissing(project: Project, say: Say): Promise<void> {
+  const root = clusterOf(project);
+  // Every daemon has a log, so nobody can have stored anything in a cluster without one.
+  if (existsSync(path.join(root, 'log'))) return;
+  if (isUnfinishedCluster(root)) removeUnfinishedCluster(root);
+  if (!hasCluster(project)) {
+    say(`creating a cluster in "${root}"; Git branch "${project.defaultBranch}" uses its branch "${MAIN}"`);
+    await managerOf(project).create({
+      port: await freePort(),
+      storageNodes: 1,
+      superuser: 'postgres',
+      password: project.password,
+      database: OWN_DATABASE,
+      authLocal: 'trust',
+      authHost: 'scram-sha-256',
+      initdbArgs: await withUtf8([], process.env, say),
+      warn: say,
+    });
+    if (!allProjects().every(hasRepository))
+      say('note: some clusters belong to repositories that are gone. List them with: aurora dev list --all');
+  }
+  Cluster.use(root, ({ manifest }) => manifest.setSuspendAfter(manifest.computes[0]!.name, SUSPEND_AFTER_MS));
+}
+
+/** A cluster that the project has only named may have been stopped for a reason. Throws CLUSTER_NOT_RUNNING. */
+export async function startCluster(project: Project, say: Say): Promise<void> {
+  const cluster = managerOf(project);
+  if (project.source) {
+    if (!hasStorage(cluster.root))
+      throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${cluster.root}" is not running`, {
+        hint: `Start it with: aurora start -D ${shellWord(cluster.root)}`,
+      });
+    await cluster.finishReplacements({ warn: say });
+    return;
+  }
+  const progress: Say = (line) => void (line.startsWith('warning:') && say(line));
+  await cluster.start({ progress, warn: say }).catch((err: unknown) => {
+    if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+  });
+}
+
+/** Gives each renamed Git branch the database of its former name, and returns the project as it is then. */
+export async function followRenames(stored: Project, say: Say): Promise<Project> {
+  let project = stored;
+  const { commonDir } = project;
+  const branches = gitBranches(commonDir);
+  const history = new History(reflogLines(commonDir));
+  const entryOf = (gitBranch: string) => lookUp(project, { head: { gitBranch } })?.entry;
+  const giveMain = (gitBranch: string): void => {
+    say(`note: Git branch "${project.defaultBranch}" is gone, so "${gitBranch}" now uses "${MAIN}"`);
+    project = saveProject({ ...project, defaultBranch: gitBranch });
+  };
+  for (const gitBranch of branches)
+    for (const former of history.formerNames(gitBranch)) {
+      const entry = entryOf(former);
+      if (!entry || entryOf(gitBranch)) continue;
+      if (
+        branches.includes(former) &&
+        !isOlderThanGitBranch(entry, { commonDir, head: { gitBranch: former } })
+      )
+        continue;
+      if (entry.name === MAIN) giveMain(gitBranch);
+      else {
+        const name = branchNameOf(namingOf(project), { gitBranch });
+        await managerOf(project).branches.rename(entry.name, name);
+        say(`branch "${entry.name}" renamed to "${name}", like its Git branch`);
+      }
+    }
+  if (!project.source && !branches.includes(project.defaultBranch)) {
+    // Git does not record the renaming of a branch that has no commit yet.
+    const heir = usualDefault(commonDir, branches) ?? (branches.length === 1 ? branches[0] : undefined);
+    if (heir !== undefined && !entryOf(heir)) giveMain(heir);
+  }
+  return project;
+}
+
+/** Maps the name of each branch that the repository can use now to its head. */
+export function headsByBranch(project: Project): Map<string, Head> {
+  const { commonDir } = project;
+  const heads = [...gitBranches(commonDir).map((gitBranch) => ({ gitBranch })), ...workTreeHeads(commonDir)];
+  return new Map(heads.map((head) => [branchNameOf(namingOf(project), head), head]));
+}
+
+/** Lists the project's branches, except main, the newest first. So children come before their parents. */
+export async function branchNames(project: Project): Promise<string[]> {
+  return (await managerOf(project).branches.entries())
+    .filter(({ name }) => name.startsWith(namingOf(project).prefix))
+    .sort((a, b) => Date.parse(b.createdAt) - Date.parse(a.createdAt))
+    .map(({ name }) => name);
+}
+
+async function createBranch(project: Project, head: Head, say: Say): Promise<void> {
+  const { source } = project;
+  const { branches } = managerOf(project);
+  const name = branchNameOf(namingOf(project), head);
+  const parent = source?.parent ?? parentFor(project, head);
+  const entry = (await branches.entries()).find((one) => one.name === parent);
+  const { notice } = await branches.create(name, {
+    parent,
+    ifNotExists: true,
+    suspendAfterMs: SUSPEND_AFTER_MS,
+    warn: say,
+    // The passwords of another cluster are not known, and must not end up in a work tree.
+    ...(source
+      ? {
+          password: true,
+          role: entry?.passwordRole ?? undefined,
+          database: source.database ?? entry?.database,
+        }
+      : { database: OWN_DATABASE }),
+  });
+  for (const line of [`branch "${name}" created from "${parent}"`, ...notice]) say(line);
+  const used = headsByBranch(project);
+  if ((await branchNames(project)).some((one) => !used.has(one)))
+    say('note: some branches have lost their Git branches. Delete them with: aurora dev prune');
+}
+
+/** The branch of the Git branch that this one was created from, or else of the latest that it contains, or else main. */
+function parentFor(project: Project, head: Head): string {
+  if (!('gitBranch' in head)) return MAIN;
+  const { commonDir, defaultBranch } = project;
+  const origin = new History(reflogLines(commonDir)).origin(head.gitBranch);
+  const committed = committedBranches(commonDir);
+  const contained = [head.gitBranch, defaultBranch].every((one) => committed.includes(one))
+    ? committedBranches(
+        commonDir,
+        `--merged=refs/heads/${head.gitBranch}`,
+        `--no-merged=refs/heads/${defaultBranch}`,
+        '--sort=-committerdate',
+      )
+    : [];
+  const candidates = [...committed.filter((one) => one === origin), ...contained];
+  return (
+    candidates.flatMap((gitBranch) => lookUp(project, { head: { gitBranch } })?.entry.name ?? [])[0] ?? MAIN
+  );
+}
