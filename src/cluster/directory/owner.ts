@@ -1,8 +1,8 @@
 /** The account that a cluster belongs to. Files that another account creates in it would lock the owner out. */
-import { statSync } from 'node:fs';
+import { accessSync, constants, statSync } from 'node:fs';
 import path from 'node:path';
 import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, hasErrno } from '../../engine/errors.js';
 import { shellWord } from '../shell-word.js';
 import { clusterLayout, homeLayout, type ClusterLayout } from './layout.js';
 
@@ -49,6 +49,11 @@ export function clusterDenied(root: string, cause: unknown): DbError {
 export function assertOwner(layout: ClusterLayout): void {
   const owner = otherOwner(layout);
   if (owner === null) return;
+  try {
+    accessSync(layout.manifest, constants.R_OK);
+  } catch (cause) {
+    if (hasErrno(cause, 'EACCES')) throw clusterDenied(layout.root, cause);
+  }
   const [name, own] = [accountName(owner), accountName(process.geteuid!())];
   throw new DbError(
     'CLUSTER_DENIED',
