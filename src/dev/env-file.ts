@@ -14,12 +14,29 @@ export function writeUrl(name: string, url: string): void {
     const file = realPath(name);
     const stats = statSync(file, { throwIfNoEntry: false });
     if (stats && !stats.isFile()) throw new Error('it is not a regular file');
+    const [own, other] = [path.dirname(name), path.dirname(file)].map(workTreeOf);
+    if (other !== undefined && other !== own)
+      throw new Error(
+        `it is a link into the work tree "${other}", which has its own database; replace it by a copy`,
+      );
     const before = unlessAbsentNow(() => readFileSync(file, 'latin1'), '');
+    if (before.includes('\0')) throw new Error('it seems to be in UTF-16; save it as UTF-8');
     const after = withUrl(before, url);
     const options = { mode: stats && stats.mode & 0o777, isShared: true };
     if (after !== before) replaceFileNow(file, Buffer.from(after, 'latin1'), options);
   } catch (cause) {
     throw new DbError('USAGE_PATH', `could not write file "${name}": ${errnoWords(cause)}`, { cause });
+  }
+}
+
+function workTreeOf(cwd: string): string | undefined {
+  // In a hook, these would name the same work tree for every directory.
+  const env = { ...process.env, GIT_DIR: undefined, GIT_WORK_TREE: undefined };
+  try {
+    return git(['rev-parse', '--show-toplevel'], { cwd, env })[0];
+  } catch (err) {
+    if (isDbError(err, 'USAGE_GIT')) return undefined;
+    throw err;
   }
 }
 

@@ -24,6 +24,14 @@ export class History {
     );
   }
 
+  /** The end of the second in which the branch last had that former name; 0 if it never had. */
+  renamedMs(gitBranch: string, former: string): number {
+    const entry = this.of(gitBranch).find(({ message }) =>
+      message.startsWith(`Branch: renamed refs/heads/${former} to `),
+    );
+    return entry ? 1000 * (entry.seconds + 1) : 0;
+  }
+
   /** What the branch was created from, which may also be a commit or a remote's branch; null: that is not recorded. */
   origin(gitBranch: string): string | null {
     const prefix = 'branch: Created from ';

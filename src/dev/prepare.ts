@@ -8,7 +8,7 @@ import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/directo
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
 import { shellWord } from '../cluster/shell-word.js';
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError, reworded } from '../engine/errors.js';
 import {
   describe,
   hasStorage,
@@ -20,6 +20,7 @@ import {
 import {
   committedBranches,
   gitBranches,
+  gitIn,
   reflogLines,
   usualDefault,
   workTreeHeads,
@@ -55,7 +56,7 @@ export function prepareDatabase(checkout: Checkout, say: Say): Promise<DevDataba
     if (!found) await createBranch(project, checkout.head, say);
     else {
       const { name, expiresAt } = found.entry;
-      await cluster.forRunningBranch(name, { warn: say });
+      await cluster.forRunningBranch(name, { warn: say }).catch(withPortHint(found.directory));
       if (isOlderThanGitBranch(found.entry, checkout)) {
         say(
           `note: "${name}" has the data of an earlier Git branch of this name. For a new copy, run: aurora dev reset`,
@@ -105,8 +106,18 @@ export async function startCluster(project: Project, say: Say): Promise<void> {
   }
   const progress: Say = (line) => void (line.startsWith('warning:') && say(line));
   await cluster.start({ progress, warn: say }).catch((err: unknown) => {
-    if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+    if (!isDbError(err, 'CLUSTER_RUNNING')) withPortHint(cluster.root)(err);
   });
+}
+
+/** The usual hint names no directory, and "aurora dev -- aurora ..." would need the same port. */
+function withPortHint(directory: string): (err: unknown) => never {
+  return (err) => {
+    if (!isDbError(err, 'CLUSTER_PORT_IN_USE')) throw err;
+    throw reworded(err, err.message, {
+      hint: `Stop the program that has the port, or choose another, which changes the URL: aurora start -D ${shellWord(directory)} -p PORT`,
+    });
+  };
 }
 
 /** Gives each renamed Git branch the database of its former name, and returns the project as it is then. */
@@ -123,7 +134,17 @@ export async function followRenames(stored: Project, say: Say): Promise<Project>
   for (const gitBranch of branches)
     for (const former of history.formerNames(gitBranch)) {
       const entry = entryOf(former);
-      if (!entry || entryOf(gitBranch)) continue;
+      const overwritten = entryOf(gitBranch);
+      if (!entry) continue;
+      if (overwritten) {
+        // After "git branch -M", both names have a database.
+        const wasRenamed = Date.parse(entry.createdAt) < history.renamedMs(gitBranch, former);
+        if (branches.includes(former) || !wasRenamed || [entry.name, overwritten.name].includes(MAIN))
+          continue;
+        const aside = `${namingOf(project).prefix}.overwritten-${overwritten.volumeId.slice(0, 8)}`;
+        await managerOf(project).branches.rename(overwritten.name, aside);
+        say(`branch "${overwritten.name}" renamed to "${aside}", because its Git branch was overwritten`);
+      }
       if (
         branches.includes(former) &&
         !isOlderThanGitBranch(entry, { commonDir, head: { gitBranch: former } })
@@ -185,22 +206,38 @@ async function createBranch(project: Project, head: Head, say: Say): Promise<voi
     say('note: some branches have lost their Git branches. Delete them with: aurora dev prune');
 }
 
-/** The branch of the Git branch that this one was created from, or else of the latest that it contains, or else main. */
+/** The branch of the Git branch that this one was created from, or main if that has none. */
 function parentFor(project: Project, head: Head): string {
   if (!('gitBranch' in head)) return MAIN;
   const { commonDir, defaultBranch } = project;
+  const entryOf = (gitBranch: string) => lookUp(project, { head: { gitBranch } })?.entry ?? [];
   const origin = new History(reflogLines(commonDir)).origin(head.gitBranch);
   const committed = committedBranches(commonDir);
-  const contained = [head.gitBranch, defaultBranch].every((one) => committed.includes(one))
-    ? committedBranches(
-        commonDir,
-        `--merged=refs/heads/${head.gitBranch}`,
-        `--no-merged=refs/heads/${defaultBranch}`,
-        '--sort=-committerdate',
-      )
-    : [];
-  const candidates = [...committed.filter((one) => one === origin), ...contained];
-  return (
-    candidates.flatMap((gitBranch) => lookUp(project, { head: { gitBranch } })?.entry.name ?? [])[0] ?? MAIN
+  if (origin !== null) {
+    // A remote's branch counts as the local one of its name.
+    const local = [origin, origin.replace(/^(refs\/remotes\/)?[^/]+\//, '')].find((one) =>
+      committed.includes(one),
+    );
+    return (local === undefined ? [] : [local]).flatMap(entryOf)[0]?.name ?? MAIN;
+  }
+  // "git worktree add -b" does not record it. So it is the latest branch that this one contains, and the default one lacks.
+  if (![head.gitBranch, defaultBranch].every((one) => committed.includes(one))) return MAIN;
+  const defaults = gitIn(
+    commonDir,
+    'for-each-ref',
+    '--format=%(refname)',
+    `refs/heads/${defaultBranch}`,
+    `refs/remotes/*/${defaultBranch}`,
   );
+  const latest = committedBranches(
+    commonDir,
+    `--merged=refs/heads/${head.gitBranch}`,
+    ...defaults.map((ref) => `--no-merged=${ref}`),
+    '--sort=-committerdate',
+  ).find((one) => [one].flatMap(entryOf).length > 0);
+  if (latest === undefined) return MAIN;
+  // Others at the same commit are its children, which may have changed their databases already.
+  return committedBranches(commonDir, `--points-at=refs/heads/${latest}`)
+    .flatMap(entryOf)
+    .sort((a, b) => Date.parse(a.createdAt) - Date.parse(b.createdAt))[0]!.name;
 }

@@ -112,6 +112,20 @@ describe('aurora dev', function () {
     assert.ok(branches[0]!.bytes! > 0);
   });
 
+  it("takes no sibling for a parent, and no other work tree's .env or database for its own", async () => {
+    const ahead = 'git update-ref refs/remotes/origin/live $(git commit-tree -p live -m third live^{tree})';
+    await must(
+      'shop',
+      `${ahead} && git worktree add -qb one ../one origin/live && git worktree add -qb two ../two origin/live`,
+    );
+    await must('one', sql('create table of_one ()'));
+    assert.equal(await must('two', TABLES), 'item');
+    const linked = await user.run('cd two && ln -s ../shop/.env && aurora dev --write-env .env');
+    assert.match(linked.stderr, /a link into the work tree ".*shop"/);
+    await must('one', 'git worktree remove -f ../two && git branch -M two && aurora dev prune');
+    assert.equal(await must('one', TABLES), 'item of_one');
+  });
+
   it('has the same URL and data after a reboot, a cleaning and a move', async () => {
     const url = await must('shop', 'git switch -q vat && aurora dev');
     await eventually('all processes end', async () => {
