@@ -7,7 +7,16 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, promises as fs, readSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  promises as fs,
+  readSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -158,6 +167,7 @@ describe('disk cache', function () {
     disturb: (cache: DiskCache) => Promise<void>,
   ): Promise<DiskCache> {
     const dir = path.join(root, name);
+    mkdirSync(dir);
     const [dataDir, mapsDir, model] = ['data', 'maps', 'model'].map((one) => path.join(dir, one)) as [
       string,
       string,
