@@ -1,4 +1,4 @@
-/** Opens a page store in DIRECTORY/outer/node, replaces that directory or the one above it, and then flushes or waits. */
+/** Opens a page store in DIRECTORY/outer/node, replaces that directory or the one above it, and then flushes, waits or exits. */
 import { once } from 'node:events';
 import { mkdirSync, renameSync, watch } from 'node:fs';
 import path from 'node:path';
@@ -6,7 +6,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { binding } from '../../src/engine/pages/rocksdb/harper.js';
 import { exitWithoutWriting, HeldDirectory } from '../../src/net/daemon/held-directory.js';
 
-const [directory, action] = process.argv.slice(2) as [string, 'flush' | 'wait'];
+const [directory, action] = process.argv.slice(2) as [string, 'flush' | 'wait' | 'exit'];
 const node = path.join(directory, 'outer/node');
 mkdirSync(node, { recursive: true });
 const held = new HeldDirectory(node);
@@ -17,10 +17,10 @@ const batch = store.batch();
 batch.put(Buffer.from('key'), Buffer.from('value'));
 batch.write(false);
 
-const victim = action === 'flush' ? path.dirname(node) : node;
+const victim = action === 'wait' ? node : path.dirname(node);
 const reported = once(watch(victim), 'change');
 renameSync(victim, `${victim}.old`);
 mkdirSync(path.join(node, 'pages'), { recursive: true });
 if (action === 'flush') await store.flush();
-else await reported.then(() => turn());
+else if (action === 'wait') await reported.then(() => turn());
 process.exit(0);

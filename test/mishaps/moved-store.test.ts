@@ -13,6 +13,7 @@ describe('a process whose page store is replaced', () => {
 
   for (const [action, when] of [
     ['flush', 'before its next flush'],
+    ['exit', 'before an exit closes the store'],
     ['wait', 'as soon as the kernel reports the rename'],
   ] as const)
     it(`ends ${when}`, function () {

@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { DbError, errorMessage } from '../../errors.js';
+import { checkPlaces } from '../../held-paths.js';
 import { packageRoot } from '../../package-root.js';
 import { closeAllGatesNow } from './gate.js';
 
@@ -98,6 +99,7 @@ export function loadAddon(): Addon {
   // process.exit() runs no cleanup hooks, and RocksDB's threads must end before its static objects do.
   process.once('exit', () => {
     closeAllGatesNow(EXIT_MS);
+    checkPlaces();
     addon.shutdownOnExit();
   });
   return (loaded = addon);
