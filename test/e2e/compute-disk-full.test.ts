@@ -71,7 +71,7 @@ describe("e2e: a compute's full disk", function () {
     };
   }
 
-  /** The other program goes on taking what the compute frees, until `isEnough`. */
+  /** The other program keeps taking what the compute frees, until `isEnough`. */
   async function comesBack(
     shortage: Shortage,
     writer: string,

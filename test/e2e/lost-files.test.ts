@@ -20,7 +20,7 @@ const SETTINGS = { autovacuum: 'off', max_prepared_transactions: '2' };
 const TABLE = `create table item (id int primary key, pad text);
   insert into item select g, repeat('x', 100) from generate_series(1, ${ROWS}) g`;
 const EVICT = 'select count(pg_buffercache_evict(bufferid)) from pg_buffercache';
-/** What an open session goes on doing. Each statement may fail, but has no other answer than this. */
+/** What an open session keeps doing. Each statement may fail, but has no other answer than this. */
 const PROBES: readonly (readonly [sql: string, answer: unknown])[] = [
   [`select count(*)::int from item where id = ${ROWS - 1}`, 1],
   ['select count(*)::int from item where id > 0 and pad is not null', ROWS],

@@ -156,7 +156,7 @@ describe('e2e: running storage nodes under a writer', function () {
     await nothingIsLost();
   });
 
-  it('two directories removed: commits stop, and the status says how to go on', async () => {
+  it('two directories removed: commits stop, and the status says how to continue', async () => {
     for (const id of ['1', '2']) remove(dirOf(id));
     await commitsWait();
     const { status, stdout } = await aurora(['status', '--check', '-D', cluster.layout.root]);
