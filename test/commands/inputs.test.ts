@@ -304,7 +304,7 @@ describe('the table of files', () => {
     },
   ];
   /** Files that we write, a module that Node.js loads, and psql's script, which is read as psql reads it. */
-  const NOT_READ_AS_TEXT = ['--log', '--log-file', '--out', '--output', '--balance', '--file'];
+  const NOT_READ_AS_TEXT = ['--write-env', '--log', '--log-file', '--out', '--output', '--balance', '--file'];
 
   const saved = (content: Buffer): string => {
     writeFileSync(path.join(temp.dir, 'input'), content, { mode: 0o600 });
