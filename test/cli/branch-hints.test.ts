@@ -8,9 +8,9 @@ import { withDirectory } from '../../src/cli/gateway-access.js';
 import { endpoints } from '../../src/cluster/status/status.js';
 import { packageRoot } from '../../src/engine/package-root.js';
 
-/** Commands about all branches at once (nodes, certificates, hosts), about a named one or main, or about no existing cluster. */
+/** Commands about all branches at once (nodes, certificates, hosts), about a named one, main or the one that Git chooses, or about no existing cluster. */
 const WITHOUT_BRANCH =
-  /^(storage:(add|remove|replace|vote|pool|rejoin|start|stop)|(cert|token|host|branch|lab|follow):.*|api(:.*)?|trace:show|join|serve|initdb|import|upgrade|completion)$/;
+  /^(storage:(add|remove|replace|vote|pool|rejoin|start|stop)|(cert|token|host|branch|lab|follow):.*|(api|dev)(:.*)?|trace:show|join|serve|initdb|import|upgrade|completion)$/;
 
 describe('commands about a branch', () => {
   const read = (file: string): string => readFileSync(path.join(packageRoot(), file), 'utf8');
