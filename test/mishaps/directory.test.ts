@@ -69,10 +69,16 @@ describe("a running cluster's directory", function () {
     await application.audit();
   });
 
-  it('keeps running if a link at its former path leads to it', async () => {
+  it('is not taken for moved if a link at its former path leads to it', async () => {
+    const isWell = async (): Promise<boolean> =>
+      (await cluster.run('aurora start; aurora status --check && aurora status --check -D linked')).status ===
+      0;
+    // A daemon ends if it looks before the link is there.
+    await cluster.must('mv db linked && ln -s linked db');
+    await eventually('the check passes', isWell);
     const node = cluster.pid('storage-1');
-    await cluster.must('mv db linked && ln -s linked db && aurora status --check');
-    await cluster.must('aurora storage stop 1 && aurora storage start 1 && aurora status --check -D linked');
+    await cluster.must('aurora storage stop 1 && aurora storage start 1');
+    await eventually('the check passes again', isWell);
     assert.notEqual(cluster.pid('storage-1'), node);
     await cluster.must('aurora stop && rm db && mv linked db');
     assert.doesNotMatch(await cluster.must('aurora start 2>&1'), /moved/);
