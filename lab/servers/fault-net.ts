@@ -14,28 +14,9 @@ export interface Address {
 
 /**
  * drop: nothing arrives; cut: connections are reset, and new ones too; a number: the delay in milliseconds;
- * a SharedLine: a bandwidth limit for all connections that have it; another object: one for each connection.
+ * an object: a bandwidth limit for each connection.
  */
-export type Flow = 'pass' | 'drop' | 'cut' | number | SharedLine | { readonly bytesPerSecond: number };
-
-/** Timers cannot wait for less, so bytes that are due within this time pass at once. The rate still holds. */
-const TIMER_MS = 1;
-
-/** One direction of a host's network interface: the bytes of all its connections wait in one queue. */
-export class SharedLine {
-  /** All bytes that have entered the queue. */
-  bytes = 0;
-  private freeAtMs = 0;
-
-  constructor(readonly bytesPerSecond: number) {}
-
-  /** Queues bytes, and returns the time at which they have passed. */
-  take(bytes: number, nowMs: number): number {
-    this.bytes += bytes;
-    this.freeAtMs = Math.max(nowMs, this.freeAtMs) + (1000 * bytes) / this.bytesPerSecond;
-    return this.freeAtMs - TIMER_MS;
-  }
-}
+export type Flow = 'pass' | 'drop' | 'cut' | number | { readonly bytesPerSecond: number };
 
 /** Bound of the bytes held in one direction of one connection. */
 const HELD_BYTES_MAX = 1024 * 1024;
@@ -237,7 +218,6 @@ class Pipe {
     const now = performance.now();
     if (typeof flow === 'string') return now;
     if (typeof flow === 'number') return now + flow;
-    if (flow instanceof SharedLine) return flow.take(bytes, now);
     return Math.max(now, this.held.at(-1)?.dueMs ?? now) + (1000 * bytes) / flow.bytesPerSecond;
   }
 

@@ -1,8 +1,7 @@
 /**
  * Commands that need no server start quickly: they load few files, run what they use of the bundle and
  * nothing else, and V8 does not compile that again. Time would say little on a busy machine, so what is
- * judged is which files and which modules of the bundle a command loads, by the coverage that V8 writes. `npm
- * run bench -- startup` measures the milliseconds.
+ * judged is which files and which modules of the bundle a command loads, by the coverage that V8 writes.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
