@@ -9,7 +9,7 @@ import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
 import { eventually } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { ALL_ROWS } from './trial.js';
-import { answerOf, assertSame, SETTINGS, SLOW_MS, withCache, type Cache, type Twins } from './twins.js';
+import { answerOf, assertSame, SETTINGS, SLOW_MS, withCache, type Twins } from './twins.js';
 
 /**
  * takeover: the primary is stopped, and misses what its successor writes. cluster-restart: the replica stays
@@ -40,17 +40,6 @@ export class Pair {
   async addReplica(): Promise<void> {
     const replica = { name: this.replica, start: true, failover: false, priority: 50, settings: SETTINGS };
     await withCache(this.twins.cache, () => addReplica({ ...this.common, ...replica }));
-  }
-
-  /** Restarts both computes with this cache, unless they have it. The twins must have no session. */
-  async useCache(cache: Cache): Promise<void> {
-    if (cache === this.twins.cache) return;
-    this.twins.cache = cache;
-    await this.stop(this.replica);
-    await this.stop(this.primary);
-    await this.start(this.primary);
-    await this.twins.reconnect();
-    await this.start(this.replica);
   }
 
   /**

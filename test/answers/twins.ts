@@ -75,27 +75,27 @@ export interface Session {
 
 export class Twins {
   readonly counters = { statements: 0, rows: 0, blocksAbsent: 0 };
-  /** The cache that the computes run with. */
-  cache: Cache = 'tiny';
 
   private constructor(
     readonly cluster: TestCluster,
     readonly plain: PlainPostgres,
     private stagehand: pg.Client,
+    /** The cache that the computes run with. */
+    readonly cache: Cache,
   ) {}
 
-  static async start({ isSpread = false } = {}): Promise<Twins> {
+  static async start({ isSpread = false, cache = 'tiny' as Cache } = {}): Promise<Twins> {
     const nodes = isSpread
       ? { storageNodes: SPREAD_NODES, copies: 3, zones: ['a', 'b', 'c'] }
       : { storageNodes: 1 };
-    const cluster = await withCache('tiny', () => TestCluster.start({ ...nodes, settings: SETTINGS }));
+    const cluster = await withCache(cache, () => TestCluster.start({ ...nodes, settings: SETTINGS }));
     try {
       const stagehand = await cluster.client();
       await stagehand.query(`create schema stage;
         create unlogged table stage.ballast (pad text storage plain);
         create table stage.churn (pad text storage plain)`);
       const plain = await startPlainPostgres({ settings: { ...SETTINGS, shared_buffers: '128MB' } });
-      return new Twins(cluster, plain, stagehand);
+      return new Twins(cluster, plain, stagehand, cache);
     } catch (err) {
       await cluster.destroy();
       throw err;

@@ -91,11 +91,7 @@ export class Site {
   }
 
   /** Starts main and one more branch, each with `schema`, a replica, backups and a gateway. */
-  async create(
-    storageNodes: number,
-    schema: readonly string[],
-    initdb: readonly string[] = [],
-  ): Promise<void> {
+  async create(schema: readonly string[], initdb: readonly string[] = []): Promise<void> {
     const settings = [
       'wal_level=logical',
       'max_prepared_transactions=4',
@@ -105,7 +101,7 @@ export class Site {
     ].flatMap((setting) => ['-c', setting]);
     const port = await freePort();
     const access = ['-p', String(port), '-U', 'postgres', '-A', 'trust'];
-    await this.run(['initdb', '--storage-nodes', String(storageNodes), ...access, ...settings, ...initdb]);
+    await this.run(['initdb', '--storage-nodes', '3', ...access, ...settings, ...initdb]);
     await this.run(['start']);
     await sql({ port }, ...schema);
     await this.run(['branch', 'create', 'dev']);

@@ -1,22 +1,21 @@
 /**
  * docs/reference/STATE.md against the product: some operations once each, in an order that the seed chooses. THOROUGH runs all of
- * them, and `npm run soak -- states` continues for an hour; its `--spread` walks on a spread cluster.
+ * them. `npm run soak -- states` continues with other seeds; its `--spread` walks on a spread cluster.
  */
 import assert from 'node:assert/strict';
 import { Random } from '../chaos/random.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { OLD } from '../helpers/upgrade.js';
+import { SEED } from '../soak/budget.js';
+import { runEpisode } from '../soak/walker.js';
 import { KINDS } from './kinds.js';
 import { OPERATIONS } from './operations.js';
-import { Site } from './site.js';
 import { SPREAD_OPERATIONS } from './spread-operations.js';
 import { StateTable, WORDS } from './table.js';
-import { drawn, Walk } from './walk.js';
+import { drawn, StatesEpisode } from './walk.js';
 
-const SEED = Number(process.env['SEED'] ?? 1);
 /** One restart, rewind or copy of each kind. */
 const FEW = ['promote', 'reboot', 'restore --to', 'branch reset', 'branch create'];
-const TRIED = THOROUGH ? drawn(OPERATIONS) : FEW;
 const AROUND_UPGRADES = [
   'upgrade',
   'promote',
@@ -41,28 +40,15 @@ describe('the table of states and operations', function () {
   });
 
   it('holds after each of a random sequence of operations', () =>
-    onSite(async (walk) => {
-      await walk.begin(THOROUGH ? 3 : 1);
-      while (walk.steps.length < TRIED.length) await walk.step();
+    runEpisode(StatesEpisode.open, {
+      seed: SEED,
+      route: new Random(SEED).shuffle(THOROUGH ? drawn() : FEW),
     }));
 
   thorough('holds through an upgrade, back, and through another', () =>
-    onSite(async (walk) => {
-      await walk.begin(3, ['--pg-version', String(OLD)]);
-      for (const name of AROUND_UPGRADES) await walk.take(name);
+    runEpisode((trail) => StatesEpisode.open(trail, ['--pg-version', String(OLD)]), {
+      seed: SEED,
+      route: AROUND_UPGRADES,
     }),
   );
 });
-
-async function onSite(steps: (walk: Walk) => Promise<void>): Promise<void> {
-  const site = await Site.place();
-  const walk = new Walk(site, new Random(SEED), TRIED);
-  try {
-    await steps(walk);
-  } catch (cause) {
-    console.error(await site.logs());
-    throw new Error(`SEED=${SEED} fails at the last of these steps: ${walk.steps.join('; ')}`, { cause });
-  } finally {
-    await site.destroy();
-  }
-}

@@ -3,11 +3,12 @@
  * compares what is there afterwards with the operation's column. All else, on either branch, must be as it was.
  */
 import assert from 'node:assert/strict';
-import type { Random } from '../chaos/random.js';
+import { Random } from '../chaos/random.js';
 import { UPGRADE } from '../helpers/upgrade.js';
+import type { Episode, Trail } from '../soak/walker.js';
 import { KINDS, SCHEMA, type BranchPlace, type Place } from './kinds.js';
 import { OPERATIONS } from './operations.js';
-import { branchFlag, primaryOf, sql, type Branch, type Server, type Site } from './site.js';
+import { branchFlag, primaryOf, Site, sql, type Branch, type Server } from './site.js';
 import { SPREAD_OPERATIONS, SPREADING } from './spread-operations.js';
 import type { Operation } from './step.js';
 import { hasValue, holds, NONE, StateTable } from './table.js';
@@ -18,52 +19,67 @@ type State = Readonly<Record<string, string>>;
 const ALL = Object.keys(KINDS);
 
 /** The columns of both tables. */
-export const ALL_OPERATIONS: Readonly<Record<string, Operation>> = { ...OPERATIONS, ...SPREAD_OPERATIONS };
+const ALL_OPERATIONS: Readonly<Record<string, Operation>> = { ...OPERATIONS, ...SPREAD_OPERATIONS };
 
-/** Leaves out the operations that cannot come at any time. */
-export const drawn = (operations: Readonly<Record<string, Operation>>): string[] =>
-  Object.keys(operations).filter((name) => !operations[name]!.changesMajor);
+/** Lists the operations that can come at any time. */
+export const drawn = (isSpread = false): string[] =>
+  Object.keys(isSpread ? ALL_OPERATIONS : OPERATIONS).filter((name) => !ALL_OPERATIONS[name]!.changesMajor);
 
-export class Walk {
-  /** The steps so far, for the report of a failure. */
-  readonly steps: string[] = [];
-  cellsChecked = 0;
+/** Operations are drawn like cards: each comes once before any comes again. An episode has this many decks. */
+const DECKS = 3;
+
+export class StatesEpisode implements Episode {
+  private cellsChecked = 0;
+  private readonly random: Random;
   private readonly table = new StateTable();
   private readonly known = new Map<Branch, State>();
-  private deck: string[] = [];
   private isSpread = false;
   private notUpgraded: State | null = null;
 
-  /** `operations` are drawn like cards: each comes once before any comes again. */
-  constructor(
+  private constructor(
+    private readonly trail: Trail,
     private readonly site: Site,
-    private readonly random: Random,
-    private readonly operations: readonly string[] = drawn(OPERATIONS),
-  ) {}
-
-  async begin(storageNodes: number, initdb: readonly string[] = []): Promise<void> {
-    await this.site.create(storageNodes, SCHEMA, initdb);
-    for (const branch of this.site.branches) await this.change(branch, this.changeable());
+    private readonly initdb: readonly string[],
+  ) {
+    this.random = new Random(trail.plan.seed);
   }
 
-  /** Spreads a cluster of three nodes over four, in steps that are checked like any other. */
-  async spread(): Promise<void> {
-    for (const name of SPREADING) await this.take(name);
-    this.isSpread = true;
+  /** `initdb` has further flags for that command. */
+  static async open(trail: Trail, initdb: readonly string[] = []): Promise<StatesEpisode> {
+    return new StatesEpisode(trail, await Site.place(trail.plan.program), initdb);
   }
 
-  step(): Promise<void> {
-    if (this.deck.length === 0) this.deck = this.random.shuffle(this.operations);
-    return this.take(this.deck.pop()!);
+  async run(): Promise<string> {
+    const { trail, site, random } = this;
+    await trail.take('begin', async () => {
+      await site.create(SCHEMA, this.initdb);
+      for (const branch of site.branches) await this.change(branch, this.changeable());
+    });
+    if (trail.plan.isSpread) {
+      // Three nodes become four, in steps that are checked like any other.
+      for (const name of SPREADING) await this.take(name);
+      this.isSpread = true;
+    }
+    const cards = Array.from({ length: DECKS }, () => random.shuffle(drawn(this.isSpread))).flat();
+    for (const name of trail.route(cards.length, () => cards.pop()!)) await this.take(name);
+    return `${this.cellsChecked} cells as the table says`;
   }
 
-  async take(name: string): Promise<void> {
+  evidence(): Promise<string> {
+    return this.site.logs();
+  }
+
+  destroy(): Promise<void> {
+    return this.site.destroy();
+  }
+
+  private take(name: string): Promise<void> {
     const operation = ALL_OPERATIONS[name]!;
     const index = operation.target ? Number(operation.target === 'other') : this.random.below(2);
     const target = this.site.branches[index]!;
     const isAsleep = operation.sleep ? operation.sleep === 'always' : this.random.below(4) === 0;
-    this.steps.push(`${name} on ${target.name}${isAsleep ? ', asleep' : ''}`);
-    await this.check(name, operation, target, isAsleep);
+    const title = `${name} on ${target.name}${isAsleep ? ', asleep' : ''}`;
+    return this.trail.take(title, () => this.check(name, operation, target, isAsleep));
   }
 
   private async check(name: string, operation: Operation, target: Branch, isAsleep: boolean): Promise<void> {

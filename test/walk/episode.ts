@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { hash, Random } from '../chaos/random.js';
 import { PROGRAM } from '../commands/cli.js';
 import { NEW, OLD } from '../helpers/upgrade.js';
+import type { Episode, Plan, Trail } from '../soak/walker.js';
 import { ZONES } from './everyday-steps.js';
 import { moveInto } from './move-steps.js';
 import { sweep } from './sweep.js';
@@ -14,28 +15,11 @@ import { load, migration, someWrites } from './workload.js';
 import { World, type Setting } from './world.js';
 import { createSchema, write } from './writes.js';
 
-export interface EpisodeOptions {
-  readonly seed: number;
-  readonly program?: string | undefined;
-  readonly isSpread?: boolean;
-  /** The file of AURORA_POOL_CHECK. It applies to the episodes that use the pool. */
-  readonly poolCheck?: string;
-  /** Takes these steps, instead of drawing them. */
-  readonly route?: readonly StepName[] | undefined;
-  /** No step begins after this time. The last reading still follows. */
-  readonly deadline?: number;
-  /** Leaves the files of an episode that has a finding. */
-  readonly keepsFiles?: boolean;
-  onStep?(name: string): void;
-  /** Takes the findings that need not end the episode. */
-  readonly onFinding?: ((finding: Error) => void) | undefined;
-}
-
 const STEPS_PER_EPISODE = 16;
 const JOURNAL_LINES = 15;
 
 /** Consecutive seeds go through all themes. */
-export function themeOf(seed: number): keyof typeof THEMES {
+function themeOf(seed: number): keyof typeof THEMES {
   const names = Object.keys(THEMES) as (keyof typeof THEMES)[];
   return names[seed % names.length]!;
 }
@@ -43,10 +27,11 @@ export function themeOf(seed: number): keyof typeof THEMES {
 /** The caller's AURORA_POOL_SIZE applies to all episodes. */
 export const usesPool = (seed: number): boolean => seed % 3 !== 0 || 'AURORA_POOL_SIZE' in process.env;
 
-function drawSetting(
-  random: Random,
-  { seed, program = PROGRAM, isSpread = false, route, poolCheck }: EpisodeOptions,
-): Setting {
+const randomFor = ({ plan, steps }: Trail, purpose: string): Random =>
+  new Random(hash(`${plan.seed} ${steps.length} ${purpose}`));
+
+function drawSetting(random: Random, plan: Plan, poolCheck: string | null): Setting {
+  const { seed, program = PROGRAM, isSpread = false, route, interrupt } = plan;
   const nodes = random.chance(0.3) && !route ? '3' : '1';
   // A minute of history, and small files, so that garbage collection has work within an episode.
   const isTight = random.chance(0.2) && !route;
@@ -60,7 +45,8 @@ function drawSetting(
   const hasPool = usesPool(seed);
   return {
     program,
-    poolCheck: hasPool ? (poolCheck ?? null) : null,
+    poolCheck: hasPool ? poolCheck : null,
+    interrupt,
     isSpread,
     shape: isSpread ? ['--storage-nodes', '4', '--copies', '3'] : ['--storage-nodes', nodes],
     historyWindowS: isTight ? 60 : 7200,
@@ -78,76 +64,67 @@ function drawSetting(
   };
 }
 
-export class Episode {
+export class ModelEpisode implements Episode {
   private readonly theme: Theme;
-  private readonly steps: string[] = [];
-  private hasFinding = false;
-  private world: World | null = null;
 
-  constructor(private readonly options: EpisodeOptions) {
-    this.theme = THEMES[themeOf(options.seed)];
+  private constructor(
+    private readonly trail: Trail,
+    private readonly world: World,
+  ) {
+    this.theme = THEMES[themeOf(trail.plan.seed)];
   }
 
-  /** Throws if it has a finding. */
-  async run(): Promise<void> {
-    const { route, deadline = Infinity, keepsFiles = false } = this.options;
-    const { onFinding } = this.options;
+  /** `poolCheck` is the file of AURORA_POOL_CHECK. It applies to the episodes that use the pool. */
+  static async open(trail: Trail, poolCheck: string | null = null): Promise<ModelEpisode> {
+    const { onFinding } = trail.plan;
     const world = await World.create({
-      ...drawSetting(this.randomFor('setting'), this.options),
-      onFinding: onFinding && ((cause) => onFinding(this.finding(cause))),
+      ...drawSetting(randomFor(trail, 'setting'), trail.plan, poolCheck),
+      onFinding: onFinding && ((cause) => onFinding(trail.finding(cause, episode.journal()))),
     });
-    this.world = world;
-    try {
-      await this.take(world, 'begin', () => this.begin(world));
-      for (let i = 0; i < (route?.length ?? STEPS_PER_EPISODE) && Date.now() < deadline; i++) {
-        const name = route?.[i] ?? this.draw(world);
-        await this.take(world, name, () => this.step(world, name));
-      }
-      await this.take(world, 'read everything', async () => {
-        for (const cluster of world.clusters) await sweep(world, cluster);
-      });
-    } catch (cause) {
-      const finding = this.finding(cause);
-      await world.destroy({ keepsFiles });
-      throw finding;
-    }
-    await world.destroy({ keepsFiles: keepsFiles && this.hasFinding });
+    const episode: ModelEpisode = new ModelEpisode(trail, world);
+    return episode;
   }
 
-  /** Makes run() fail soon, and clean up. */
-  interrupt(): void {
-    if (this.world) this.world.isInterrupted = true;
+  async run(): Promise<string> {
+    const { trail, world } = this;
+    await this.take('begin', () => this.begin(world));
+    for (const name of trail.route(STEPS_PER_EPISODE, () => this.draw(world)))
+      await this.take(name, () => this.step(world, name));
+    await this.take('read everything', async () => {
+      for (const cluster of world.clusters) await sweep(world, cluster);
+    });
+    return `on ${themeOf(trail.plan.seed)}${usesPool(trail.plan.seed) ? '' : ', without the pool'}`;
   }
 
-  private finding(cause: unknown): Error {
-    const { seed, keepsFiles } = this.options;
-    const { dir, journal } = this.world!;
-    this.hasFinding = true;
-    const lines = [
-      `seed ${seed} has a finding at the last of these steps: ${this.steps.join('; ')}`,
-      ...journal.slice(-JOURNAL_LINES),
-      ...(keepsFiles ? [`the files stay in ${dir}`] : []),
-    ];
-    return new Error(lines.join('\n'), { cause });
+  async evidence(): Promise<string> {
+    return this.journal();
   }
 
-  private randomFor(purpose: string): Random {
-    return new Random(hash(`${this.options.seed} ${this.steps.length} ${purpose}`));
+  destroy(): Promise<void> {
+    const { plan, hasFinding } = this.trail;
+    return this.world.destroy({ keepsFiles: hasFinding && plan.keepsFiles === true });
   }
 
-  private async take(world: World, name: string, work: () => Promise<void>): Promise<void> {
-    this.steps.push(name);
-    this.options.onStep?.(name);
-    world.note(`== ${name}`);
-    world.random = this.randomFor('step');
-    await work();
-    await world.checkTraces();
+  private journal(): string {
+    const { dir, journal } = this.world;
+    const kept = this.trail.plan.keepsFiles ? [`the files stay in ${dir}`] : [];
+    return [...journal.slice(-JOURNAL_LINES), ...kept].join('\n');
+  }
+
+  private take(name: string, work: () => Promise<void>): Promise<void> {
+    const { trail, world } = this;
+    return trail.take(name, async () => {
+      world.note(`== ${name}`);
+      world.random = randomFor(trail, 'step');
+      await work();
+      await world.checkTraces();
+    });
   }
 
   private draw(world: World): StepName {
     const possible = (Object.keys(STEPS) as StepName[]).filter((name) => STEPS[name].isPossible(world));
     const weights = possible.map((name) => this.theme.weights[name] ?? 1);
-    let left = this.randomFor('draw').next() * weights.reduce((sum, weight) => sum + weight);
+    let left = randomFor(this.trail, 'draw').next() * weights.reduce((sum, weight) => sum + weight);
     return possible.find((_, i) => (left -= weights[i]!) < 0)!;
   }
 

@@ -32,6 +32,8 @@ export interface Setting {
   readonly env: Record<string, string>;
   /** The file of AURORA_POOL_CHECK; null: the pool is off, or not checked. */
   readonly poolCheck: string | null;
+  /** Ends the episode after its present command. */
+  readonly interrupt?: AbortSignal | undefined;
   /** Takes the findings after which the episode can continue. Without it, they end the episode like any other. */
   readonly onFinding?: ((finding: unknown) => void) | undefined;
 }
@@ -60,8 +62,7 @@ export class World {
   inFlight: State[] = [];
   /** Commands and mishaps, for the report of a finding. They are also in the file `journal`. */
   readonly journal: string[] = [];
-  /** Ends the episode after its present command. */
-  isInterrupted = false;
+  private isEnding = false;
   /** Daemons may log errors until then. Null: a mishap has struck in this step. */
   private quietSince: string | null = '';
   private readonly servers = new Set<Server>();
@@ -89,7 +90,7 @@ export class World {
     const entry = `${new Date().toISOString().slice(11, 23)} ${line}`;
     this.journal.push(entry);
     appendFileSync(path.join(this.dir, 'journal'), `${entry}\n`);
-    if (this.isInterrupted) throw new Error('interrupted');
+    if (!this.isEnding) this.setting.interrupt?.throwIfAborted();
   }
 
   /** Runs a check that only reads, so that the model still holds if it fails. */
@@ -97,7 +98,7 @@ export class World {
     try {
       await check();
     } catch (err) {
-      if (!this.setting.onFinding || this.isInterrupted) throw err;
+      if (!this.setting.onFinding || this.setting.interrupt?.aborted) throw err;
       this.setting.onFinding(err);
     }
   }
@@ -278,7 +279,7 @@ export class World {
   }
 
   async destroy({ keepsFiles }: { keepsFiles: boolean }): Promise<void> {
-    this.isInterrupted = false;
+    this.isEnding = true;
     for (const server of this.servers) await (server instanceof Cluster ? server.destroy() : server.remove());
     this.servers.clear();
     await killTrees((await processesWith(`${this.dir}/`)).map((line) => Number.parseInt(line)));
