@@ -4,10 +4,12 @@
  * lint and format, then runs the tests.
  *
  *   --yes                         installs programs of the system without asking
- *   --tier=second, --tier=all     runs those test files instead
- *   --tier=all:2/5                runs the second of five pieces of them
+ *   --tier=second                 runs the second tier instead
+ *   --tier=NAME, --tier=NAME:2/5  runs another selection of tiers.js, or the second of five pieces of it
  *   --run PROGRAM ARGUMENT...     runs that instead, for jobs.js
  *   other arguments               go to mocha: npm test -- test/e2e/faults.test.ts
+ *
+ * With OA_TEST_BUILT set, it neither builds nor checks: jobs.js has done that once for all parts.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,7 +19,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { BUILD_SQLITE, QUICKLY } from './dependencies.js';
 import { SetUp, withoutYes } from './set-up.js';
-import { testFiles } from './tiers.js';
+import { SELECTION_NAMES, testFiles } from './tiers.js';
 
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const bin = (name) => path.join(root, 'node_modules', '.bin', name);
@@ -65,8 +67,6 @@ async function succeed(statuses) {
   if (failed !== undefined) process.exit(failed);
 }
 
-const together = (steps) => succeed(steps.map(launch));
-
 /**
  * A test that starts whole clusters waits for them half of its time: so one file more at a time than there are
  * processors, and bin/test-workers.js adds one that only computes.
@@ -108,7 +108,7 @@ const LONG_FIRST = [
 ];
 
 /** How long the tests of each selection take on two processors. */
-const DURATIONS = { first: 'about 5 minutes', second: 'about 30 minutes', all: 'over an hour' };
+const DURATIONS = { first: 'about 5 minutes', second: 'about 30 minutes' };
 
 /** Lists the test files of a tier, in an order that keeps all JOBS busy until the end. */
 function inOrder(tier) {
@@ -172,8 +172,9 @@ async function clientsFirst() {
 
 const { yes, args: given } = withoutYes(process.argv.slice(2));
 const setUp = new SetUp('npm test', { yes });
-const [, tier = given.length === 0 ? 'first' : null] =
-  /^--tier=(first|second|all(?::\d+\/\d+)?)$/.exec(given[0] ?? '') ?? [];
+const [, tier = given.length === 0 ? 'first' : null] = /^--tier=(.*)$/.exec(given[0] ?? '') ?? [];
+if (tier !== null && !SELECTION_NAMES.includes(tier.split(':')[0]))
+  setUp.fail(`there is no ${given[0]}`, `Name one of these: ${SELECTION_NAMES.join(', ')}.`);
 if (tier?.includes(':') && testFiles(tier).length === 0)
   setUp.fail(`${given[0]} has no test file`, 'Name a piece from 1 to their number, as in --tier=all:2/5.');
 if (tier in DURATIONS)
@@ -181,9 +182,11 @@ if (tier in DURATIONS)
 await setUp.prepare();
 const native = () => setUp.prepareSqlite(() => launch(['native', 'npm', BUILD_SQLITE, QUICKLY]));
 
-const script = (name) => [name, 'npm', ['run', '--silent', name]];
+const script = async (name) => {
+  if (!process.env.OA_TEST_BUILT) await succeed([launch([name, 'npm', ['run', '--silent', name]])]);
+};
 // PostgreSQL is fetched while the rest still compiles.
-const built = together([script('build')]).then(clientsFirst);
+const built = script('build').then(clientsFirst);
 if (tier === null) {
   await Promise.all([built, native()]);
   const [first, ...rest] = given;
@@ -194,9 +197,7 @@ if (tier === null) {
   ]);
 } else {
   // The workers run what the type check compiles.
-  const checked = together([script('typecheck')]).then(() =>
-    together(tier === 'second' ? [] : [script('lint')]),
-  );
+  const checked = script('typecheck').then(() => tier === 'first' && script('lint'));
   await Promise.all([built, checked, native()]);
   rmSync(TIMES, { force: true });
   // Not a directory of the run's own: in a longer path the sockets of branches would not fit.

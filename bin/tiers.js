@@ -2,11 +2,14 @@
  * The three tiers of tests, and the benchmarks. docs/DEVELOPING.md describes them, and
  * test/commands/tiers.test.ts fails for a file that none of them runs.
  */
+import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 const ROOT = path.dirname(import.meta.dirname);
-const { previousRelease } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')).config;
+const { previousRelease, oldestRelease } = JSON.parse(
+  readFileSync(path.join(ROOT, 'package.json'), 'utf8'),
+).config;
 
 /** With the unit tests, these are the first tier: the main job and its guarantees. */
 const CORE = [
@@ -75,133 +78,187 @@ const LONG = [
  */
 const isLong = (file) => LONG.includes(file) || /^test\/(e2e\/spread-|lab\/long\/)/.test(file);
 
-/**
- * A job is a `program` in TypeScript, a list of `tests` for mocha, or another `command`. `env` has defaults
- * for variables, and `args` come before the user's. With `needsSysbench`, the set-up offers to install it.
- */
-const tests = (env, ...names) => ({ env, tests: names.map((name) => `test/${name}.ts`) });
-const THOROUGH = { THOROUGH: '1' };
+/** The tests of the main features. */
+const ON_POSTGRES_17 =
+  `backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/follow
+  e2e/point-in-time-computes e2e/publishing e2e/replicas e2e/serverless e2e/sql-surface e2e/warm-start
+  follow/faults follow/foreign-wal sleep/sleep states/states storage/base-backup`
+    .split(/\s+/)
+    .map((name) => `test/${name}.test.ts`);
 
+/**
+ * A job is a `program` in TypeScript, a list of `tests` for mocha, a `selection` of test files that run in parallel, or another
+ * `command`. `env` has defaults for variables, and `args` come before the user's. With `needsSysbench`, the set-up offers to
+ * install it.
+ */
+const THOROUGH = { THOROUGH: '1' };
+const tests = (names, env = {}) => ({
+  env: { ...THOROUGH, ...env },
+  tests: names.split(/\s+/).map((name) => `test/${name}.ts`),
+});
+const program = (name, more = {}) => ({ program: `test/${name}.ts`, ...more });
+
+/** Jobs that take a time and a seed (test/soak/budget.ts). `minutes` is the default of `npm run soak`. */
 export const SOAKS = {
-  answers: { program: 'test/answers/soak.ts' },
-  backup: tests({ ...THOROUGH, MOMENTS: '50' }, 'backup/oracle.test'),
-  borrowing: tests({}, 'borrowing/lenders.test', 'borrowing/soak'),
-  cache: { program: 'test/soak/small-disk.ts' },
-  crash: tests({ ...THOROUGH, ROUNDS: '20', LOAD_MS: '3000' }, 'e2e/disk-is-a-cache.test'),
-  failover: tests(
-    { ...THOROUGH, ROUNDS: '20' },
-    'e2e/failover.test',
-    'e2e/failover-network.test',
-    'e2e/failover-blackout.test',
-    'soak/subscription',
-    'soak/publication',
-  ),
-  follow: { program: 'test/follow/soak.ts' },
-  fuzz: tests(
-    { SEED: 'random', FUZZ_SECONDS: '300', FUZZ_RUNS: '20000' },
-    'engine/wal/fuzz.test',
-    'engine/wal/fuzz-roundtrip.test',
-  ),
-  hostile: tests({ SEED: '1', HOSTILE_SECONDS: '300' }, 'e2e/hostile.test'),
-  hour: { program: 'test/soak/hour.ts' },
-  logical: { program: 'test/logical/soak.ts' },
-  mishaps: { program: 'test/mishaps/soak.ts' },
-  mixed: { program: 'test/chaos/soak.ts' },
-  past: tests({ TEST_TIMEOUT_MS: '1200000', WORKLOADS: 'each' }, 'e2e/point-in-time-lsn.test'),
-  policies: { env: { POLICIES: '1' }, program: 'test/answers/soak.ts' },
-  pgbouncer: tests({}, 'soak/pgbouncer', 'e2e/serve-access.test'),
-  replicas: tests(
-    { ...THOROUGH, LOAD_MS: '3600000', RATE: '0', REPLICAS: '5' },
-    'e2e/replicas-load.test',
-    'e2e/replicas.test',
-    'soak/replica-limits',
-  ),
-  serverless: tests(THOROUGH, 'e2e/serverless-load.test', 'e2e/serverless-limits.test'),
-  sleep: { program: 'test/sleep/soak.ts' },
-  states: { program: 'test/states/soak.ts' },
-  times: tests(THOROUGH, 'e2e/point-in-time-times.test'),
-  vacuum: tests({ LOAD_MIB: '300', LOAD_MS: '150000' }, 'e2e/garbage-collection.test'),
-  walk: { program: 'test/walk/soak.ts' },
-  warm: tests({ ROUNDS: '100' }, 'e2e/warm-crashes.test'),
+  answers: { minutes: 60, ...program('answers/soak') },
+  backup: { minutes: 10, ...tests('backup/oracle.test') },
+  borrowing: { minutes: 10, tests: ['test/borrowing/soak.ts'] },
+  cache: { minutes: 12, ...program('soak/small-disk') },
+  chaos: { minutes: 30, ...program('chaos/run') },
+  'chaos-spread': { minutes: 30, ...program('chaos/run', { args: ['--spread'] }) },
+  crash: { minutes: 10, ...tests('e2e/disk-is-a-cache.test') },
+  'failed-writes': { minutes: 20, ...tests('storage/failed-writes.test backup/failed-writes.test') },
+  failover: { minutes: 15, ...tests('e2e/failover.test soak/subscription soak/publication') },
+  follow: { minutes: 60, ...program('follow/soak') },
+  forming: { minutes: 10, ...tests('e2e/serve-kills.test') },
+  fuzz: { minutes: 5, ...tests('engine/wal/fuzz.test engine/wal/fuzz-roundtrip.test') },
+  hostile: { minutes: 10, ...tests('e2e/hostile.test') },
+  hosts: { minutes: 10, ...program('hosts/run') },
+  hour: { minutes: 60, ...program('soak/hour') },
+  logical: { minutes: 6, ...program('logical/soak') },
+  mishaps: { minutes: 20, ...program('mishaps/soak') },
+  mixed: { minutes: 30, ...program('chaos/soak') },
+  past: { minutes: 60, ...tests('e2e/point-in-time-lsn.test') },
+  policies: { minutes: 60, ...program('answers/soak', { env: { POLICIES: '1' } }) },
+  replicas: {
+    minutes: 60,
+    ...tests('e2e/replicas-load.test e2e/replicas.test soak/replica-limits', { RATE: '0', REPLICAS: '5' }),
+  },
+  sim: { minutes: 10, ...program('sim/main') },
+  sleep: { minutes: 60, ...program('sleep/soak') },
+  states: { minutes: 60, ...program('states/soak') },
+  vacuum: { minutes: 5, ...tests('e2e/garbage-collection.test') },
+  walk: { minutes: 60, ...program('walk/soak') },
+  warm: { minutes: 15, ...tests('e2e/warm-crashes.test') },
 };
 
 const HEADLINE = { program: 'lab/benchmarks/headline/run.ts', needsSysbench: true };
 
-/** The third tier. Each day has other seeds for the simulations. */
-export const LONG_TIER = {
-  thorough: { env: THOROUGH, tests: ['--tier=all'], needsSysbench: true },
-  'postgres-17': tests(
-    { PG_MAJOR: '17' },
-    ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/follow
-     e2e/point-in-time-computes e2e/publishing e2e/replicas e2e/serverless e2e/sql-surface e2e/warm-start
-     follow/faults follow/foreign-wal sleep/sleep states/states storage/base-backup`
-      .split(/\s+/)
-      .map((name) => `${name}.test`),
-  ),
-  'redo-17': { env: { PG_MAJOR: '17' }, program: 'test/verify/redo.ts' },
-  install: { program: 'test/install/versions.ts' },
-  audit: { command: ['npm', 'audit', '--include=dev', '--audit-level=moderate'] },
-  sim: {
-    program: 'test/sim/main.ts',
-    args: ['--seeds', '5000', '--seed', String(Math.floor(Date.now() / 86_400_000) * 5000)],
-  },
-  redo: { program: 'test/verify/redo.ts' },
-  'wal-coverage': { program: 'test/verify/coverage.ts' },
+/** All that `npm run test:long -- NAME` can run alone. */
+export const JOBS = {
+  thorough: { env: THOROUGH, selection: 'thorough' },
+  'long-files': { env: THOROUGH, selection: 'long', needsSysbench: true },
+  'spread-files': { env: THOROUGH, selection: 'spread' },
+  'postgres-17': { env: { PG_MAJOR: '17' }, selection: 'postgres-17' },
+  unchanged: { env: THOROUGH, selection: 'unchanged', needsSysbench: true },
+  'every-write': tests('storage/failed-writes.test backup/failed-writes.test'),
+  update: tests('e2e/previous-release.test'),
+  'update-oldest': tests('e2e/previous-release.test', { FROM_OLDEST: '1' }),
+  'update-to-spread': tests('e2e/spread-upgrade.test'),
+  rolling: program('hosts/rolling'),
+  'rolling-update': program('hosts/rolling', { env: { EARLIER: previousRelease.commit } }),
+  'rolling-oldest': program('hosts/rolling', { env: { EARLIER: oldestRelease.commit } }),
+  redo: program('verify/redo'),
+  'redo-17': program('verify/redo', { env: { PG_MAJOR: '17' } }),
+  'wal-coverage': program('verify/coverage'),
+  chaos: program('chaos/run'),
+  'chaos-spread': program('chaos/run', { args: ['--spread'] }),
+  hosts: program('hosts/run'),
+  regions: program('hosts/regions'),
+  jobs: program('api/jobs'),
   bench: { ...HEADLINE, args: ['--check'] },
-  chaos: { program: 'test/chaos/run.ts' },
-  'chaos-spread': { program: 'test/chaos/run.ts', args: ['--spread'] },
-  hosts: { program: 'test/hosts/run.ts' },
-  rolling: { program: 'test/hosts/rolling.ts' },
-  forming: tests({ KILLS: '50' }, 'e2e/serve-kills.test'),
-  'rolling-update': { env: { EARLIER: previousRelease.commit }, program: 'test/hosts/rolling.ts' },
-  regions: { program: 'test/hosts/regions.ts' },
-  'logical-versions': {
-    program: 'test/logical/versions.ts',
+  install: program('install/versions'),
+  package: tests('install/install.test'),
+  audit: { command: ['npm', 'audit', '--include=dev', '--audit-level=moderate'] },
+  'logical-versions': program('logical/versions', {
     args: [
       ...['', '-rights', '-sources', '-tables'].map((part) => `test/e2e/follow-logical${part}.test.ts`),
       'test/psql/older-server.test.ts',
     ],
-  },
-  'logical-applications': { program: 'test/logical/applications/run.ts' },
-  neon: { program: 'test/api/neon.ts' },
-  jobs: { program: 'test/api/jobs.ts' },
-  tools: { program: 'test/gateway/tools.ts' },
-  'image-packages': { program: 'test/deploy/image-packages.ts' },
+  }),
+  'logical-sources': { ...SOAKS.logical, env: { SOURCES: '14:rds,15:supabase,16:cloud-sql' } },
+  'logical-applications': program('logical/applications/run'),
+  neon: program('api/neon'),
+  tools: program('gateway/tools'),
+  pgbouncer: { tests: ['test/soak/pgbouncer.ts', 'test/e2e/serve-access.test.ts'] },
+  'image-packages': program('deploy/image-packages'),
   fabric: { command: ['test/fabric/run.sh'] },
   arm64: { command: ['test/arm64/run.sh'] },
   ...Object.fromEntries(
-    ['systemd', 'containers', 'kubernetes', 'alerts'].map((part) => [
-      part,
-      { program: 'test/deploy/run.ts', args: [part] },
+    ['systemd', 'containers', 'kubernetes', 'alerts'].map((name) => [
+      name,
+      program('deploy/run', { args: [name] }),
     ]),
   ),
   ...Object.fromEntries(Object.entries(SOAKS).map(([name, job]) => [`soak-${name}`, job])),
 };
 
-/** What each piece changes in a part that would outlast a job of the nightly workflow. Together they do all of its work. */
-const PIECES = {
-  thorough: (piece, count) => ({ tests: [`--tier=all:${piece}/${count}`] }),
-  'soak-sleep': (piece, count) => ({ env: { CYCLES: String(10_000 / count), SEED: String(piece) } }),
-};
-const PIECE_COUNT = 5;
+/**
+ * A part of the long tier is a list of steps. A step has one job, or several that take turns by night. Its budget, in
+ * minutes on two processors, is a soak's own time plus the `fixed` time of all else: starts, other cases and final checks.
+ */
+const step = (names, fixed) => ({ jobs: names.split('|'), fixed });
+const soak = (names, minutes, fixed) => ({
+  jobs: names.split('|').map((name) => `soak-${name}`),
+  fixed,
+  soak: minutes,
+});
 
-/** The long tier as the nightly workflow runs it: thorough-1 to thorough-5 in the place of thorough. */
-export const NIGHTLY = Object.fromEntries(
-  Object.entries(LONG_TIER).flatMap(([name, job]) =>
-    name in PIECES
-      ? Array.from({ length: PIECE_COUNT }, (_, index) => [
-          `${name}-${index + 1}`,
-          { ...job, ...PIECES[name](index + 1, PIECE_COUNT) },
-        ])
-      : [[name, job]],
-  ),
+/** What runs each night, in four hours. */
+export const NIGHTLY = {
+  thorough: [step('thorough', 36)],
+  'long-files': [step('long-files', 36)],
+  'spread-files': [step('spread-files', 16)],
+  'postgres-17': [step('postgres-17', 6)],
+  updates: [step('update', 2), step('rolling|rolling-update', 3)],
+  replay: [step('redo|redo-17', 4), step('wal-coverage', 5)],
+  simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 2)],
+  faults: [soak('chaos|chaos-spread', 7, 1), soak('mishaps', 3, 1), soak('hostile', 1, 0.5)],
+  'several-hosts': [soak('hosts', 3, 1), soak('forming', 1.5, 0.5), step('regions|jobs', 4)],
+  walks: [soak('walk', 6, 1.5), soak('states', 3, 1), soak('answers|policies', 4, 1)],
+  crashes: [soak('failover', 2, 3), soak('crash', 1, 0.5), soak('warm', 2, 1.5)],
+  history: [soak('past', 2, 1), soak('backup', 1, 0.5), soak('vacuum', 2, 1)],
+  following: [soak('follow', 3, 1), soak('logical', 3, 1.5)],
+  branches: [soak('borrowing', 2, 0.5), soak('sleep', 3, 0.5)],
+  // `mixed` allows less growth from 20 minutes on.
+  load: [soak('replicas', 2, 3), soak('cache', 2, 2), soak('mixed|hour', 20, 3)],
+  bench: [step('bench', 10)],
+};
+
+/**
+ * What runs besides before a release: other platforms, the network, third-party clients, the oldest releases, and the
+ * whole of what the nights take samples of. These parts have no budget.
+ */
+export const BEFORE_RELEASE = Object.fromEntries(
+  `update-oldest rolling-oldest update-to-spread install package audit logical-versions logical-sources logical-applications neon
+   tools pgbouncer image-packages fabric arm64 systemd containers kubernetes alerts
+   unchanged every-write chaos chaos-spread hosts`
+    .split(/\s+/)
+    .map((name) => [name, [{ jobs: [name] }]]),
 );
+
+/** Nights count from 1970, and their seeds are far apart, because soaks go on with the following ones. */
+export const tonight = () => Math.floor(Date.now() / 86_400_000);
+export const seedOf = (night) => createHash('sha256').update(String(night)).digest().readUInt32BE() % 1e8;
+
+/**
+ * Lists what these parts run in one night, with each soak's `minutes` and each step's `budget`. A piece has every so
+ * many of the steps, and of each selection's files.
+ */
+export function stepsOf(parts, { night, scale = 1, piece = 1, pieces = 1 }) {
+  let turn = 0;
+  return Object.entries(parts).flatMap(([part, steps]) =>
+    steps.flatMap(({ jobs, fixed = 0, soak }) => {
+      const name = jobs[night % jobs.length];
+      const job = JOBS[name];
+      if (job.selection && pieces > 1) {
+        const selection = `${job.selection}:${piece}/${pieces}`;
+        return testFiles(selection).length > 0
+          ? { part, name, job: { ...job, selection }, budget: fixed / pieces }
+          : [];
+      }
+      if (turn++ % pieces !== piece - 1) return [];
+      const minutes = job.minutes && Number(((soak ?? job.minutes) * scale).toPrecision(3));
+      return { part, name, job, minutes, budget: fixed && fixed + (minutes ?? 0) };
+    }),
+  );
+}
 
 export const BENCHMARKS = {
   headline: HEADLINE,
   large: { program: 'lab/benchmarks/headline/large.ts' },
   ...Object.fromEntries(
-    `bandwidth beside borrowing branch branch-cost cache cold-read cold-start far follow idle logical migrations pages pool redo releases replicas restore scale serverless size sleep startup steady throughput tracing upgrade`
+    `beside borrowing cold-read follow logical pages pool releases restore scale serverless size steady tracing upgrade`
       .split(' ')
       .map((name) => [
         name,
@@ -233,21 +290,46 @@ function importsOf(file) {
   return imports.get(file);
 }
 
-/** A unit test needs no build and no PostgreSQL, which only a process can reach. Simulations take too long to count. */
-function isUnit(file) {
-  if (file.startsWith('test/sim/')) return false;
+/** Lists a test file, and all that it imports, directly or not. */
+function reachedFrom(file) {
   const reached = new Set([path.join(ROOT, file)]);
   for (const one of reached) if (path.isAbsolute(one)) for (const next of importsOf(one)) reached.add(next);
-  return !reached.has('node:child_process');
+  return [...reached];
 }
 
+/** A unit test needs no build and no PostgreSQL, which only a process can reach. Simulations take too long to count. */
+const isUnit = (file) => !file.startsWith('test/sim/') && !reachedFrom(file).includes('node:child_process');
+
+/** THOROUGH gives the file more to do. Two helpers do not count, because they change nearly every cluster a little. */
+const hasThoroughForm = (file) =>
+  reachedFrom(file).some(
+    (one) =>
+      one.startsWith(path.join(ROOT, 'test/')) &&
+      !/helpers\/(small-catalog|bank|thorough)\.ts$/.test(one) &&
+      /\bTHOROUGH\b|\/thorough\.js'/.test(readFileSync(one, 'utf8')),
+  );
+
+/** Whether a job of these parts runs the file by name, with THOROUGH or as a soak. No selection need repeat it. */
+const isNamedIn = (parts, file) =>
+  Object.values(parts)
+    .flatMap((steps) => steps.flatMap(({ jobs }) => jobs.map((name) => JOBS[name])))
+    .some((job) => job.tests?.includes(file));
+
 const isFirst = (file) => !isLong(file) && (CORE.includes(file) || isUnit(file));
+const isLeft = (file) => !isNamedIn(NIGHTLY, file) && !(isLong(file) && isNamedIn(BEFORE_RELEASE, file));
+const isSpread = (file) => file.startsWith('test/e2e/spread-');
 const SELECTIONS = {
   unit: isUnit,
   first: isFirst,
   second: (file) => !isLong(file) && !isFirst(file),
+  thorough: (file) => !isLong(file) && isLeft(file) && hasThoroughForm(file),
+  long: (file) => isLong(file) && isLeft(file) && !isSpread(file),
+  spread: (file) => isSpread(file) && isLeft(file),
+  'postgres-17': (file) => ON_POSTGRES_17.includes(file),
+  unchanged: (file) => !isLong(file) && isLeft(file) && !hasThoroughForm(file),
   all: () => true,
 };
+export const SELECTION_NAMES = Object.keys(SELECTIONS);
 
 /** Lists the test files of a selection, from the package's root. "all:2/5" is every fifth file, beginning with the second. */
 export function testFiles(selection) {
@@ -261,4 +343,4 @@ export function testFiles(selection) {
 }
 
 /** The test files that this one names, and which must therefore exist. */
-export const NAMED_FILES = [...CORE, ...LONG];
+export const NAMED_FILES = [...CORE, ...LONG, ...ON_POSTGRES_17];

@@ -1,10 +1,21 @@
-# Runs each part of the long tier of tests (bin/tiers.js) every night, and keeps its output.
+# Runs each nightly part of the long tier of tests (bin/tiers.js), or each part for before a release, and keeps its output.
 name: Long tier
 
 on:
   schedule:
     - cron: '17 2 * * *'
   workflow_dispatch:
+    inputs:
+      release:
+        description: Run the parts for before a release
+        type: boolean
+        default: false
+  workflow_call:
+    inputs:
+      release:
+        description: Run the parts for before a release
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -22,13 +33,15 @@ jobs:
         with:
           node-version: 24
       - id: list
-        run: echo "parts=$(node bin/jobs.js long --list | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+        env:
+          RELEASE: ${{ inputs.release && 'yes' || '' }}
+        run: echo "parts=$(node bin/jobs.js long --list ${RELEASE:+--release} | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
 
   part:
     name: ${{ matrix.part }}
     needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: ${{ inputs.release && 300 || 120 }}
     strategy:
       fail-fast: false
       matrix:
@@ -68,5 +81,5 @@ jobs:
       - uses: actions/upload-artifact@v6
         if: always()
         with:
-          name: ${{ matrix.part }}
+          name: long-${{ matrix.part }}
           path: ${{ runner.temp }}/output.log

@@ -38,6 +38,12 @@ jobs:
     needs: package
     uses: ./.github/workflows/ci.yml
 
+  long:
+    needs: package
+    uses: ./.github/workflows/long.yml
+    with:
+      release: true
+
   image:
     needs: package
     runs-on: ${{ matrix.runner }}
@@ -75,7 +81,7 @@ jobs:
 
   # Only this job can publish, and it runs no code of the project or its dependencies.
   publish:
-    needs: [test, image]
+    needs: [test, long, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
@@ -85,6 +91,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
+          pattern: '{package,image-*}'
           merge-multiple: true
       - uses: actions/setup-node@v5
         with:

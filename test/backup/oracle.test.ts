@@ -1,6 +1,6 @@
 /**
  * A restore gives the same rows as PostgreSQL's own recovery of the archived segments, at moments of a load during
- * which the primary was killed and a replica took over. `npm run soak -- backup` takes 50 moments. ON_BRANCH=1: of a
+ * which the primary was killed and a replica took over. `npm run soak -- backup` takes up to 50 moments. ON_BRANCH=1: of a
  * branch.
  */
 import assert from 'node:assert/strict';
@@ -22,13 +22,14 @@ import { createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
+import { IS_SOAK, sample, SOAK_MS } from '../soak/budget.js';
 
-const MOMENTS = Number(process.env['MOMENTS'] ?? 2);
+const MOMENTS = IS_SOAK ? 50 : 2;
 const ROWS = `select (select md5(string_agg(a::text, ',' order by id)) from account a) as accounts,
   (select md5(string_agg(j::text, ',' order by id)) from journal j) as journal, (select count(*)::int from journal) as n`;
 
 describe("restores, compared with PostgreSQL's recovery,", function () {
-  this.timeout((60 + 30 * MOMENTS) * 1000 * 3);
+  this.timeout(360_000 + SOAK_MS);
   let main: TestCluster;
   let cluster: TestCluster;
   let computes: Computes;
@@ -107,7 +108,7 @@ describe("restores, compared with PostgreSQL's recovery,", function () {
     // The account of a plain PostgreSQL may be another one.
     await promisify(execFile)('chmod', ['-R', 'a+rX', path.join(directory, 'backups')]);
     const fetch = `f=%f; gunzip -c "${segments}/$(echo $f | cut -c1-16)/$f.gz" > "%p"`;
-    for (const time of times) {
+    for (const time of sample(times)) {
       const theirs = await startPlainPostgres({
         copyOf: plain,
         signalFile: 'recovery.signal',

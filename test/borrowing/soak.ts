@@ -1,7 +1,7 @@
 /**
  * npm run soak -- borrowing: creates branches at random moments of a parent that writes, vacuums, truncates, drops,
  * evicts, crashes, fails over and loses its directory. Each must equal a branch of the same LSN that borrows nothing.
- * SEED (1), ROUNDS (20), SPREAD (set: four nodes with three copies).
+ * SPREAD (set: four nodes with three copies).
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -13,8 +13,8 @@ import { Random } from '../chaos/random.js';
 import { eventually } from '../helpers/cluster.js';
 import { BY_INDEX, SCHEMA, SCRIPTS, SETTINGS } from '../helpers/mixed-load.js';
 import { Family, table } from './family.js';
+import { rounds, SEED, SOAK_MS } from '../soak/budget.js';
 
-const SEED = Number(process.env['SEED'] ?? 1);
 const EVENTS = [
   'nothing',
   'vacuum',
@@ -41,7 +41,7 @@ const digest = (value: string, from: string): string =>
   `select count(*) || ' ' || coalesce(sum(hashtext(${value}::text)), 0) from ${from}`;
 
 describe(`branches of a busy parent (seed ${SEED})`, function () {
-  this.timeout(600_000);
+  this.timeout(600_000 + SOAK_MS);
   this.bail(true);
   const random = new Random(SEED);
   let family: Family;
@@ -159,11 +159,13 @@ describe(`branches of a busy parent (seed ${SEED})`, function () {
     if (isLate) await create();
   }
 
-  const events: (typeof EVENTS)[number][] = [];
-  const rounds = Number(process.env['ROUNDS'] ?? 20);
-  while (events.length < rounds) events.push(...random.shuffle(EVENTS));
-  for (const [round, event] of events.slice(0, rounds).entries())
-    it(`equal cold ones in round ${round}, where the parent's event is: ${event}`, async () => {
+  it('equal cold ones, whatever happens to the parent', async () => {
+    const events: (typeof EVENTS)[number][] = [];
+    let done = 0;
+    for (const round of rounds(1)) {
+      if (events.length === 0) events.push(...random.shuffle(EVENTS));
+      const event = events.pop()!;
+      console.log(`      round ${round}: ${event}`);
       await whileLoaded(async () => {
         await createBranches();
         const [found] = await Promise.all([answersOf('warm'), happen(event)]);
@@ -179,7 +181,8 @@ describe(`branches of a busy parent (seed ${SEED})`, function () {
       assert.equal((await family.borrowing('cold')).borrowedBytes, 0);
       for (const branch of ['warm', 'cold']) await family.run(`branch delete ${branch}`);
       console.log(`      ${family.comparedBlocks} borrowed blocks so far were right`);
-    });
-
-  it('have borrowed', () => assert.ok(family.comparedBlocks > 100 * rounds));
+      done++;
+    }
+    assert.ok(family.comparedBlocks > 100 * done, 'they have borrowed');
+  });
 });

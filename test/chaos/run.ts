@@ -9,11 +9,13 @@
  *   npm run chaos -- --keep                        keeps the daemons' logs of rounds that pass, too
  *   npm run chaos -- --pause 500                   clients pause for up to 500 ms after each transaction, for a slow machine
  *   npm run chaos -- --list
+ *   npm run soak -- chaos                          as many rounds as fit into its time, in the seed's order
  */
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
+import { sample, SEED } from '../soak/budget.js';
 import { ChaosCluster } from './cluster.js';
 import { onInterrupt } from './interrupt.js';
 import { hash } from './random.js';
@@ -30,7 +32,7 @@ let cluster: ChaosCluster | null = null;
 const { values: flags } = parseArgs({
   options: {
     only: { type: 'string', multiple: true },
-    seed: { type: 'string', default: '1' },
+    seed: { type: 'string', default: String(SEED) },
     spread: { type: 'boolean', default: false },
     list: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
@@ -56,7 +58,7 @@ async function runAll(): Promise<number> {
   const rows: Row[] = [];
   const failed: string[] = [];
   const begun = Date.now();
-  for (const round of rounds) {
+  for (const round of sample(rounds)) {
     if (round.skip !== null) {
       rows.push(rowOf(round, null));
       continue;

@@ -3,16 +3,14 @@
  * loads, a storage node that is started again now and then), while memory and file descriptors of each daemon
  * are measured. Both must be flat in the second half; restarts of nodes are in the first, for a process that
  * is new has a warm-up to grow in.
- *
- *   npm run soak -- mixed --minutes 30 [--every 10] [--seed 1]
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
 import type pg from 'pg';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { assertSamePages } from '../helpers/same-pages.js';
+import { SEED, SOAK_MS } from '../soak/budget.js';
 import { onInterrupt } from './interrupt.js';
 import { Random } from './random.js';
 import { chart, flatness, type Flatness, type Point } from './flatness.js';
@@ -35,16 +33,8 @@ const STORAGE_SETTINGS = {
 };
 const POSTGRES_SETTINGS = { checkpoint_timeout: '1min' };
 
-const { values: flags } = parseArgs({
-  options: {
-    minutes: { type: 'string', default: '30' },
-    every: { type: 'string', default: '10' },
-    seed: { type: 'string', default: '1' },
-  },
-});
-const minutes = Number(flags.minutes);
-const everyMs = Number(flags.every) * 1000;
-if (!(minutes > 0) || !(everyMs > 0)) throw new Error('--minutes and --every are numbers above 0');
+/** The time between two measurements. */
+const everyMs = Math.min(10_000, SOAK_MS / 30);
 
 interface Series {
   rss: Point[];
@@ -62,7 +52,7 @@ function residentBytes(pid: number, field: 'VmRSS' | 'RssAnon'): number {
 const openFiles = (pid: number): number => readdirSync(`/proc/${pid}/fd`).length;
 
 class Soak {
-  private readonly random = new Random(Number(flags.seed));
+  private readonly random = new Random(SEED);
   private readonly stop = new AbortController();
   private readonly series = new Map<string, Series>();
   private readonly begun = performance.now();
@@ -78,13 +68,13 @@ class Soak {
     const wal = async (): Promise<number> =>
       parseLsn((await cluster.sql('select pg_current_wal_lsn()::text as at'))[0]!['at'] as string);
     const from = await wal();
-    const load = new Workload(() => cluster.client(), CLIENTS, Number(flags.seed));
+    const load = new Workload(() => cluster.client(), CLIENTS, SEED);
     load.start();
     const loops = [this.ddl(), this.vacuum(), this.bulk(), this.restarts()];
     // A loop that fails ends the soak at once.
     const failed = Promise.all(loops).then(() => new Promise<never>(() => undefined));
     failed.catch(() => undefined); // raced, and awaited below
-    await Promise.race([this.sample(minutes * 60_000), failed]).finally(() => this.stop.abort());
+    await Promise.race([this.sample(SOAK_MS), failed]).finally(() => this.stop.abort());
     await Promise.all(loops);
     const report = await load.end();
     const client = await cluster.client();
@@ -205,7 +195,7 @@ class Soak {
   private async restarts(): Promise<void> {
     const { signal } = this.stop;
     for (const share of [0.1, 0.2, 0.3]) {
-      const waitMs = this.begun + share * minutes * 60_000 - performance.now();
+      const waitMs = this.begun + share * SOAK_MS - performance.now();
       await sleep(Math.max(0, waitMs), undefined, { signal }).catch(() => undefined);
       if (signal.aborted) return;
       const id = String(1 + this.random.below(3));
@@ -217,7 +207,7 @@ class Soak {
   }
 
   private judge(summary: string): string[] {
-    const long = minutes >= LONG_MINUTES;
+    const long = SOAK_MS >= LONG_MINUTES * 60_000;
     const lines = [
       `${summary}.`,
       '',

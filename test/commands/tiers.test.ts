@@ -4,43 +4,67 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { OLDEST_RELEASE as OLDEST_PEER } from '../../src/net/features.js';
 import { importsOf } from '../helpers/imports.js';
-import { PREVIOUS_RELEASE, VERSION } from '../install/releases.js';
+import { OLDEST_RELEASE, PREVIOUS_RELEASE, VERSION } from '../install/releases.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
+
+interface Step {
+  part: string;
+  name: string;
+  /** A soak's own time. */
+  minutes?: number;
+  budget: number;
+  /** Its programs and test files. */
+  files: string[];
+}
 
 interface Tiers {
   first: string[];
   second: string[];
   all: string[];
-  /** The programs and test files of the long tier's jobs. */
+  /** Two nights in a row, which have all variants. */
+  nights: Step[][];
+  /** The first of them in three pieces, with a tenth of the soaks' time. */
+  pieces: Step[][];
+  beforeRelease: Step[];
   jobs: string[];
+  seeds: number[];
   /** All other files that tiers.js names. */
   named: string[];
-  /** The test files of each nightly piece of `thorough`. */
-  thoroughPieces: string[][];
 }
 
 /** In a process of its own, because this file may run from a compiled copy that has no bin/. */
 function readTiers(): Tiers {
-  const script = `import { BENCHMARKS, LONG_TIER, NAMED_FILES, NIGHTLY, testFiles } from './bin/tiers.js';
-    const filesOf = (jobs) => Object.values(jobs).flatMap((job) => job.tests ?? job.program ?? []);
-    const passed = Object.values(LONG_TIER).flatMap((job) => job.args ?? []).filter((arg) => arg.startsWith('test/'));
+  const script = `import { BEFORE_RELEASE, BENCHMARKS, JOBS, NAMED_FILES, NIGHTLY, seedOf, stepsOf, testFiles } from './bin/tiers.js';
+    const filesOf = (job) => (job.selection ? testFiles(job.selection) : [job.tests ?? job.program ?? []].flat());
+    const steps = (parts, options) => stepsOf(parts, options).map(({ job, ...step }) => ({ ...step, files: filesOf(job) }));
+    const passed = Object.values(JOBS).flatMap((job) => job.args ?? []).filter((arg) => arg.startsWith('test/'));
     console.log(JSON.stringify({
       first: testFiles('first'), second: testFiles('second'), all: testFiles('all'),
-      thoroughPieces: filesOf(NIGHTLY).filter((arg) => arg.startsWith('--tier=')).map((arg) => testFiles(arg.split('=')[1])),
-      jobs: filesOf(LONG_TIER), named: [...NAMED_FILES, ...passed, ...filesOf(BENCHMARKS)] }))`;
+      nights: [0, 1].map((night) => steps(NIGHTLY, { night })),
+      pieces: [1, 2, 3].map((piece) => steps(NIGHTLY, { night: 0, scale: 0.1, piece, pieces: 3 })),
+      beforeRelease: steps(BEFORE_RELEASE, { night: 0 }),
+      jobs: Object.keys(JOBS), seeds: Array.from({ length: 365 }, (_, night) => seedOf(night)),
+      named: [...NAMED_FILES, ...passed, ...Object.values(BENCHMARKS).flatMap(filesOf)] }))`;
   const args = ['--input-type=module', '--eval', script];
   return JSON.parse(execFileSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' })) as Tiers;
 }
 
+const filesOf = (steps: Step[]): string[] => steps.flatMap(({ files }) => files);
+
 describe('the tiers of tests', () => {
   let tiers: Tiers;
-  before(() => (tiers = readTiers()));
+  let steps: Step[];
+  before(() => {
+    tiers = readTiers();
+    steps = [...tiers.nights.flat(), ...tiers.beforeRelease];
+  });
 
   it('name only files that exist, and the first two share none', () => {
-    const files = [...tiers.jobs, ...tiers.named].filter((name) => !name.startsWith('--'));
+    const files = [...filesOf(steps), ...tiers.named];
     assert.deepEqual(
       files.filter((file) => !existsSync(path.join(ROOT, file))),
       [],
@@ -52,10 +76,13 @@ describe('the tiers of tests', () => {
   });
 
   it('reach every file: it is run, imported, or started by name from one that is', () => {
-    assert.ok(tiers.jobs.includes('--tier=all'), 'the long tier runs all test files');
     const imports = importsOf(ROOT, ['test', 'lab']);
     const files = [...imports.keys()].filter((file) => file.startsWith('test/'));
-    const reached = new Set([...tiers.all, ...tiers.jobs.filter((file) => imports.has(file))]);
+    const reached = new Set([
+      ...tiers.first,
+      ...tiers.second,
+      ...filesOf(steps).filter((file) => imports.has(file)),
+    ]);
     for (const file of reached) {
       const started = [...read(file).matchAll(/'([\w./-]+\.ts)'/g)].map(([, name]) =>
         path.join(path.dirname(file), name!),
@@ -68,9 +95,37 @@ describe('the tiers of tests', () => {
     );
   });
 
-  it('put each test file into exactly one nightly piece of the thorough run', () => {
-    assert.ok(tiers.thoroughPieces.length > 1);
-    assert.deepEqual(tiers.thoroughPieces.flat().sort(), tiers.all);
+  it('run every job at night or before a release, and every test file with THOROUGH', () => {
+    assert.deepEqual([...new Set(steps.map(({ name }) => name))].sort(), tiers.jobs.toSorted());
+    const thorough = filesOf(steps.filter(({ name }) => !['postgres-17', 'pgbouncer'].includes(name)));
+    assert.deepEqual(
+      tiers.all.filter((file) => !thorough.includes(file)),
+      [],
+    );
+  });
+
+  it('fit each night into four hours, run no file twice in it, and give it a seed of its own', () => {
+    for (const night of tiers.nights) {
+      assert.deepEqual(
+        night.filter(({ budget }) => !(budget > 0)),
+        [],
+      );
+      const minutes = night.reduce((sum, { budget }) => sum + budget, 0);
+      assert.ok(minutes <= 240, `the budgets add up to ${minutes} minutes`);
+      const files = filesOf(night.filter(({ name }) => name !== 'postgres-17'));
+      assert.deepEqual(
+        files.filter((file, i) => files.indexOf(file) !== i),
+        [],
+      );
+    }
+    assert.equal(new Set(tiers.seeds).size, tiers.seeds.length);
+  });
+
+  it('divide a night into pieces that together do all its work, and scale the soaks', () => {
+    const [whole, pieces] = [tiers.nights[0]!, tiers.pieces.flat()];
+    assert.deepEqual(filesOf(pieces).sort(), filesOf(whole).sort());
+    for (const { name, minutes } of whole.filter((step) => step.name.startsWith('soak-')))
+      assert.equal(pieces.find((step) => step.name === name)!.minutes, minutes! / 10, name);
   });
 
   it('have a test in CI for each guard that is marked, and no two marks share a name', () => {
@@ -99,28 +154,31 @@ describe('the tiers of tests', () => {
     }
   });
 
-  it('test updates from the release before this one', () => {
-    const { version, commit } = PREVIOUS_RELEASE;
+  it('test updates from the release before this one, and from the oldest that may run beside it', () => {
     const releases = [...read('CHANGELOG.md').matchAll(/^## (\d+\.\d+\.\d+)/gm)].map(([, name]) => name);
     const expected = releases[releases.indexOf(VERSION) + 1];
     assert.equal(
-      version,
+      PREVIOUS_RELEASE.version,
       expected,
       `set config.previousRelease in package.json to ${expected} and its commit`,
     );
-    // A shallow clone lacks the commit. The long tier has the whole history.
-    const { status, stdout } = spawnSync('git', ['show', `${commit}:package.json`], {
-      cwd: ROOT,
-      encoding: 'utf8',
-    });
-    if (status === 0) assert.equal((JSON.parse(stdout) as { version: string }).version, version);
+    assert.equal(OLDEST_RELEASE.version, OLDEST_PEER, 'config.oldestRelease in package.json');
+    for (const { version, commit } of [PREVIOUS_RELEASE, OLDEST_RELEASE]) {
+      // A shallow clone lacks the commit. The long tier has the whole history.
+      const { status, stdout } = spawnSync('git', ['show', `${commit}:package.json`], {
+        cwd: ROOT,
+        encoding: 'utf8',
+      });
+      if (status === 0) assert.equal((JSON.parse(stdout) as { version: string }).version, version);
+    }
   });
 
-  it('are run by CI and by the nightly workflow', () => {
+  it('are run by CI, by the nightly workflow and before a release', () => {
     assert.match(read('.ci/run'), /^npm test\nnpm run test:rest$/m);
     assert.match(
       read('.github/workflows/long.yml'),
       /schedule:[^]*jobs\.js long --list[^]*npm run test:long -- /,
     );
+    assert.match(read('.github/workflows/release.yml'), /workflows\/long\.yml\n +with:\n +release: true/);
   });
 });

@@ -2,19 +2,20 @@
  * The disk is a cache: kill -9 of the whole compute under load, its disk erased, started again from
  * storage. Every acknowledged commit is there, nothing half done is, prepared transactions wait for
  * their end, and amcheck finds nothing. Every second round kills all storage nodes at the same moment.
- * ROUNDS=n runs more rounds (npm run soak -- crash runs 20).
+ * `npm run soak -- crash` runs more rounds.
  */
 import { strict as assert } from 'node:assert';
 import { createBank, runBank, auditBank } from '../helpers/bank.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { IS_SOAK, rounds, SOAK_MS } from '../soak/budget.js';
 
-const ROUNDS = Number(process.env['ROUNDS'] ?? (THOROUGH ? 3 : 2));
-const LOAD_MS = Number(process.env['LOAD_MS'] ?? 1500);
+const ROUNDS = THOROUGH ? 3 : 2;
+const LOAD_MS = IS_SOAK ? 3000 : 1500;
 const CLIENTS = 8;
 
 describe('e2e: a compute whose disk is only a cache', function () {
-  this.timeout(60_000 + ROUNDS * 60_000);
+  this.timeout(60_000 + ROUNDS * 60_000 + SOAK_MS);
   let cluster: TestCluster;
 
   before(async () => {
@@ -25,21 +26,24 @@ describe('e2e: a compute whose disk is only a cache', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
   });
 
-  it(`survives ${ROUNDS} rounds of kill -9, erase, start`, async () => {
+  it('survives rounds of kill -9, erase, start', async () => {
     const setUp = await cluster.client();
     await createBank(setUp);
     const acknowledged = new Set<number>();
     const unknown = new Set<number>();
     let prepared = 0;
-    for (let round = 1; round <= ROUNDS; round++) {
+    for (const earlier of rounds(ROUNDS)) {
+      const round = earlier + 1;
       const clients = await Promise.all(Array.from({ length: CLIENTS }, () => cluster.client()));
       const stop = new AbortController();
       const load = runBank(clients, round * 1_000_000, stop.signal);
       const twoPhase = await cluster.client();
+      // The server holds only so many at a time.
+      if (round > ROUNDS + 1) await twoPhase.query(`rollback prepared 'round-${round - 1}'`);
+      else prepared++;
       await twoPhase.query(
         `begin; insert into journal values (${-round}, 1, 2, 0); prepare transaction 'round-${round}'`,
       );
-      prepared++;
       await new Promise((resolve) => setTimeout(resolve, LOAD_MS)); // lets load build up; nothing depends on how much
       const nodes = round % 2 === 0 ? cluster.storageNodes : [];
       await Promise.all([cluster.killCompute(), ...nodes.map(({ id }) => cluster.killStorage(id))]);
@@ -62,7 +66,7 @@ describe('e2e: a compute whose disk is only a cache', function () {
     const client = await cluster.client();
     await client.query(`commit prepared 'round-1'`);
     acknowledged.add(-1);
-    if (ROUNDS > 1) await client.query(`rollback prepared 'round-2'`);
+    await client.query(`rollback prepared 'round-2'`);
     await auditBank(client, acknowledged, unknown);
   });
 });

@@ -1,7 +1,6 @@
 /**
  * The primary and the memory of the storage nodes are lost together, as when a rack loses its power. Nodes keep
- * the list of live computes in memory only, so just the replicas' knowledge is left. Runs one of the cases; both
- * with ROUNDS (npm run soak -- failover).
+ * the list of live computes in memory only, so just the replicas' knowledge is left.
  */
 import { strict as assert } from 'node:assert';
 import { bankCluster } from '../helpers/bank-cluster.js';
@@ -17,12 +16,11 @@ describe('failover after a blackout', function () {
 
   bankCluster({ r1: { failover: true } }, (made) => ({ cluster, computes, bank } = made));
 
-  const CASES: Record<string, { from: string; to: string; nodes: string[]; soak?: true }> = {
+  const CASES: Record<string, { from: string; to: string; nodes: string[] }> = {
     'all storage nodes': { from: 'primary', to: 'r1', nodes: ['1', '2', '3'] },
-    'two storage nodes of three': { from: 'r1', to: 'primary', nodes: ['2', '3'], soak: true },
+    'two storage nodes of three': { from: 'r1', to: 'primary', nodes: ['2', '3'] },
   };
-  for (const [what, { from, to, nodes, soak }] of Object.entries(CASES)) {
-    if (soak && process.env['ROUNDS'] === undefined) continue;
+  for (const [what, { from, to, nodes }] of Object.entries(CASES)) {
     it(`replaces a primary that dies with ${what} once they are back, automatically`, async () => {
       await bank.loadUntilBroken(from, async () => {
         const deaths = [computes.kill(from), ...nodes.map((id) => cluster.killStorage(id))];

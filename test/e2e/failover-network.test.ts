@@ -1,7 +1,7 @@
 /**
  * A running primary that is cut off from storage nodes by the network alone: a replica takes over
  * automatically, writes that it could not make durable are nowhere, and once the network is repaired it
- * becomes a replica on its own. Runs one of the faults; all with ROUNDS (npm run soak -- failover).
+ * becomes a replica on its own. Runs one of the faults; all with THOROUGH.
  */
 import { strict as assert } from 'node:assert';
 import pg from 'pg';
@@ -15,6 +15,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, PATIENCE_MS, type Computes } from '../helpers/computes.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import type { WatchedBank } from '../helpers/watched-bank.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 /** The compute whose connections go through the proxies, and its successor. */
 const OLD = 'primary';
@@ -25,8 +26,8 @@ interface Fault {
   there: Flow;
   back: Flow;
   nodes: readonly string[];
-  /** Only in the soak. */
-  soak?: true;
+  /** Only with THOROUGH. */
+  isRare?: true;
 }
 
 describe('failover after a network fault:', function () {
@@ -83,19 +84,19 @@ describe('failover after a network fault:', function () {
   };
 
   const FAULTS: Record<string, Fault> = {
-    'connections are reset, and refused': { there: 'cut', back: 'cut', nodes: ['1', '2', '3'], soak: true },
+    'connections are reset, and refused': { there: 'cut', back: 'cut', nodes: ['1', '2', '3'], isRare: true },
     'nothing arrives any more': { there: 'drop', back: 'drop', nodes: ['1', '2', '3'] },
     'nothing arrives any more at two nodes of three': {
       there: 'drop',
       back: 'drop',
       nodes: ['2', '3'],
-      soak: true,
+      isRare: true,
     },
-    'it receives, but cannot send': { there: 'drop', back: 'pass', nodes: ['1', '2', '3'], soak: true },
-    'it sends, but receives nothing': { there: 'pass', back: 'drop', nodes: ['1', '2', '3'], soak: true },
+    'it receives, but cannot send': { there: 'drop', back: 'pass', nodes: ['1', '2', '3'], isRare: true },
+    'it sends, but receives nothing': { there: 'pass', back: 'drop', nodes: ['1', '2', '3'], isRare: true },
   };
   for (const [what, fault] of Object.entries(FAULTS)) {
-    if (fault.soak && process.env['ROUNDS'] === undefined) continue;
+    if (fault.isRare && !THOROUGH) continue;
     it(`a primary that is cut off (${what}) is replaced, and comes back as a replica`, async () => {
       const ghost = bank.nextId++;
       const stale = await computes.client(OLD);

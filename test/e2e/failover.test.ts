@@ -1,8 +1,8 @@
 /**
  * Changes of the primary: a planned switchover, a primary that is killed, one that is paused and wakes up, and
  * clients that find the new primary by one connection string. After each: nothing acknowledged is lost, nothing
- * unacknowledged of a fenced primary is visible. ROUNDS repeats the kill and prints how long each took (npm run
- * soak -- failover).
+ * unacknowledged of a fenced primary is visible. `npm run soak -- failover` repeats the kill, and prints
+ * how long each took.
  */
 import { strict as assert } from 'node:assert';
 import { execFile } from 'node:child_process';
@@ -21,12 +21,14 @@ import type { WatchedBank } from '../helpers/watched-bank.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
 import { isAlive } from '../../src/net/daemon/pid-file.js';
+import { rounds, SOAK_MS } from '../soak/budget.js';
 
-const ROUNDS = Number(process.env['ROUNDS'] ?? 1);
+/** The share of the soak for each of the two cases that repeat a kill. */
+const SOAK_SHARE = 1 / 3;
 const run = promisify(execFile);
 
 describe('failover:', function () {
-  this.timeout(PATIENCE_MS * 4 + ROUNDS * PATIENCE_MS);
+  this.timeout(PATIENCE_MS * 5 + SOAK_MS);
   let cluster: TestCluster;
   let computes: Computes;
   let bank: WatchedBank;
@@ -144,7 +146,7 @@ describe('failover:', function () {
     const times: number[] = [];
     // "primary" is the replica now, and as eligible as the first compute is.
     let [from, to] = ['r1', 'primary'];
-    for (let round = 0; round < ROUNDS; round++) {
+    for (const round of rounds(1, SOAK_SHARE)) {
       let since = 0;
       let first: { name: string; ms: number } | null = null;
       const maker = await computes.client(from);
@@ -155,7 +157,7 @@ describe('failover:', function () {
         await computes.kill(from);
         first = await bank.firstWrite([to, 'r2'], since);
       });
-      assert.equal(first!.name, to);
+      assert.equal(first!.name, to, `round ${round}`);
       times.push(first!.ms);
       await bank.audit(to);
       await goneFrom([to, 'r2'], path);
@@ -167,7 +169,7 @@ describe('failover:', function () {
     const at = (q: number): number =>
       Math.round(times[Math.min(times.length - 1, Math.floor(times.length * q))]!);
     console.log(
-      `      kill -9 to first accepted write, ${ROUNDS} rounds, ${bank.acknowledgedCount} commits acknowledged, none lost: ` +
+      `      kill -9 to first accepted write, ${times.length} rounds, ${bank.acknowledgedCount} commits acknowledged, none lost: ` +
         `shortest ${at(0)} ms, median ${at(0.5)} ms, p90 ${at(0.9)} ms, p99 and longest ${at(1)} ms`,
     );
   });
@@ -231,7 +233,7 @@ describe('failover:', function () {
     await computes.add('r4', { failover: true, priority: 85 });
     const line = ['r3', 'r4', 'r1', 'primary'];
     let from = (await cluster.status()).computes[0]!.name;
-    for (let round = 0; round < ROUNDS + (THOROUGH ? 1 : 0); round++) {
+    for (const round of rounds(2, SOAK_SHARE)) {
       const { epoch } = await computes.report(from);
       const others = line.filter((name) => name !== from);
       let first: { name: string } | null = null;
@@ -240,7 +242,7 @@ describe('failover:', function () {
         first = await bank.firstWrite(others, performance.now());
       });
       const to = others[0]!;
-      assert.equal(first!.name, to, `after ${from}`);
+      assert.equal(first!.name, to, `round ${round}, after ${from}`);
       for (const name of [...others.slice(1), 'r2']) await computes.is(name, 'replica');
       assert.equal(
         (await computes.is(to, 'primary')).epoch,

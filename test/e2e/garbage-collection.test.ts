@@ -12,13 +12,15 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { SOAK_MS } from '../soak/budget.js';
 
 const MIB = 1024 * 1024;
 /** The minimum WAL and the minimum duration of each of two loads. */
-const LOAD_BYTES = Number(process.env['LOAD_MIB'] ?? 20) * MIB;
-const LOAD_MS = Number(process.env['LOAD_MS'] ?? (THOROUGH ? 5000 : 2000));
+/** `npm run soak -- vacuum` writes at least a MiB for each of its seconds. */
+const LOAD_BYTES = Math.max(20, SOAK_MS / 1000) * MIB;
+const LOAD_MS = Math.max(THOROUGH ? 5000 : 2000, SOAK_MS);
 /** Each node removes its history on its own, so one shows it. */
-const NODES = THOROUGH || process.env['LOAD_MIB'] ? 3 : 1;
+const NODES = THOROUGH ? 3 : 1;
 const RETAINED_BYTES = 16 * MIB;
 
 const SETTINGS = {

@@ -1,7 +1,7 @@
 // A hostile client sends garbage, half frames, false fields and floods to each port and socket of the daemons,
 // for a while and from a seed: the daemons live, their memory is bounded, another client is served meanwhile,
-// every refusal has a code in the log, and the log stays small. SEED=n repeats a run; HOSTILE_SECONDS makes it
-// longer (npm run soak -- hostile).
+// every refusal has a code in the log, and the log stays small. SEED=n repeats a run; `npm run soak -- hostile`
+// takes longer.
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -23,9 +23,10 @@ import {
 import { TestCluster } from '../helpers/cluster.js';
 import { computeDaemonName, storageDaemonName } from '../../src/cluster/directory/running.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { IS_SOAK, SEED, SOAK_MS } from '../soak/budget.js';
 
-const SECONDS = Number(process.env['HOSTILE_SECONDS'] ?? (THOROUGH ? 3 : 1));
-const SEED = Number(process.env['SEED'] ?? 1);
+/** With TLS, and again without. */
+const SECONDS = Math.max(THOROUGH ? 3 : 1, Math.round(SOAK_MS / 2000));
 /** Growth that is allowed: 256 connections with buffers, and garbage that is not collected yet. */
 const GROWTH_BYTES_MAX = 200 * 1024 * 1024;
 /** A line a second and kind, and bursts. */
@@ -120,7 +121,7 @@ for (const tls of [false, true])
           peak[who] - before[who] < GROWTH_BYTES_MAX,
           `${who}: from ${mib(before[who])} to ${mib(peak[who])} MiB`,
         );
-      if (process.env['HOSTILE_SECONDS'])
+      if (IS_SOAK)
         console.log(
           `      ${rounds} rounds; MiB before and at most: storage ${mib(before.storage)} ${mib(peak.storage)}, compute ${mib(before.compute)} ${mib(peak.compute)}`,
         );

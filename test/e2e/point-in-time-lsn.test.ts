@@ -19,18 +19,21 @@ import { openWalDirectory, type WalDirectory } from '../../src/engine/wal/segmen
 import { recordLog, StoreDirectory, type RecordedLog } from '../engine/pages/recorded-log.js';
 import { testPostgres } from '../helpers/major.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { Random } from '../chaos/random.js';
+import { Budget, IS_SOAK, SEED } from '../soak/budget.js';
 
 /**
- * Workloads of one server, each in a database of its own. `npm run soak -- past` takes them one by one, all
+ * Workloads of one server, each in a database of its own. `npm run soak -- past` takes them one by one, of all
  * that a volume's settings allow: no volume has wal_level = logical. truncate.sql wants the two before it.
  */
-const GROUPS =
-  process.env['WORKLOADS'] === 'each'
-    ? [
-        ...['heap', 'ddl', 'locks', 'mixed', 'btree', 'hash', 'gin', 'gist', 'spgist', 'brin', 'generic'],
-        ...['multixact', 'system', 'left-prepared', 'slow-truncate', 'slow-large'],
-      ].map((name) => [name])
-    : [(process.env['WORKLOADS'] ?? 'heap,gin,spgist').split(',')];
+const EACH = [
+  ...['heap', 'ddl', 'locks', 'mixed', 'btree', 'hash', 'gin', 'gist', 'spgist', 'brin', 'generic'],
+  ...['multixact', 'system', 'left-prepared', 'slow-truncate', 'slow-large'],
+];
+const GROUPS = IS_SOAK
+  ? new Random(SEED).shuffle(EACH).map((name) => [name])
+  : [(process.env['WORKLOADS'] ?? 'heap,gin,spgist').split(',')];
+const budget = new Budget();
 const SETTINGS = {
   max_prepared_transactions: '10',
   track_commit_timestamp: 'on',
@@ -43,7 +46,7 @@ const POINTS = THOROUGH || process.env['WORKLOADS'] ? [0.31, 0.55, 0.83, 1] : [0
 
 for (const workloads of GROUPS)
   describe(`a compute at the LSNs of a WAL: ${workloads.join(', ')}`, function () {
-    this.timeout(Number(process.env['TEST_TIMEOUT_MS'] ?? 180_000));
+    this.timeout(IS_SOAK ? 1_200_000 : 180_000);
     let log: RecordedLog;
     let directory: StoreDirectory;
     let store: PageStore;
@@ -51,7 +54,7 @@ for (const workloads of GROUPS)
     const points: { name: string; lsn: Lsn }[] = [];
 
     before(async function () {
-      if (process.platform !== 'linux') this.skip();
+      if (process.platform !== 'linux' || (budget.isOver && workloads !== GROUPS[0])) this.skip();
       log = await recordLog(SETTINGS, async (server) => {
         for (const name of workloads) {
           const database = `w_${name.replace(/\W/g, '_')}`;

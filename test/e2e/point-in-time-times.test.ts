@@ -1,7 +1,7 @@
 /**
  * The commits that a storage node finds for a time end where PostgreSQL's own recovery stops with
  * that recovery_target_time: at the times of commits and aborts and a microsecond beside them, also when
- * clocks were set back and forward in between, unless the WAL shows that one was ahead. `npm run soak -- times`
+ * clocks were set back and forward in between, unless the WAL shows that one was ahead. THOROUGH
  * takes them all.
  */
 import assert from 'node:assert/strict';

@@ -1,23 +1,25 @@
 /**
  * The previous release beside this one: a rolling update as the manual describes it, and the way back. That release
- * is built from the clone's history, unless PREVIOUS_BUILD is a directory with a build of it.
+ * is built from the clone's history, unless PREVIOUS_BUILD is a directory with a build of it. With FROM_OLDEST, the
+ * oldest release that may run beside this one takes its place.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { buildCommit } from '../../lab/benchmarks/builds.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
-import { PREVIOUS_RELEASE } from '../install/releases.js';
+import { OLDEST_RELEASE, PREVIOUS_RELEASE } from '../install/releases.js';
 import { eventually } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 
+const RELEASE = process.env['FROM_OLDEST'] ? OLDEST_RELEASE : PREVIOUS_RELEASE;
 const ROWS = 2000;
 
 interface Daemon {
   readonly release: string | null;
 }
 
-describe(`e2e: a cluster of release ${PREVIOUS_RELEASE.version}`, function () {
+describe(`e2e: a cluster of release ${RELEASE.version}`, function () {
   this.timeout(900_000);
   useColdStarts();
   let temporary: Awaited<ReturnType<typeof tempDirectory>> | undefined;
@@ -69,10 +71,10 @@ describe(`e2e: a cluster of release ${PREVIOUS_RELEASE.version}`, function () {
     >;
     return [...status.storage, ...status.computes].map(({ release }) => String(release));
   }
-  const isPrevious = (release: string): boolean => release.split('+')[0] === PREVIOUS_RELEASE.version;
+  const isPrevious = (release: string): boolean => release.split('+')[0] === RELEASE.version;
 
   before(async () => {
-    previous = path.join(process.env['PREVIOUS_BUILD'] ?? buildCommit(PREVIOUS_RELEASE.commit), 'bin/run.js');
+    previous = path.join(process.env['PREVIOUS_BUILD'] ?? buildCommit(RELEASE.commit), 'bin/run.js');
     temporary = await tempDirectory();
     root = path.join(temporary.dir, 'c');
     await run(previous, 'initdb', '--storage-nodes', '3', '-p', String(await freePort()), '--locale', 'C');

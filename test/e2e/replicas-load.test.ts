@@ -2,8 +2,8 @@
  * TPC-B by pgbench on the primary while its fleet grows from one replica to two and five. A reader on a replica
  * meanwhile sees whole transactions in order, nothing uncommitted, and all that was committed before an LSN that
  * it has waited for. At the end of each stage every replica equals the primary, passes amcheck, and has each
- * transfer that pgbench counted. LOAD_MS is the time of all stages together; RATE is transactions a second, 0 for
- * as many as it can (npm run soak -- replicas: an hour).
+ * transfer that pgbench counted. RATE is transactions a second, 0 for as many as it can, as in
+ * `npm run soak -- replicas`.
  */
 import { strict as assert } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,8 +12,10 @@ import { load, pgbench, type PgbenchTarget } from '../../lab/workloads/pgbench.j
 import { TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { SOAK_MS } from '../soak/budget.js';
 
-const LOAD_MS = Number(process.env['LOAD_MS'] ?? (THOROUGH ? 120_000 : 12_000));
+/** The time of all stages together. */
+const LOAD_MS = Math.max(12_000, SOAK_MS);
 const RATE = Number(process.env['RATE'] ?? 25);
 const FLEETS = THOROUGH ? [1, 2, 5] : [2];
 /** Pause between two checks of a replica, which leaves the processors to the load. */

@@ -1,6 +1,6 @@
 /**
- * A first start and a join are killed at random moments, and one cluster with three copies results. KILLS: how often
- * each; SEED chooses the steps, the delays and the ways of killing. Several kills share a cluster, as in a crash loop.
+ * A first start and a join are killed at random moments, and one cluster with three copies results. `npm run soak -- forming`
+ * repeats that. SEED chooses the steps, the delays and the ways of killing. Several kills share a cluster, as in a crash loop.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,10 +8,11 @@ import { Random } from '../chaos/random.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { MEMBERS, ServedHosts } from '../hosts/served.js';
+import { Budget, IS_SOAK, SEED, SOAK_MS } from '../soak/budget.js';
 
-const KILLS = Number(process.env['KILLS'] ?? 2);
-const SEED = Number(process.env['SEED'] ?? 1);
 const KILLS_PER_CLUSTER = 5;
+/** Of each kind, at least. */
+const KILLS = 2;
 const DELAY_MS_MAX = 1500;
 const STARTED = /Z started$/m;
 
@@ -35,7 +36,7 @@ const STEPS = {
 };
 
 describe('aurora serve, killed while it forms a cluster', function () {
-  this.timeout(PATIENCE_MS * 10 * Math.ceil(KILLS / 2));
+  this.timeout(PATIENCE_MS * 10 + SOAK_MS);
   let served: ServedHosts | null = null;
   const random = new Random(SEED);
   const kills = { 'first start': 0, join: 0 };
@@ -73,17 +74,19 @@ describe('aurora serve, killed while it forms a cluster', function () {
         .output(host)
         .match(/(?<=^serve \| \S+ )(?!stopp).*/gm)
         ?.at(-1);
-      if (KILLS > KILLS_PER_CLUSTER)
-        console.log(`${what} ${++kills[what]}: ${way}, host ${host}, after "${last}"`);
+      if (IS_SOAK) console.log(`${what} ${++kills[what]}: ${way}, host ${host}, after "${last}"`);
       else kills[what]++;
       served!.start(host);
     }
   }
 
-  it(`ends with one cluster and three copies, after ${KILLS} kills of each (seed ${SEED})`, async () => {
-    const left = (what: keyof typeof STEPS): number => Math.min(KILLS - kills[what], KILLS_PER_CLUSTER);
+  it(`ends with one cluster and three copies, after kills of each (seed ${SEED})`, async () => {
+    const budget = new Budget();
+    const hasTime = (): boolean => IS_SOAK && !budget.isOver;
+    const left = (what: keyof typeof STEPS): number =>
+      hasTime() ? KILLS_PER_CLUSTER : Math.max(0, KILLS - kills[what]);
     for (let round = 0; left('first start') + left('join') > 0; round++) {
-      assert.ok(round < 3 * KILLS, 'the kills keep coming too late');
+      assert.ok(hasTime() || round < 3 * KILLS, 'the kills keep coming too late');
       await served?.destroy();
       served = await ServedHosts.create();
       for (const host of MEMBERS) served.start(host);
@@ -97,8 +100,7 @@ describe('aurora serve, killed while it forms a cluster', function () {
       await served.assertOneCluster();
       await served.sql(2, 'create table written as select 7 as id');
       assert.equal(await served.sql(3, 'table written'), '7');
-      if (KILLS > KILLS_PER_CLUSTER)
-        console.log(`one cluster with three copies, after ${JSON.stringify(kills)}`);
+      if (IS_SOAK) console.log(`one cluster with three copies, after ${JSON.stringify(kills)}`);
     }
   });
 });

@@ -1,7 +1,7 @@
 /**
  * Kills primaries and replicas at random moments under load, also while their WAL reaches no quorum. Each start must be
- * warm, and compares every block that it adopts with storage's page. THOROUGH has more than one round, and ROUNDS adds random
- * ones, by SEED.
+ * warm, and compares every block that it adopts with storage's page. THOROUGH has more than one round, and
+ * `npm run soak -- warm` adds random ones.
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
@@ -17,8 +17,8 @@ import { Random } from '../chaos/random.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { BATCH_ROWS, BY_INDEX, ROWS, SCHEMA, SCRIPTS, SETTINGS } from '../helpers/mixed-load.js';
+import { IS_SOAK, rounds, SEED, SOAK_MS } from '../soak/budget.js';
 
-const SEED = Number(process.env['SEED'] ?? 1);
 const ANSWERS = `select sum(balance)::int as total, count(*)::int as accounts, md5(string_agg(balance::text, ',' order by id)) as digest,
   (select count(*)::int from event) as events from account`;
 
@@ -42,7 +42,7 @@ const FIXED: Round[] = [
   { role: 'replica', death: 'backend', lostNodes: 0, commits: 'on' },
 ];
 
-if (!process.env['THOROUGH'] && !process.env['ROUNDS']) FIXED.length = 1;
+if (!process.env['THOROUGH']) FIXED.length = 1;
 
 function randomRound(random: Random): Round {
   const role = random.chance(0.7) ? 'primary' : 'replica';
@@ -216,22 +216,32 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     }
   }
 
-  const rounds = Array.from({ length: Number(process.env['ROUNDS'] ?? 0) }, () => randomRound(random));
-  for (const round of [...FIXED, ...rounds])
-    it(`is adopted, and right: ${Object.entries(round).flat().join(' ')}`, async () => {
-      await play(round);
-      await checkAnswers();
-      assert.ok(comparedBy(differences).adoptedBlocks > 0);
-    });
+  const titleOf = (round: Round): string => Object.entries(round).flat().join(' ');
+  async function check(round: Round): Promise<void> {
+    await play(round);
+    await checkAnswers();
+    assert.ok(comparedBy(differences).adoptedBlocks > 0);
+  }
+
+  for (const round of FIXED) it(`is adopted, and right: ${titleOf(round)}`, () => check(round));
+
+  if (IS_SOAK)
+    it('is adopted, and right, in random rounds', async () => {
+      for (const n of rounds(1)) {
+        const round = randomRound(random);
+        console.log(`      ${n + 1}: ${titleOf(round)}`);
+        await check(round);
+      }
+    }).timeout(PATIENCE_MS * 4 + SOAK_MS);
 
   it('leaves tables and indexes that amcheck accepts', async () => {
     await computes.is(names.primary, 'primary');
     if (names.primary !== 'primary')
       await promote({ root: cluster.layout.root, name: 'primary', force: false, timeoutMs: PATIENCE_MS });
     await cluster.amcheck();
-    if (rounds.length > 0) assert.notDeepEqual(await cluster.sql('table batch limit 1'), []);
+    if (IS_SOAK) assert.notDeepEqual(await cluster.sql('table batch limit 1'), []);
     const { adoptedBlocks } = comparedBy(differences);
     assert.ok(adoptedBlocks > (FIXED.length * ROWS) / 100, `only ${adoptedBlocks} blocks were adopted`);
-    if (rounds.length > 0) console.log(`      at least ${adoptedBlocks} adopted blocks were right`);
+    if (IS_SOAK) console.log(`      at least ${adoptedBlocks} adopted blocks were right`);
   });
 });

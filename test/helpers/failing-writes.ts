@@ -13,6 +13,7 @@ import { binding, type NativeBatch, type NativeStore } from '../../src/engine/pa
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { hash, Random } from '../chaos/random.js';
 import { THOROUGH } from './thorough.js';
+import { Budget, IS_SOAK, SEED } from '../soak/budget.js';
 
 const MESSAGES = {
   ENOSPC: 'No space left on device',
@@ -105,9 +106,11 @@ export class FailingWrites {
 /** A sweep takes minutes, so it reports several failures at once. */
 const ERRORS_MAX = 8;
 const SPARE_TRIALS = 4;
+/** The share of `npm run soak -- failed-writes` that one sweep takes. */
+const SOAK_SHARE = 1 / 15;
 
 export interface SweepOptions {
-  /** The number of trials without THOROUGH. SEED chooses them. */
+  /** The number of trials without THOROUGH; a soak draws more. SEED chooses them. */
   readonly samples: number;
   readonly kinds?: readonly FailureKind[];
   /** Trials at a time, for those that mostly wait. Default: 1. */
@@ -124,18 +127,22 @@ export async function failEachWrite(
 ): Promise<void> {
   const writes = [...(await trial(null)).writes];
   const all = writes.flatMap((_, i) => kinds.map((kind): Failure => ({ ...kind, nth: i + 1 })));
-  const random = new Random(hash(`${process.env['SEED'] ?? 1} ${writes[0]} ${all.length}`));
+  const random = new Random(hash(`${SEED} ${writes[0]} ${all.length}`));
   const given = process.env['FAILURE'];
-  const chosen = given ? [JSON.parse(given) as Failure] : THOROUGH ? all : [];
+  const isWhole = THOROUGH && !IS_SOAK;
+  const chosen = given ? [JSON.parse(given) as Failure] : isWhole ? all : [];
   if (chosen.length === 0)
     while (chosen.length < samples && all.length > 0) chosen.push(...all.splice(random.below(all.length), 1));
   const errors: Error[] = [];
   let hits = 0;
   // Timers decide some writes, so a trial may end before the one that is to fail. Others are then drawn.
   function* failures(): Generator<Failure> {
+    const budget = new Budget(SOAK_SHARE);
     yield* chosen;
-    const mayDraw = (): boolean => hits === 0 && errors.length === 0 && !given && !THOROUGH;
-    for (let spare = SPARE_TRIALS; spare > 0 && all.length > 0 && mayDraw(); spare--) {
+    let spare = SPARE_TRIALS;
+    const mayDraw = (): boolean =>
+      (IS_SOAK && !budget.isOver) || (hits === 0 && errors.length === 0 && spare-- > 0);
+    while (!given && !isWhole && all.length > 0 && mayDraw()) {
       chosen.push(...all.splice(random.below(all.length), 1));
       yield chosen.at(-1)!;
     }

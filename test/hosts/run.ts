@@ -1,7 +1,8 @@
 /**
  * npm run test:long -- hosts [SCENARIO...]: everything that can happen to a host, each on a fresh cluster of three hosts (network
  * namespaces of this machine; root, iproute2). Shows what an operator types and reads, and prints Markdown.
- * Fails when an acknowledged row is missing, or a line that a command proposes does not work.
+ * Fails when an acknowledged row is missing, or a line that a command proposes does not work. `npm run soak -- hosts` takes
+ * as many scenarios as fit into its time.
  */
 import { print, say, timed } from '../../lab/benchmarks/benchmark.js';
 import { median } from '../../lab/statistics.js';
@@ -12,6 +13,7 @@ import { cutOff, lostMember, noCommits, replaced } from './losses.js';
 import { Hosts, whyNoHosts } from './network.js';
 import { latePrimary, restartNeeded, stopAll } from './restarts.js';
 import { MEMBERS, NEWCOMER, seconds, type Row, type Scenario } from './scenario.js';
+import { sample } from '../soak/budget.js';
 
 // After each loss, the rows must come from storage.
 process.env['AURORA_WARM_START'] = 'off';
@@ -41,7 +43,7 @@ if (why !== null) {
 }
 const starts: number[] = [];
 const rows: Row[] = [];
-for (const name of names) {
+for (const name of sample(names)) {
   say(`== ${name}`);
   const scenario = SCENARIOS.get(name)!;
   const hosts = await Hosts.create(NEWCOMER);

@@ -3,20 +3,20 @@
  * its slot, and while the cluster is killed. Branches are made at any moment. Each must equal the source at some commit, apart
  * from what it names as older, and take an INSERT into every table. No statement may fail at the source.
  * Meanwhile restricted roles query main and the branches, and must never get what the source has always denied them.
- * SEED (random), SECONDS_EACH (120), SOURCES (14:rds,16:cloud-sql,18:supabase).
+ * SOURCES (17:rds,17:cloud-sql,18:supabase) share the time.
  */
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { between, seeded, type Random } from '../../lab/workloads/random.js';
+import { Budget, SEED } from '../soak/budget.js';
 import { contentsOf, inBranch, queryOf, type Query } from './contents.js';
 import { Followed } from './followed.js';
 import { Migrations } from './migrations.js';
 import { DATABASE, type ServiceName } from './source.js';
 import { askAt, TENANT_ROLES, TENANT_SCHEMA, TenantChanges, type Asked } from './tenant.js';
 
-const seed = Number(process.env['SEED'] ?? randomInt(2 ** 31));
-const seconds = Number(process.env['SECONDS_EACH'] ?? 120);
+const SOURCES = (process.env['SOURCES'] ?? '17:rds,17:cloud-sql,18:supabase').split(',');
 
 /**
  * The model's commits write its tables independently: a table that all of them wrote would keep the stream in step, and hide
@@ -68,7 +68,7 @@ class Trial {
 
   private async rounds(slot: string, isOver: () => boolean): Promise<void> {
     const { source } = this.followed;
-    for (const deadline = Date.now() + seconds * 1000; Date.now() < deadline && !isOver();) {
+    for (const budget = new Budget(1 / SOURCES.length); !budget.isOver && !isOver();) {
       await this.underLoad(async () => {
         await sleep(between(this.random, 0, 3000));
         await this.checkBranch();
@@ -210,12 +210,12 @@ class Trial {
   }
 }
 
-for (const one of (process.env['SOURCES'] ?? '14:rds,16:cloud-sql,18:supabase').split(',')) {
+for (const one of SOURCES) {
   const [major, service] = one.split(':') as [string, ServiceName];
-  console.log(`SEED=${seed} SOURCES=${one}`);
+  console.log(`SEED=${SEED} SOURCES=${one}`);
   const followed = await Followed.prepare(service, Number(major));
   try {
-    const trial = new Trial(followed, seeded(seed, one));
+    const trial = new Trial(followed, seeded(SEED, one));
     await trial.run();
     console.log('passed:', JSON.stringify(trial.counts));
     console.log(

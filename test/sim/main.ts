@@ -1,8 +1,9 @@
 /**
  * npm run sim -- [--seeds N] [--seed S] [--only NAME] [--verbose]: each simulation of random faults over N seeds from S
- * on (1000 from 1), until one fails. `--seed S` alone replays one.
+ * on (1000 from 1), until one fails. `--seed S` alone replays one. `npm run soak -- sim` gives each the same time instead.
  */
 import { parseArgs } from 'node:util';
+import { Budget, IS_SOAK, SEED, SOAK_MS } from '../soak/budget.js';
 import { runFailover } from './failover-seeds.js';
 import { runForming } from './forming-run.js';
 import { runGossip } from './gossip-seeds.js';
@@ -20,8 +21,11 @@ const { values } = parseArgs({
     verbose: { type: 'boolean' },
   },
 });
-const first = Number(values.seed ?? 1);
-const count = Number(values.seeds ?? (values.seed === undefined ? 1000 : 1));
+let first = Number(values.seed ?? SEED);
+let count = Number(values.seeds ?? (values.seed === undefined && !IS_SOAK ? 1000 : 1));
+
+/** A soak takes the seeds in batches, which grow until they take this long. */
+const BATCH_MS = SOAK_MS / 100;
 
 /** The quickest first. Each returns what has happened in it. */
 const SIMULATIONS: Readonly<Record<string, () => object>> = {
@@ -51,11 +55,18 @@ if (
   process.exit(2);
 }
 try {
+  const [start, least] = [first, count];
   for (const [name, simulate] of chosen) {
-    const begun = performance.now();
-    const totals = JSON.stringify(simulate());
-    const seconds = ((performance.now() - begun) / 1000).toFixed(1);
-    console.log(`${name}: ${count} seeds from ${first} in ${seconds} s: ${totals}`);
+    const budget = new Budget(1 / chosen.length);
+    [first, count] = [start, least];
+    do {
+      const begun = performance.now();
+      const totals = JSON.stringify(simulate());
+      const ms = performance.now() - begun;
+      console.log(`${name}: ${count} seeds from ${first} in ${(ms / 1000).toFixed(1)} s: ${totals}`);
+      first += count;
+      if (ms < BATCH_MS) count *= 2;
+    } while (IS_SOAK && !budget.isOver);
   }
 } catch (err) {
   console.error((err as Error).message, (err as Error).cause ?? '');

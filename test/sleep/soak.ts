@@ -1,7 +1,7 @@
 /**
  * Random cycles of connect, idle, sleep and kill (cycles.ts) on several branches at once.
  *
- *   npm run soak -- sleep        (CYCLES=10000 SEED=1 BRANCHES=processors+1 NODES=3)
+ *   npm run soak -- sleep        (BRANCHES=processors+1 NODES=3)
  */
 import os from 'node:os';
 import { processorMs, withEndedChildrenMs } from '../../lab/servers/processor-time.js';
@@ -9,6 +9,7 @@ import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/slee
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Random } from '../chaos/random.js';
+import { Budget, SEED } from '../soak/budget.js';
 import { Cycles, EVENTS, TABLE, type Event } from './cycles.js';
 
 function setting(name: string, otherwise: number): number {
@@ -17,8 +18,6 @@ function setting(name: string, otherwise: number): number {
   throw new Error(`${name} must be a whole number above 0, not "${process.env[name]}"`);
 }
 
-const total = setting('CYCLES', 10_000);
-const seed = setting('SEED', 1);
 const branchCount = setting('BRANCHES', os.availableParallelism() + 1);
 const CHECK_EVERY = 100;
 const PROGRESS_MS = 30_000;
@@ -38,10 +37,10 @@ let hasFailed = false;
 let computesMs = 0;
 
 async function soak(branch: TestCluster, index: number): Promise<Cycles> {
-  const random = new Random(seed * 1000 + index);
+  const random = new Random(SEED * 1000 + index);
   const cycles = new Cycles(branch, random);
-  const share = Math.floor((total + index) / branchCount);
-  for (let i = 1; i <= share && !hasFailed && interrupt.caught === null; i++) {
+  const budget = new Budget();
+  for (let i = 1; !budget.isOver && !hasFailed && interrupt.caught === null; i++) {
     const event = DRAWN[random.below(DRAWN.length)]!;
     const door = branch.computePid();
     const beforeMs = withEndedChildrenMs(door);
@@ -51,7 +50,7 @@ async function soak(branch: TestCluster, index: number): Promise<Cycles> {
     } catch (cause) {
       hasFailed = true;
       console.error(await branch.logs(40));
-      throw new Error(`SEED=${seed}: branch ${index} failed in its cycle ${i}, "${event}"`, { cause });
+      throw new Error(`SEED=${SEED}: branch ${index} failed in its cycle ${i}, "${event}"`, { cause });
     }
     computesMs += Math.max(0, withEndedChildrenMs(door) - beforeMs);
     counts.set(event, counts.get(event)! + 1);
@@ -78,7 +77,7 @@ try {
     cluster.storageNodes.reduce((sum, { id }) => sum + processorMs(cluster.storagePid(id)), 0);
   const [begun, nodesBefore, ownBefore] = [performance.now(), nodesMs(), processorMs(process.pid)];
   const seconds = (): number => Math.round((performance.now() - begun) / 1000);
-  progress = setInterval(() => console.log(`${done()} of ${total} cycles after ${seconds()} s`), PROGRESS_MS);
+  progress = setInterval(() => console.log(`${done()} cycles after ${seconds()} s`), PROGRESS_MS);
   const results = await Promise.allSettled(branches.map(soak));
   const all = results.map((result) => {
     if (result.status === 'rejected') throw result.reason;
@@ -86,7 +85,7 @@ try {
   });
   const sum = (of: (cycles: Cycles) => Set<number>): number => all.reduce((n, one) => n + of(one).size, 0);
   const each = (ms: number): number => Math.round(ms / done());
-  console.log(`${done()} cycles on ${branchCount} branches in ${seconds()} s, SEED=${seed}`);
+  console.log(`${done()} cycles on ${branchCount} branches in ${seconds()} s, SEED=${SEED}`);
   for (const [event, count] of counts) console.log(`  ${event}: ${count}`);
   console.log(
     `${sum((one) => one.answered)} clients answered, ${sum((one) => one.cut)} cut by a kill; none refused, no row missing or twice`,
@@ -94,7 +93,7 @@ try {
   console.log(
     `processor time for each cycle: computes at least ${each(computesMs)} ms, storage nodes ${each(nodesMs() - nodesBefore)} ms, clients ${each(processorMs(process.pid) - ownBefore)} ms`,
   );
-  if (done() < total) process.exitCode = 1;
+  if (interrupt.caught !== null) process.exitCode = 1;
 } finally {
   clearInterval(progress);
   await cluster.destroy();

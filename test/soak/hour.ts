@@ -2,8 +2,9 @@
  * npm run soak -- hour: an hour of updates at a steady rate, in which the backup destination is down. The disk
  * use of the storage nodes must level off but for new rows and the deltas of pgbench_accounts, which must stay
  * within twice that table's size. Also, no commit may wait for the archive, and once the destination is
- * back everything is in it: it is restored from there, and compared. MINUTES (60) that the destination is
- * down, RATE (60) in transactions a second, SCALE (10). MINUTES=6 RATE=600 writes as much in less time. Prints the curve as Markdown.
+ * back everything is in it: it is restored from there, and compared. The destination is down for
+ * the soak's time. RATE is in transactions a second; by default a shorter soak writes as much as an hour at 60, at up to 600.
+ * SCALE (10). Prints the curve as Markdown.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
@@ -17,14 +18,14 @@ import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { SOAK_MS } from './budget.js';
 
 const MIB = 1024 * 1024;
-const minutes = Number(process.env['MINUTES'] ?? 60);
-const rate = Number(process.env['RATE'] ?? 60);
+const rate = Number(process.env['RATE'] ?? Math.min(600, Math.ceil((60 * 3_600_000) / SOAK_MS)));
 const scale = Number(process.env['SCALE'] ?? 10);
 /** Time of load before the backup destination goes down, and after it has come back. */
-const AROUND_MS = (minutes * 60_000) / 20;
-const NOTE_MS = (minutes * 60_000) / 12;
+const AROUND_MS = SOAK_MS / 20;
+const NOTE_MS = SOAK_MS / 12;
 const SLOW_MS = 1000;
 const LAG_BYTES = 64 * MIB;
 /** Small beside what an hour writes, so that there is something to level off. */
@@ -52,7 +53,7 @@ try {
   await configureBackup(cluster.layout.root, { to, schedule: null, maxLagBytes: LAG_BYTES });
   await eventually('the first base', async () => (await cluster.status()).backup?.base, 5 * PATIENCE_MS);
 
-  const seconds = Math.ceil((minutes * 60_000 + 2 * AROUND_MS) / 1000);
+  const seconds = Math.ceil((SOAK_MS + 2 * AROUND_MS) / 1000);
   // Transactions over the limit are counted: a commit that is late because of the archive shows there.
   const load = pgbench(target, [
     '-n',
@@ -116,7 +117,7 @@ try {
   await sleep(AROUND_MS);
   await note('there');
   server.faults = [{ kind: 'away' }];
-  const until = performance.now() + minutes * 60_000;
+  const until = performance.now() + SOAK_MS;
   while (performance.now() < until) {
     await sleep(Math.min(NOTE_MS, until - performance.now()));
     await note('away');

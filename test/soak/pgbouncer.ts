@@ -2,7 +2,7 @@
  * The recipe of docs/use/POOLING.md: many clients use a branch through the template's PgBouncer and a gateway,
  * over a failover, a sleep and a reset.
  *
- *   npm run soak -- pgbouncer        (CLIENTS=2000 SEED=1 PGBOUNCER=pgbouncer)
+ *   npm run test:long -- pgbouncer        (CLIENTS=2000 SEED=1 PGBOUNCER=pgbouncer)
  */
 import assert from 'node:assert/strict';
 import { spawn, type ChildProcess } from 'node:child_process';

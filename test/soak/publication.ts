@@ -2,7 +2,7 @@
  * Logical replication out of a cluster under pgbench, whose primary is killed, failed over and switched over again
  * and again, with rewrites of catalogs and large streamed transactions in between. A plain PostgreSQL that
  * subscribes ends with equal tables, and a second slot that is read only at the end has each commit once.
- * Part of npm run soak -- failover; ROUNDS (20).
+ * Part of npm run soak -- failover.
  */
 import { strict as assert } from 'node:assert';
 import { execFile } from 'node:child_process';
@@ -15,16 +15,19 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { rounds, SOAK_MS } from './budget.js';
 
 const run = promisify(execFile);
-const ROUNDS = Number(process.env['ROUNDS'] ?? 20);
+/** Enough for each kind of round. */
+const ROUNDS_MIN = 4;
+const SOAK_SHARE = 1 / 3;
 const TABLES = ['pgbench_accounts', 'pgbench_branches', 'pgbench_tellers', 'pgbench_history', 'mark', 'bulk'];
 const OWN_TABLES = 'create table mark (n int primary key); create table bulk (round int, n int, pad text)';
 /** Only the slots keep old WAL. */
 const STORAGE = { retention: { timeMs: 2000, bytes: 4 << 20, leaseMs: 10_000 }, logFileBytes: 2 << 20 };
 
 describe('a publication', function () {
-  this.timeout(PATIENCE_MS * (ROUNDS + 4));
+  this.timeout(PATIENCE_MS * (ROUNDS_MIN + 4) + SOAK_MS);
   let cluster: TestCluster;
   let computes: Computes;
   let subscriber: PlainPostgres;
@@ -84,7 +87,8 @@ describe('a publication', function () {
     );
 
     let [primary, other] = ['primary', 'r1'];
-    for (let round = 0; round < ROUNDS; round++) {
+    let done = 0;
+    for (const round of rounds(ROUNDS_MIN, SOAK_SHARE)) {
       const load = pgbench(primary, '-n', '-c', '2', '-R', '100', '-T', '600');
       // Both end with their server.
       const ended = Promise.allSettled([load, writeMarks(await computes.client(primary))]);
@@ -121,6 +125,7 @@ describe('a publication', function () {
       await computes.is(other, 'replica');
       load.child.kill();
       await ended;
+      done++;
     }
 
     const last = await computes.client(primary);
@@ -144,13 +149,13 @@ describe('a publication', function () {
       acknowledged.filter((n) => !stored.includes(n)),
       [],
     );
-    assert.equal(inserts('bulk').length, 5000 * ROUNDS);
+    assert.equal(inserts('bulk').length, 5000 * done);
     assert.equal(
       inserts('pgbench_history').length,
       (await last.query('select from pgbench_history')).rowCount,
     );
     console.log(
-      `      ${ROUNDS} rounds, ${acknowledged.length} acknowledged marks, ${rows.length} decoded lines`,
+      `      ${done} rounds, ${acknowledged.length} acknowledged marks, ${rows.length} decoded lines`,
     );
   });
 

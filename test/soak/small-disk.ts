@@ -1,9 +1,9 @@
 /**
  * npm run soak -- cache: a database four times as large as what its compute may keep on disk, under TPC-B and a scan of its
- * largest table at the same time, with a kill every other minute. After each part the balances must agree, and the disk
+ * largest table at the same time, with a kill in every fourth part. After each part the balances must agree, and the disk
  * is watched all the time. Then it does the same in turns with PostgreSQL, which has all of it on its disk and as much
- * memory, as in bench -- cache: once with two synchronous standbys, and once alone. MINUTES (10; of the
- * part with kills), SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown.
+ * memory: once with two synchronous standbys, and once alone. Each of the two
+ * takes half of the time. SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown.
  */
 import { numberSetting, onBench, print, say, table } from '../../lab/benchmarks/benchmark.js';
 import { load, pgbench } from '../../lab/workloads/pgbench.js';
@@ -13,18 +13,20 @@ import { inTurns } from '../../lab/turns.js';
 import type { Server } from '../../src/experiment/index.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
+import { SOAK_MS } from './budget.js';
 
 // After each kill, the rows must come from storage.
 process.env['AURORA_WARM_START'] = 'off';
 
-const minutes = numberSetting('MINUTES', 10);
 const scale = numberSetting('SCALE', 40);
 const clients = numberSetting('CLIENTS', 4);
 const MIB = 1024 * 1024;
-const PART_SECONDS = 30;
+/** As many as the comparison has. */
+const PARTS = 12;
+const PART_SECONDS = Math.max(3, Math.round(SOAK_MS / 1000 / (2 * PARTS)));
 const PARTS_PER_KILL = 4;
 /** The time into a part at which the compute is killed. */
-const KILL_MS = 10_000;
+const KILL_MS = (PART_SECONDS * 1000) / 3;
 /** Rounds of the comparison, after one that fills the caches; the median counts. */
 const ROUNDS = 3;
 const WATCH_MS = 500;
@@ -112,7 +114,7 @@ try {
   let last = 0;
   const watch = setInterval(() => (seen.worst = Math.max(seen.worst, cluster.bytesOnDisk())), WATCH_MS);
   try {
-    for (let i = 1; i * PART_SECONDS <= minutes * 60; i++) {
+    for (let i = 1; i <= PARTS; i++) {
       if (i % PARTS_PER_KILL === 0) {
         const cut = part(target).then(
           () => false,

@@ -23,9 +23,11 @@ import {
 import { loadCorpus, recordCorpus } from '../../helpers/wal-corpus.js';
 import { buildLog, decoderAt, drain, IDENTITY, SEGMENT } from './log-builder.js';
 import { RARE_RECORDS } from './rare-records.js';
+import { SOAK_MS } from '../../soak/budget.js';
 
 const PAGE = 8192;
-const runs = Number(process.env['FUZZ_RUNS'] ?? 300);
+/** A soak adds 4,000 for each of its minutes. */
+const runs = 300 + Math.round(SOAK_MS / 15);
 const seed = process.env['SEED'] === undefined ? {} : { seed: Number(process.env['SEED']) };
 
 const u32 = fc.oneof(fc.nat(0xffffffff), fc.constantFrom(0, 1, 0x7fffffff, 0x80000000, 0xffffffff));

@@ -2,7 +2,7 @@
 // a coded error that names the LSN; never a crash, a hang, memory without bound, or a record left out in
 // silence. The exact conditions are in test/helpers/wal-fuzz.ts.
 //
-// SEED=n draws other cases (SEED=random: of the clock), FUZZ_SECONDS=n runs longer. A failure keeps the WAL
+// SEED=n draws other cases, and `npm run soak -- fuzz` runs longer. A failure keeps the WAL
 // that it happened on and prints how to run just that case again.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -15,9 +15,9 @@ import { recordCorpus } from '../../helpers/wal-corpus.js';
 import type { FuzzMessage } from './fuzz-child.js';
 import { RARE_RECORDS } from './rare-records.js';
 import { THOROUGH } from '../../helpers/thorough.js';
+import { IS_SOAK, SEED as seed, SOAK_MS } from '../../soak/budget.js';
 
-const seconds = Number(process.env['FUZZ_SECONDS'] ?? (THOROUGH ? 6 : 3));
-const seed = process.env['SEED'] === 'random' ? Date.now() % 1_000_000 : Number(process.env['SEED'] ?? 1);
+const seconds = Math.max(THOROUGH ? 6 : 3, Math.round(SOAK_MS / 1000));
 const only = process.env['FUZZ_CASE'];
 /** One case takes about a millisecond; a machine under load may take a while for it. */
 const HANG_MS = 20_000;
@@ -49,8 +49,7 @@ describe('damaged WAL', function () {
       );
     }
     const { counts, rssGrowthMb } = outcome;
-    if (process.env['FUZZ_SECONDS'])
-      console.log(`      seed ${seed}: ${JSON.stringify(counts)}, ${rssGrowthMb.toFixed(0)} MB`);
+    if (IS_SOAK) console.log(`      seed ${seed}: ${JSON.stringify(counts)}, ${rssGrowthMb.toFixed(0)} MB`);
     assert.ok(rssGrowthMb < RSS_GROWTH_MB, `memory grew by ${rssGrowthMb.toFixed(0)} MB`);
     if (only !== undefined) return;
     // The cases must reach the code that they are for.
