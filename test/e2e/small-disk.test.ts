@@ -66,7 +66,9 @@ describe('e2e: a cluster on one small disk', function () {
     for (const dir of [disk, backups]) rmSync(dir, { recursive: true, force: true });
   });
   afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error((await aurora(['status', '-D', home])).stdout);
+    if (this.currentTest?.state === 'failed')
+      for (const args of [['status'], ['logs', '-n', '60']])
+        console.error((await aurora([...args, '-D', home])).stdout);
     rmSync(others, { recursive: true, force: true });
   });
 
