@@ -88,7 +88,7 @@ function shortConditions({ release, starts }: LargeResults, shownTable: string):
     : '';
   return [
     `These figures are of release ${release.split('+')[0]}, with all servers on one machine${starts.failover.length > 1 ? ofTies : '; each was measured once, and may vary by a factor of two'}.`,
-    "PostgreSQL's reads are its primary's, and its updates follow a checkpoint, when it writes the most WAL.",
+    "PostgreSQL's reads were measured on its primary, and not on a new copy. Its updates were measured soon after a checkpoint, when it writes the most WAL.",
   ].join('\n');
 }
 
