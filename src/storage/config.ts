@@ -156,10 +156,10 @@ export interface StorageConfig {
     sliceMs: number;
     /** How much WAL is read for replay at a time. */
     readBytes: number;
-    /** How much WAL is indexed in memory before its versions are written, unless a read needs them sooner. */
+    /** How much WAL gathers before it is ingested and its versions are written, unless a read needs them sooner. */
     batchBytes: number;
     /**
-     * How long an idle ingest waits for more small commits; up to ten times as long while they keep arriving.
+     * How long an idle ingest waits for more small commits; up to 50 times as long while they keep arriving.
      */
     lingerMs: number;
   };

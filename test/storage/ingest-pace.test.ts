@@ -8,6 +8,8 @@ import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
+import { currentStatus } from '../../src/net/current-status.js';
+import type { NodeStatus } from '../../src/net/node-status.js';
 import { IngestLoop, type IngestOptions } from '../../src/storage/volume/pages/ingest-loop.js';
 import { PageService } from '../../src/storage/volume/pages/page-service.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
@@ -58,17 +60,32 @@ describe('the pace of ingest', () => {
     let end: number = store.appliedLsn;
     const begun = performance.now();
     await new Promise((resolve) => {
-      startLoop({ readable: () => lsn(++end), onDamage: resolve });
+      startLoop({ readable: () => lsn(++end), onDamage: resolve, reads: { areFrequent: false } });
       loop.kick();
     });
-    assert.ok(performance.now() - begun > 4 * LINGER_MS);
+    assert.ok(performance.now() - begun > 20 * LINGER_MS);
+  });
+
+  it('lingers only twice while computes read, who would have to wait for the write of a large batch', async () => {
+    let end: number = store.appliedLsn;
+    let lingers = 0;
+    const reads = {
+      get areFrequent(): boolean {
+        return ++lingers > 0;
+      },
+    };
+    await new Promise((resolve) => {
+      startLoop({ readable: () => lsn(++end), onDamage: resolve, reads });
+      loop.kick();
+    });
+    assert.equal(lingers, 2);
   });
 
   it('lets the event loop turn between attempts to read damaged WAL, which its repair needs', async () => {
     let attempts = 0;
     const isEndless = (): boolean => attempts > 100;
     startLoop({
-      readable: () => lsn(store.appliedLsn + (isEndless() ? 0 : 2 << 20)),
+      readable: () => lsn(store.appliedLsn + (isEndless() ? 0 : 4 << 20)),
       onDamage: () => attempts++,
     });
     loop.kick();
@@ -111,36 +128,61 @@ describe('the pace of ingest', () => {
       startLoop({ readBytes: READ_BYTES, lingerMs: 60_000, readable: () => readable, ...options }, bytes);
     }
 
-    /** Lets the first `count` records arrive, and waits until the loop has put them. */
-    async function arrive(count: number): Promise<Lsn> {
+    /** Lets the first `count` records arrive. */
+    function arrive(count: number): Lsn {
       readable = records[count - 1]!.endLsn;
       loop.kick();
-      await eventually('the records are put', () => loop.records === count);
       return readable;
     }
 
-    it('keeps a batch in memory until a read waits for it, or the loop stops', async () => {
+    it('lets it gather until a read waits for it', async () => {
       startWith({});
-      const first = await arrive(100);
-      assert.equal(store.appliedLsn, START);
-      await loop.waitApplied(first, 10_000);
-      assert.ok(store.getPage({ ...rel, fork: 0, blkno: 99 }, first).includes('row 99.'));
-      const second = await arrive(200);
-      assert.equal(store.appliedLsn, first);
-      await loop.stop();
-      assert.equal(store.appliedLsn, second);
+      const end = arrive(400);
+      await setImmediate();
+      assert.deepEqual([loop.records, store.appliedLsn], [0, START]);
+      await loop.waitApplied(end, 10_000);
+      assert.ok(store.getPage({ ...rel, fork: 0, blkno: 99 }, end).includes('row 99.'));
+    });
+
+    it('writes no batch for the sake of images', async () => {
+      startWith({});
+      const applied = arrive(100);
+      await loop.waitApplied(applied, 10_000);
+      await setImmediate();
+      arrive(200);
+      const coalesce = ingester.coalesce.bind(ingester);
+      await new Promise<void>((resolve) => {
+        ingester.coalesce = (max) => (resolve(), coalesce(max));
+        ingester.onImageWanted!();
+      });
+      assert.equal(store.appliedLsn, applied);
     });
 
     it('writes a batch that is full', async () => {
       startWith({ batchBytes: 2 * READ_BYTES });
-      const end = await arrive(400);
-      assert.ok(end - store.appliedLsn < 3 * READ_BYTES);
+      const end = arrive(400);
+      await eventually('the batches are written', () => store.appliedLsn === end);
     });
 
     it('writes a batch when the WAL pauses', async () => {
       startWith({ lingerMs: LINGER_MS });
-      const end = await arrive(100);
+      const end = arrive(100);
       await eventually('the batch is written', () => store.appliedLsn === end);
+    });
+
+    it('catches up for whoever asks for a current status, also if the WAL ends inside a record', async () => {
+      startWith({});
+      const node = {
+        status: () =>
+          Promise.resolve({ commitLsn: readable, scl: readable, appliedLsn: store.appliedLsn } as NodeStatus),
+        waitApplied: (wish: { lsn: Lsn; timeoutMs: number }) =>
+          loop.waitApplied(wish.lsn, wish.timeoutMs).then(() => store.appliedLsn),
+      };
+      const first = arrive(100);
+      assert.equal((await currentStatus(node, 10_000)).appliedLsn, first);
+      const second = arrive(200);
+      readable = lsn(second + 8);
+      assert.equal((await currentStatus(node, 10_000)).appliedLsn, second);
     });
   });
 

@@ -24,6 +24,7 @@ import type { Moment } from '../../engine/moment.js';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
+import { currentStatus } from '../../net/current-status.js';
 
 const CLIENT = 'export';
 /** The export gives up when no node has answered for this long: longer than a node takes to restart. */
@@ -132,7 +133,7 @@ export class ExportSource {
     let applied = 0;
     for (let sinceMs = performance.now(); ;) {
       this.stop.throwIfAborted();
-      const told = await this.ask((node) => node.status(ASK_TIMEOUT_MS));
+      const told = await this.ask((node) => currentStatus(node, ASK_TIMEOUT_MS));
       const now = Math.max(...told.map(({ appliedLsn }) => appliedLsn));
       if (now >= end) return lsn(now);
       if (now > applied) sinceMs = performance.now();

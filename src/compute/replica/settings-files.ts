@@ -13,13 +13,14 @@ import { knownContents, settingsFilesIn, writeBaseline } from '../settings/edits
 import { readLocalFiles, withLocalFiles } from '../settings/local-files.js';
 import { withoutEffect } from '../settings/without-effect.js';
 import type { RunContext } from '../run/context.js';
+import { currentStatus } from '../../net/current-status.js';
 
 const ASK_MS = 5000;
 
 export type VolumeFiles = DataDirManifest['files'];
 
 /**
- * Returns the volume's files as of the newest WAL that a node has applied, and at least as of `from`: a
+ * Returns the volume's files as of the newest committed WAL, and at least as of `from`: a
  * replica follows the primary's current settings, not those of its start checkpoint. Throws
  * NODE_NONE_READABLE.
  */
@@ -27,7 +28,7 @@ export async function newestFiles(
   { config, links, reader }: Pick<RunContext, 'config' | 'links' | 'reader'>,
   from: Lsn,
 ): Promise<VolumeFiles> {
-  const statuses = await askVoters(links, (node) => node.status(ASK_MS));
+  const statuses = await askVoters(links, (node) => currentStatus(node, ASK_MS));
   const at = lsn(Math.max(from, ...statuses.map(({ appliedLsn }) => appliedLsn)));
   const { files } = await reader.read('the settings files', (node) => node.packedManifest({ lsn: at }));
   if (newestMode(statuses) === 'primary') return files;

@@ -19,6 +19,7 @@ import { knownQuorum, type RunContext } from '../run/context.js';
 import { askVoters } from '../nodes/voters.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { groupCopiedAfter } from './group-history.js';
+import { currentStatus } from '../../net/current-status.js';
 
 const ASK_MS = 5000;
 /** How long to wait for the primary to make a checkpoint that a replica needs. */
@@ -167,7 +168,7 @@ async function lookAtVolume({
   context,
   replayed,
 }: ReplicaPointParts): Promise<Volume<CheckpointAt | null> | null> {
-  const statuses = await askVoters(context.links, (client) => client.status(ASK_MS));
+  const statuses = await askVoters(context.links, (client) => currentStatus(client, ASK_MS));
   const highest = (name: 'appliedLsn' | 'commitLsn' | 'scl'): Lsn =>
     lsn(Math.max(0, ...statuses.map((status) => status[name])));
   if (highest('appliedLsn') === 0) return null;

@@ -431,6 +431,7 @@ export class Ingester {
     times.put(this.batch, this.store.appliedLsn, { lsn: this.endLsn, lastRecordLsn }, this.ends);
     this.store.commit(this.batch, { appliedLsn: this.endLsn, lastRecordLsn });
     times.written();
+    this.store.parts.counters.batchesWritten++;
     this.queue.trim();
     this.written();
   }

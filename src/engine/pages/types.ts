@@ -182,6 +182,7 @@ export interface BaseImport {
 /** Counters for metrics; all since open. */
 export interface PageStoreStats {
   readonly recordsIngested: number;
+  readonly batchesWritten: number;
   readonly versionsWritten: number;
   readonly imagesCoalesced: number;
   /** Pages whose chain is over the threshold and waits for an image. */
@@ -254,6 +255,7 @@ export type Counters = { -readonly [K in keyof PageStoreStats]: PageStoreStats[K
 export function newCounters(): Counters {
   return {
     recordsIngested: 0,
+    batchesWritten: 0,
     versionsWritten: 0,
     imagesCoalesced: 0,
     coalesceBacklog: 0,

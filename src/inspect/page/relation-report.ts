@@ -6,10 +6,11 @@ import type { HeldGroups } from '../../engine/placement/held-groups.js';
 import { isStriped, stripesOf } from '../../engine/placement/striping.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { withNodes, type NodeAnswer } from '../../cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer } from '../../cluster/status/node-clients.js';
 import type { InspectedRelation } from './relation.js';
 import { paintLines, piece, tableLines, type ToneLine } from '../../terminal/table.js';
 import { shortBytes } from '../../terminal/units.js';
+import { currentStatus } from '../../net/current-status.js';
 
 /** Pages that a node is asked to count in one go. */
 const PAGES_AT_ONCE = 1024;
@@ -61,7 +62,7 @@ export async function relationReport(
   options: RelationReportOptions,
 ): Promise<RelationReport> {
   return withNodes(root, { node: options.node }, async (tool) => {
-    const statuses = await tool.ask((client) => client.status());
+    const statuses = await tool.ask((client) => currentStatus(client, ASK_TIMEOUT_MS));
     const reached = statuses.flatMap(({ value }) => (value ? [value.appliedLsn] : []));
     const at = options.lsn ?? (Math.min(...reached) as Lsn);
     const progress = new Map<string, [done: number, total: number]>();

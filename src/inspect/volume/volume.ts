@@ -9,6 +9,7 @@ import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/status/node-clients.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
+import { currentStatus } from '../../net/current-status.js';
 
 interface LiveNode {
   readonly client: StorageClient;
@@ -40,7 +41,7 @@ export class VolumeTool {
     try {
       const answers = await clients.ask(async (client) => ({
         client,
-        status: await client.status(ASK_TIMEOUT_MS),
+        status: await currentStatus(client, ASK_TIMEOUT_MS),
       }));
       const nodes = answers.flatMap(({ value }) => (value ? [value] : []));
       const tool = Cluster.use(

@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { isDbError } from '../../engine/errors.js';
 import { ownerOf } from '../../archive/ownership.js';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
@@ -383,6 +384,10 @@ export class Volume {
         copies: () => node.placement.current?.copies,
         freeBytes: () => disk.freeBytes,
         committedLsn: () => acceptor.readableLsn,
+        catchUp: (at, timeoutMs) =>
+          this.ingest.waitApplied(at, timeoutMs).catch((err: unknown) => {
+            if (!isDbError(err)) throw err;
+          }),
         committedAt: async (at) => (await history.moments.find({ kind: 'lsn', lsn: at }, '')).committedAt,
         lease: (at) => this.hold('backup', at),
         leaseMs: config.retention.leaseMs,

@@ -5,6 +5,7 @@ import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { Moment } from '../../../engine/moment.js';
 import { withClock } from '../../status/clocks.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { currentStatus } from '../../../net/current-status.js';
 
 const CLIENT = 'restore';
 
@@ -26,7 +27,7 @@ export async function periodBegin(home: string, formerId: string, nextId: string
   );
   const offsets = statuses.flatMap(({ clockAheadMs }) => clockAheadMs ?? []).sort((a, b) => a - b);
   const committedAt = await withNodes(home, { clientId: CLIENT, volumeId: formerId }, async (nodes) => {
-    const answers = await nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS));
+    const answers = await nodes.askAllSettled((node) => currentStatus(node, ASK_TIMEOUT_MS));
     const applied = lsn(Math.max(...answers.map(({ value }) => value?.appliedLsn ?? 0)));
     return newestCommit(nodes, { kind: 'lsn', lsn: applied });
   });

@@ -32,6 +32,7 @@ import { changeBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch } from '../registry/registry.js';
 import { readCopy } from '../copy-notice.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { currentStatus } from '../../../net/current-status.js';
 
 const CLIENT = 'restore';
 /** How long a volume that is put aside has to apply its last WAL. */
@@ -221,6 +222,6 @@ function withWriter<T>(
 }
 
 async function newest(nodes: NodeClients, position: 'appliedLsn' | 'commitLsn'): Promise<Lsn> {
-  const answers = await nodes.ask((node) => node.status(ASK_TIMEOUT_MS));
+  const answers = await nodes.ask((node) => currentStatus(node, ASK_TIMEOUT_MS));
   return lsn(Math.max(...answers.map(({ value }) => value?.[position] ?? 0)));
 }

@@ -76,6 +76,7 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   logSyncs: counter('log_syncs_total', 'Group commits: fdatasync calls on the WAL', ({ volume }) => volume.logService.syncs),
   logThreadSyncs: counter('log_thread_syncs_total', 'Group commits made by the log thread (the fast path)', ({ volume }) => volume.logService.threadSyncs),
   recordsIngested: counter('ingest_records_total', 'WAL records turned into page versions', ({ volume }) => volume.ingest.records),
+  ingestBatches: counter('ingest_batches_total', 'Writes of ingested WAL to the page store', ({ volume }) => volume.pages.stats.batchesWritten),
   ingestBusySeconds: counter('ingest_busy_seconds_total', 'Time spent on ingest', ({ volume }) => volume.ingest.busyMs / 1000),
   pagesServed: counter('pages_served_total', 'Pages sent to computes and tools', ({ volume }) => volume.pageService.pagesServed),
   pageCacheHits: counter('page_cache_hits_total', 'Pages that the node found in the pool or in its own cache', ({ volume }) => volume.pages.stats.pageCacheHits),

@@ -44,6 +44,8 @@ export interface RunParts {
   copies(): number | undefined;
   /** End of the WAL that is committed, and durable here. */
   committedLsn(): Lsn;
+  /** Has the WAL up to there ingested, if that is possible within the time. */
+  catchUp(at: Lsn, timeoutMs: number): Promise<void>;
   /** The latest time of a commit up to there, in microseconds since 1970. */
   committedAt(at: Lsn): Promise<number>;
   /** Holds history from this LSN on for a limited time; null releases it. */
@@ -58,6 +60,8 @@ export interface RunParts {
 
 /** Interval at which new WAL is uploaded. */
 const TAIL_MS = 10_000;
+/** How long a base backup waits for the WAL that has gathered. It is complete at any LSN, but should have the last commits. */
+const CATCH_UP_MS = 1000;
 /** Pause after a base backup has failed. */
 const AGAIN_MS = 60_000;
 /**
@@ -369,6 +373,7 @@ export class BackupRun {
 
   private async writeBase(): Promise<BaseManifest> {
     const { parts, settings } = this;
+    await parts.catchUp(parts.committedLsn(), CATCH_UP_MS);
     const { appliedLsn: at, holdings } = parts.pages;
     const { signal } = this.stopping;
     const holders = new HolderPages(at, {

@@ -14,7 +14,7 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import { keepRoomToReplace, replaceFileNow } from '../../../engine/replace-file.js';
-import { orAfter, pollUntil } from '../../../net/time/waiting.js';
+import { orAfter } from '../../../net/time/waiting.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
 import { isTurnOf, mayRecordGap, queuePosition, STANDSTILL_MS, type Candidate } from './writer-queue.js';
@@ -34,7 +34,6 @@ const IDLE_MODE_MS = 10_000;
 const PAUSE_MS = 5000;
 /** How long a stop waits to learn that the WAL is committed. A writer reports its commit LSN once a second. */
 const COMMIT_MS = 1500;
-const COMMIT_POLL_MS = 10;
 /** The limit of the last upload. With that of a branch, it fits into the 20 s in which `aurora serve` stops a node. */
 const LAST_UPLOAD_MS = 7000;
 const ANOTHER_CLUSTER: Owner = { id: '', secretFile: '' };
@@ -86,10 +85,8 @@ export class BackupService {
     this.run?.stop();
     await this.running;
     if (!this.settings?.place) return;
-    const { log, pages } = this.parts;
-    const { durableEnd } = log;
     // Only committed WAL is applied, and files in it are marked as genuine only then.
-    await pollUntil(() => pages.appliedLsn >= durableEnd, COMMIT_MS, COMMIT_POLL_MS);
+    await this.parts.catchUp(this.parts.log.durableEnd, COMMIT_MS);
   }
 
   /**

@@ -2,6 +2,7 @@
  * The loop that feeds a volume's committed WAL to the ingester, a slice at a time, and the waits for its
  * progress.
  */
+import { randomInt } from 'node:crypto';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
@@ -18,7 +19,7 @@ import type { WalRecord } from '../../../engine/wal/types.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
 import type { StorageConfig } from '../../config.js';
-import { Rests } from '../giving-way.js';
+import { clientReads, Rests, type ClientReads } from '../giving-way.js';
 import { needsAllPages } from '../../fetch/source-file.js';
 
 export interface IngestOptions {
@@ -32,7 +33,9 @@ export interface IngestOptions {
    */
   lingerMs: number;
   /** End of the WAL that is committed and durable: nothing beyond may be ingested. */
-  readable(): Lsn;
+  readable: () => Lsn;
+  /** Default: those of this process. */
+  reads?: Pick<ClientReads, 'areFrequent'>;
   /** Whether the disk is too full for images that can wait. */
   isFull?: () => boolean;
   /** Resolves when the next slice may begin. Default: the next turn of the event loop. */
@@ -42,16 +45,22 @@ export interface IngestOptions {
 }
 
 /**
- * The loop lingers again while the WAL keeps growing, this many times in all. A batch has a fixed cost, in
- * rows and in cold caches, that exceeds the work of a hundred small transactions.
+ * The loop lingers again while the WAL keeps growing, up to this many times in all. A batch has a fixed cost, in
+ * rows and in cold caches, that exceeds the work of a hundred small transactions, and the deltas of one page in one
+ * batch are one row. Meanwhile the WAL stays undecoded in the log's cache.
+ *
+ * The write of such a batch cannot be divided, and may block the thread for tens of milliseconds. So each wait is
+ * shortened by a random part of LINGERS_SPREAD: the nodes then write at different times, and a read finds a free one.
  */
-const LINGERS_MAX = 10;
+const LINGERS_MAX = 50;
+const LINGERS_SPREAD = 20;
+/** While computes read from this node, its batches stay so small that no read waits long for one. */
+const LINGERS_BESIDE_READS = 2;
 const SLICE_RECORDS_MIN = 64;
 const SLICE_RECORDS_MAX = 4096;
 /**
- * While WAL keeps arriving and no read waits, it gathers in one batch up to this time, or `batchBytes`: the
- * deltas of one page in one batch are one row, and each batch has a fixed cost. The default size keeps the
- * batch's single write to about ten milliseconds.
+ * While the loop does not catch up and no read waits, a batch is written after this time, or at `batchBytes`. The
+ * default size keeps the batch's single write to about ten milliseconds.
  */
 const HOLD_MS = 500;
 /**
@@ -112,8 +121,6 @@ export class IngestLoop {
   private heldSinceMs = 0;
   /** A record that may be a long one, which comes next. */
   private copying: WalRecord | null = null;
-  /** The batch is written when the loop has caught up, whatever its size. */
-  private mustWrite = false;
   private stopping = false;
   private suspended = false;
 
@@ -127,7 +134,7 @@ export class IngestLoop {
     ingester.onImageWanted = () => {
       if (this.active)
         this.imagesTimer ??= setTimeout(
-          () => this.start(),
+          () => this.writeImagesAlone(),
           this.isScanning ? SCAN_PAUSE_MS : IMAGES_PAUSE_MS_MIN,
         );
     };
@@ -149,20 +156,23 @@ export class IngestLoop {
   kick(): void {
     if (this.running || !this.hasWork) return;
     if (this.waiters.size > 0) return this.start();
-    if (!this.linger) this.gather(LINGERS_MAX);
-    if (this.options.readable() - this.position >= this.options.readBytes) this.launch();
+    if (!this.linger) this.gather(1, LINGERS_MAX - randomInt(LINGERS_SPREAD + 1));
+    if (this.options.readable() - this.position >= this.options.batchBytes) this.start();
   }
 
   private get hasWork(): boolean {
     return this.active && (this.options.readable() > this.position || this.ingester.heldBytes > 0);
   }
 
-  private gather(lingers: number): void {
-    const seen = this.options.readable();
+  /** Lingers for the `count`th time, of at most `max`. */
+  private gather(count: number, max: number): void {
+    const { readable, lingerMs, reads = clientReads } = this.options;
+    const seen = readable();
     this.linger = setTimeout(() => {
-      if (lingers > 1 && this.options.readable() > seen) this.gather(lingers - 1);
-      else this.start();
-    }, this.options.lingerMs);
+      const isLast = count >= (reads.areFrequent ? LINGERS_BESIDE_READS : max);
+      if (isLast || readable() === seen) this.start();
+      else this.gather(count + 1, max);
+    }, lingerMs);
   }
 
   /** Ingests all readable WAL, and writes it. */
@@ -170,19 +180,13 @@ export class IngestLoop {
     clearTimeout(this.linger);
     clearTimeout(this.imagesTimer);
     this.linger = this.imagesTimer = undefined;
-    this.mustWrite = true;
-    this.launch();
-  }
-
-  /** Ingests all readable WAL. Unless start() is called, the last batch stays in memory for more. */
-  private launch(): void {
     if (this.running || !this.active) return;
     this.running = this.run()
-      .then((isHeld) => (isHeld ? undefined : this.write()))
+      .then(() => this.write())
       .catch((err: unknown) => this.failed(err, this.pages.appliedLsn))
       .finally(() => {
         this.running = null;
-        this.kick(); // for WAL that became readable meanwhile, and for a batch that is held
+        this.kick(); // for WAL that became readable meanwhile
       });
   }
 
@@ -238,20 +242,17 @@ export class IngestLoop {
     return this.decoder ? this.decoder.pushedLsn : this.pages.appliedLsn;
   }
 
-  /** Resolves to true if the batch is to stay in memory. */
-  private async run(): Promise<boolean> {
+  private async run(): Promise<void> {
     while (this.active) {
       const target = this.options.readable();
-      if (target === 0) return false; // no pages to apply WAL to: they are being rebuilt
+      if (target === 0) return; // no pages to apply WAL to: they are being rebuilt
       const decoder = (this.decoder ??= this.newDecoder());
       if (decoder.pushedLsn >= target) {
-        if (!this.mustWrite && this.waiters.size === 0) return true;
-        this.mustWrite = false;
         this.write();
         while (this.ingester.keepsUp && this.active && this.ingester.writeOverdue(IMAGES_AT_ONCE))
           await this.turn();
         if (this.active) this.writeImages();
-        return false;
+        return;
       }
       let pieces: Buffer[];
       try {
@@ -262,7 +263,7 @@ export class IngestLoop {
         this.write();
         // Known damage is reported without any I/O, so an immediate retry would keep the repair from running.
         await sleep(DAMAGE_WAIT_MS);
-        return false;
+        return;
       }
       if (this.decoder !== decoder) continue; // truncated meanwhile
       for (const piece of pieces) decoder.push(piece);
@@ -277,7 +278,17 @@ export class IngestLoop {
         if (more) await this.turn();
       }
     }
-    return false;
+  }
+
+  /** Images must not cut the gathering of WAL short. A loop that runs writes them itself when it has caught up. */
+  private writeImagesAlone(): void {
+    this.imagesTimer = undefined;
+    if (!this.active || this.running || this.options.readable() === 0) return;
+    try {
+      this.writeImages();
+    } catch (err) {
+      this.failed(err, this.pages.appliedLsn);
+    }
   }
 
   /**
@@ -297,7 +308,7 @@ export class IngestLoop {
       pauseMs = this.imageRests.lengthMs((performance.now() - begun) * (100 / IMAGES_DUTY - 1));
     }
     clearTimeout(this.imagesTimer);
-    this.imagesTimer = setTimeout(() => this.start(), Math.max(IMAGES_PAUSE_MS_MIN, pauseMs));
+    this.imagesTimer = setTimeout(() => this.writeImagesAlone(), Math.max(IMAGES_PAUSE_MS_MIN, pauseMs));
   }
 
   /**
