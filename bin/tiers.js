@@ -258,13 +258,13 @@ export const BENCHMARKS = {
   headline: HEADLINE,
   large: { program: 'lab/benchmarks/headline/large.ts' },
   ...Object.fromEntries(
-    `beside borrowing cold-read follow logical pages pool releases restore scale serverless size steady tracing upgrade`
+    `beside borrowing cold-read commits follow logical pages pool releases restore scale serverless size steady tracing upgrade`
       .split(' ')
       .map((name) => [
         name,
         {
           program: `lab/benchmarks/${name}.ts`,
-          needsSysbench: ['pool', 'releases', 'steady'].includes(name),
+          needsSysbench: ['commits', 'pool', 'releases', 'steady'].includes(name),
         },
       ]),
   ),
