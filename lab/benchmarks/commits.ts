@@ -1,7 +1,8 @@
 /**
  * npm run bench -- commits: what steady commits cost the storage nodes, beside PostgreSQL with two synchronous standbys,
  * and what must not suffer while WAL gathers. EARLIER (none; a directory with a build, or a commit), ROUNDS (5; the median
- * counts), SECONDS_EACH (10), ROWS (500000; of sysbench's table), WAREHOUSES (2), STEPS
+ * counts), SECONDS_EACH (10), ROWS (500000; of sysbench's table), WAREHOUSES (2), RATE (1200; of the load
+ * beside a new branch or replica, which is the same for all builds; 0: no limit), STEPS
  * ("write-only,tpcc,one,scan,cold,branch,replica,failover,memory"). Prints Markdown.
  */
 import { setMaxListeners } from 'node:events';
@@ -35,6 +36,7 @@ const rounds = numberSetting('ROUNDS', 5);
 const seconds = numberSetting('SECONDS_EACH', 10);
 const rows = numberSetting('ROWS', 500_000);
 const warehouses = numberSetting('WAREHOUSES', 2);
+const rate = numberSetting('RATE', 1200);
 /** The length of the loads that only accompany something else. */
 const BRIEF_SECONDS = 3;
 /** The usual time for which a node lets WAL gather. */
@@ -100,7 +102,7 @@ async function underLoad(
   begun.set(cluster, count + 1);
   const [ms] = await Promise.all([
     sleep(GATHER_MS * (0.25 + (count % rounds) / rounds)).then(() => timed(operation)),
-    bench.load(cluster, { ...WRITE_ONLY, seconds: 2 * BRIEF_SECONDS }),
+    bench.load(cluster, { ...WRITE_ONLY, seconds: 2 * BRIEF_SECONDS, ...(rate > 0 && { rate }) }),
   ]);
   return ms;
 }

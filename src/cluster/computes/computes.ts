@@ -11,6 +11,7 @@ import { whileStartingHere } from '../directory/new-place.js';
 import { assertUnassigned, unassignedPort } from '../directory/cluster-ports.js';
 import { portIsFree } from '../ports.js';
 import { startCompute } from '../daemons/start.js';
+import { withNodes } from '../status/node-clients.js';
 import { assertHere, computeNamed, withComputes } from '../status/all-computes.js';
 import { stopCompute, warnOfLoss } from '../daemons/stop.js';
 import { warnOfUnlogged, type WarningOptions } from '../daemons/unlogged-warning.js';
@@ -75,9 +76,12 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
       if (!options.start) return { port, pid: null };
       try {
         options.progress?.('starting the replica: making a data directory from storage');
-        const pid = await startCompute(layout, manifest, volume, compute, {
-          timeoutMs: options.timeoutMs,
-          wait: true,
+        const pid = await withNodes(layout.root, 'replica add', (nodes) => {
+          nodes.beginIngest();
+          return startCompute(layout, manifest, volume, compute, {
+            timeoutMs: options.timeoutMs,
+            wait: true,
+          });
         }).catch((err: unknown) => {
           if (isDbError(err, 'CLUSTER_TIMEOUT')) return null;
           throw err;

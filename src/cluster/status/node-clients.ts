@@ -4,6 +4,7 @@ import { type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js'
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { shellWord } from '../shell-word.js';
 import { toolAccess, type ToolAccess } from '../tls/access.js';
+import { currentStatus } from '../../net/current-status.js';
 import { StorageClient } from '../../net/storage-client.js';
 import { Cluster } from '../directory/cluster.js';
 
@@ -83,6 +84,11 @@ export class NodeClients {
     const [first] = answers;
     if (isDbError(first?.cause) && first.cause.reaction === 'usage') throw first.cause;
     throw this.noNode(first);
+  }
+
+  /** Has the nodes ingest the WAL that has gathered, while the caller prepares the request that needs it. That request reports any failure. */
+  beginIngest(isWanted?: (node: StorageNodeInfo) => boolean): void {
+    void this.askAllSettled((node) => currentStatus(node, ASK_TIMEOUT_MS), isWanted);
   }
 
   /** The cluster's own directory, where the commands for its storage nodes run. */

@@ -107,6 +107,7 @@ export async function makeFrom(
   const volumeId = randomUUID();
   return withNodes(parent, 'branch create', async (nodes) => {
     const statuses = await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
+    nodes.beginIngest((node) => statuses.some(({ id, value }) => id === node.id && value !== null));
     const isSpread = statuses.some(({ value }) => value?.placementVersion);
     // A node may have passed a vote on, with a command on another host.
     if (isSpread)
