@@ -17,7 +17,7 @@ engine() {
   ESBUILD_BINARY_PATH=$PWD/node_modules/@esbuild/linux-x64/bin/esbuild \
     node --import tsx/esm node_modules/mocha/bin/mocha.js --no-config --timeout 900000 --reporter dot \
     test/engine/rocksdb/contract.test.ts test/engine/pages/format.test.ts \
-    test/engine/wal/crc32c.test.ts test/engine/log/loan.test.ts
+    test/engine/wal/crc32c.test.ts test/engine/log/permit.test.ts
 }
 
 moved() {

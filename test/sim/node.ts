@@ -27,9 +27,9 @@ interface Log {
   history: EpochHistory;
 }
 
-/** The WAL's end while the log thread has it (engine/log/loan.ts). */
-interface Loan {
-  /** The acknowledgement as of the loan's beginning; the thread changes only its LSN. */
+/** The WAL's end while the log thread has it (engine/log/permit.ts). */
+interface Permit {
+  /** The acknowledgement as of the permit's beginning; the thread changes only its LSN. */
   readonly ack: Extract<AppendAnswer, { kind: 'accepted' }>;
   /** The WAL that the thread has made durable, and the Acceptor has not been told of. */
   written: Append;
@@ -75,7 +75,7 @@ export class SimNode {
   /** While a promise goes to disk nothing else is handled. */
   private busy = false;
   private inbox: (() => void)[] = [];
-  private loan: Loan | null = null;
+  private permit: Permit | null = null;
   /** The thread's last write, if it was not acknowledged. It may be on the disk until the main thread's next write is. */
   private stray: DiskOp | null = null;
 
@@ -132,7 +132,7 @@ export class SimNode {
     const survive = this.world.between(0, this.unsynced.length);
     for (const op of this.unsynced.slice(0, survive)) apply(this.disk.log!, op);
     if (this.stray && survive === 0 && this.world.chance(0.5)) apply(this.disk.log!, this.stray);
-    this.loan = this.stray = null;
+    this.permit = this.stray = null;
     this.unsynced = [];
     this.waiting = [];
     this.syncing = this.busy = false;
@@ -358,7 +358,7 @@ export class SimNode {
       if (!body) return;
       if (body.kind === 'accepted') this.acknowledged(body.epoch, body.scl);
       this.reply(this.id, from, { kind: 'appended', body });
-      if (body.kind === 'accepted') this.lend(body);
+      if (body.kind === 'accepted') this.grant(body);
     };
     // A duplicate or a heartbeat may be answered from what is
     // durable already, whatever else is on its way to the disk.
@@ -366,54 +366,60 @@ export class SimNode {
     else this.whenDurable(answer);
   }
 
-  private lend(ack: Loan['ack']): void {
-    if (this.loan || this.stray || this.busy || ack.learner || this.opsDone < this.opsQueued) return;
+  private grant(ack: Permit['ack']): void {
+    if (this.permit || this.stray || this.busy || ack.learner || this.opsDone < this.opsQueued) return;
     const { epoch, scl } = ack;
-    this.loan = { ack, written: { epoch, begin: scl, end: scl, commitLsn: INVALID_LSN }, isWriting: false };
+    this.permit = { ack, written: { epoch, begin: scl, end: scl, commitLsn: INVALID_LSN }, isWriting: false };
   }
 
-  /** As the log thread. False: the append is for the main thread, and so it is if the loan is recalled meanwhile. */
+  /** As the log thread. False: the append is for the main thread, and so it is if the permit is recalled meanwhile. */
   private appendByThread(
     from: string,
     message: Append,
     bytes: readonly number[],
     toMain: () => void,
   ): boolean {
-    const { loan, life } = this;
+    const { permit, life } = this;
     const { epoch, begin, end, commitLsn } = message;
-    if (!loan || loan.isWriting || epoch !== loan.ack.epoch || begin !== loan.written.end || end === begin)
+    if (
+      !permit ||
+      permit.isWriting ||
+      epoch !== permit.ack.epoch ||
+      begin !== permit.written.end ||
+      end === begin
+    )
       return false;
     const op: DiskOp = (this.stray = { kind: 'data', at: begin - BASE, bytes: [...bytes] });
-    loan.isWriting = true;
+    permit.isWriting = true;
     this.world.after(1 + this.world.random() * this.syncDelay, () => {
       if (this.life !== life) return;
-      if (this.loan !== loan) return void (this.busy ? this.inbox.push(toMain) : toMain());
+      if (this.permit !== permit) return void (this.busy ? this.inbox.push(toMain) : toMain());
       for (const log of [this.live, this.disk.log!]) apply(log, op);
       this.stray = null;
-      loan.isWriting = false;
-      loan.written = { ...loan.written, end, commitLsn };
+      permit.isWriting = false;
+      permit.written = { ...permit.written, end, commitLsn };
       this.checker.nodeAcknowledges(this.id, true, epoch, end - BASE, {
         log: this.durableLog,
         lastEpoch: this.durableEpoch,
       });
       this.checker.threadAppends++;
-      this.reply(this.id, from, { kind: 'appended', body: { ...loan.ack, scl: end } });
+      this.reply(this.id, from, { kind: 'appended', body: { ...permit.ack, scl: end } });
     });
     return true;
   }
 
   private collect(): void {
-    const { loan } = this;
-    if (!loan || loan.written.end === loan.written.begin) return;
-    this.acceptor.append(loan.written);
-    this.acceptor.durable(loan.written.end, loan.ack.epoch);
-    loan.written = { ...loan.written, begin: loan.written.end };
+    const { permit } = this;
+    if (!permit || permit.written.end === permit.written.begin) return;
+    this.acceptor.append(permit.written);
+    this.acceptor.durable(permit.written.end, permit.ack.epoch);
+    permit.written = { ...permit.written, begin: permit.written.end };
     this.checkReads();
   }
 
   private recall(): void {
     this.collect();
-    this.loan = null;
+    this.permit = null;
   }
 
   private checkReads(): void {

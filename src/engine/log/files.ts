@@ -15,7 +15,7 @@ import {
   fileSalt,
 } from './format.js';
 import type { LogFs } from './fs.js';
-import type { OpenEnd } from './loan.js';
+import type { OpenEnd } from './permit.js';
 import type { LogOwner, UnsettledTail } from './recover.js';
 import type { Place } from './saved-index.js';
 
@@ -96,7 +96,7 @@ export class LogFiles {
     return { file: this.pathOf(sequence), salt: this.saltOf(sequence), offset, limit };
   }
 
-  /** Counts a frame that a borrower has made durable at the end of the newest file. */
+  /** Counts a frame that an appender has made durable at the end of the newest file. */
   grown(frameBytes: number): void {
     this.offset += frameBytes;
   }

@@ -12,7 +12,7 @@ import { LogFiles } from './files.js';
 import { FRAME_OVERHEAD, FrameType, MAX_PAYLOAD } from './format.js';
 import { nodeFs } from './fs.js';
 import type { LogFs } from './fs.js';
-import type { OpenEnd, Written } from './loan.js';
+import type { OpenEnd, Written } from './permit.js';
 import { WriteQueue } from './queue.js';
 import type { Batch } from './queue.js';
 import { LogReader, describeDamage } from './reader.js';
@@ -89,7 +89,7 @@ export class LogStore {
   private waiters: Waiter[] = [];
   private running: Promise<void> | null = null;
   private closed = false;
-  private isLent = false;
+  private isGranted = false;
   private dropping: Promise<void> = Promise.resolve();
 
   private constructor(dir: string, options: LogOptions, found: Recovered) {
@@ -286,17 +286,17 @@ export class LogStore {
   }
 
   /**
-   * Lends the end of the WAL to a borrower (loan.ts) until returned() is called. Returns null if that is not
+   * Grants the end of the WAL to an appender (permit.ts) until returned() is called. Returns null if that is not
    * possible now, because something is not yet durable or a new file is due.
    */
-  lend(): OpenEnd | null {
+  grant(): OpenEnd | null {
     this.assertOurs();
     const open = this.queue.mark <= this.doneMark && this.batch === null ? this.files.open : null;
-    this.isLent = open !== null;
+    this.isGranted = open !== null;
     return open && { ...open, end: this.end };
   }
 
-  /** Adopts WAL that the borrower has made durable. */
+  /** Adopts WAL that the appender has made durable. */
   adopt({ bytes, frames }: Pick<Written, 'bytes' | 'frames'>): void {
     for (const length of frames) {
       const { sequence, offset } = this.files.place;
@@ -310,11 +310,11 @@ export class LogStore {
   }
 
   /**
-   * Ends the loan. If `isClean` is false, the borrower may have written more than was adopted, and the excess
+   * Ends the permit. If `isClean` is false, the appender may have written more than was adopted, and the excess
    * is discarded.
    */
   returned(isClean: boolean): void {
-    this.isLent = false;
+    this.isGranted = false;
     if (!isClean) this.files.giveUp();
   }
 
@@ -396,7 +396,7 @@ export class LogStore {
     return this.reader.scrub(stop, dutyPercent);
   }
 
-  /** Ends files at this size, if that is less than `fileBytes`. A file that is lent keeps its limit. */
+  /** Ends files at this size, if that is less than `fileBytes`. A file that is granted keeps its limit. */
   limitFiles(bytes: number): void {
     this.files.smallerBytes = bytes;
   }
@@ -502,8 +502,8 @@ export class LogStore {
 
   private assertOurs(): void {
     this.assertOpen();
-    if (this.isLent)
-      throw new DbError('BUG_LOG_LENT', 'the WAL was changed while it was lent to another thread');
+    if (this.isGranted)
+      throw new DbError('BUG_LOG_LENT', 'the WAL was changed while it was granted to another thread');
   }
 
   /** Writes batches until no caller waits. Never rejects: failures go to the waiters. */

@@ -6,7 +6,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { newRing } from '../../engine/log/loan.js';
+import { newRing } from '../../engine/log/permit.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { AppendAnswer } from '../../engine/quorum/index.js';
 import { gossipIn } from '../../net/codecs.js';
@@ -17,7 +17,7 @@ import type { Pace } from '../../net/time/pace.js';
 import { RefusalLog } from '../../net/security/refusal-log.js';
 import type { Session } from '../../net/server.js';
 import type { Of, Shape } from '../../net/wire.js';
-import type { Borrower } from './log/lent-end.js';
+import type { Appender } from './log/granted-permit.js';
 import type { AppendSink, LogService } from './log/log-service.js';
 import type { LogThread } from './log/thread/log-thread.js';
 import type { GossipService } from './members/gossip-service.js';
@@ -263,16 +263,19 @@ export class Sessions {
     const channel = logThread.invite({
       onAppend: (append) => {
         // The session's next heartbeat gets the refusal.
-        if (!membership.isOutside) this.receiveLog(session, sink, append, borrower);
+        if (!membership.isOutside) this.receiveLog(session, sink, append, appender);
       },
       onWritten: () => logService.collect(),
-      onClosed: () => logService.forgetChannel(borrower),
+      onClosed: () => logService.forgetChannel(appender),
     });
-    const borrower: Borrower = { ring: newRing(), lend: (terms, standing) => channel.lend(terms, standing) };
+    const appender: Appender = {
+      ring: newRing(),
+      grant: (terms, standing) => channel.grant(terms, standing),
+    };
     session.connection.send(m.ChannelTicket, channel.ticket, requestId);
     return () => {
       channel.close();
-      logService.forgetChannel(borrower);
+      logService.forgetChannel(appender);
     };
   }
 
@@ -280,7 +283,7 @@ export class Sessions {
     session: Session,
     sink: AppendSink,
     body: m.BodyOf<typeof m.Append>,
-    channel: Borrower | null = null,
+    channel: Appender | null = null,
   ): void {
     if (body.bytes.length > m.APPEND_BYTES_MAX) {
       session.connection.close(new DbError('NET_FRAME_TOO_LONG', `append of ${body.bytes.length} bytes`));

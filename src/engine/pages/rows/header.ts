@@ -22,15 +22,15 @@ const FORMAT_SHARED = Buffer.from('aurora pages 3');
  * FORMAT_SHARED with forks that are read from another store (versions/fork-rows.ts). Older releases would
  * miss them.
  */
-const FORMAT_LENT_FORKS = Buffer.from('aurora pages 4');
-/** FORMAT_LENT_FORKS with holdings (holdings.ts). Older releases would read zeros for the pages that it lacks. */
+const FORMAT_INHERITED_FORKS = Buffer.from('aurora pages 4');
+/** FORMAT_INHERITED_FORKS with holdings (holdings.ts). Older releases would read zeros for the pages that it lacks. */
 const FORMAT_HOLDINGS = Buffer.from('aurora pages 5');
 /**
  * FORMAT_HOLDINGS with pages that are still in a base backup (unfetched.ts). Older releases would read zeros for them.
  * A store has this mark only until it has all its pages.
  */
 const FORMAT_UNFETCHED = Buffer.from('aurora pages 6');
-const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS, FORMAT_HOLDINGS, FORMAT_UNFETCHED];
+const READ = [FORMAT, FORMAT_SHARED, FORMAT_INHERITED_FORKS, FORMAT_HOLDINGS, FORMAT_UNFETCHED];
 
 /**
  * Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES.
@@ -66,8 +66,8 @@ export function putSharedFormat(db: Rocks, batch: RocksBatch): void {
 }
 
 /** Marks the format, in the first batch of a store that reads forks from another one. */
-export function putLentForksFormat(batch: RocksBatch): void {
-  batch.put(FORMAT_KEY, FORMAT_LENT_FORKS);
+export function putInheritedForksFormat(batch: RocksBatch): void {
+  batch.put(FORMAT_KEY, FORMAT_INHERITED_FORKS);
 }
 
 /** Marks the format, in each batch with holdings. It must follow any other mark in that batch. */

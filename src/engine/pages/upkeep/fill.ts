@@ -22,7 +22,7 @@ import type { PageStore } from '../store.js';
 import type { RelationFork } from '../types.js';
 import type { BaseImage } from './base.js';
 import { putCopiedPages } from './rebuild.js';
-import { hidePagesInSteps, lentVersions } from './share.js';
+import { hidePagesInSteps, inheritedVersions } from './share.js';
 
 /** Consecutive pages of one stripe, to be fetched as of `lsn`. */
 export interface FillStep {
@@ -117,7 +117,7 @@ export class GroupFill {
   /** The versions of a step's pages that need not be copied, as basePages() takes them. Throws PAGE_PARENT_GONE. */
   known(step: FillStep): Lsn[] {
     this.assertCurrent();
-    return lentVersions(this.store, step, step.first, step.count, step.lsn);
+    return inheritedVersions(this.store, step, step.first, step.count, step.lsn);
   }
 
   /** Stores the pages of the next step, as basePages() returns them. Throws PAGE_BAD_IMPORT, NODE_STORE_BUSY. */

@@ -30,7 +30,7 @@ import { oldestVisible } from '../versions/forks.js';
 import {
   hidePagesInSteps,
   hideSlruPagesInSteps,
-  lentVersions,
+  inheritedVersions,
   putHidden,
   type SharedParent,
 } from './share.js';
@@ -203,7 +203,7 @@ export class PageRebuild {
     if (parent) {
       putSharedFormat(store.parts.db, batch);
       origin.put(batch, parent.point);
-      origin.lentBy(parent.store.parts);
+      origin.inheritFrom(parent.store.parts);
     }
     const striping = share?.striping ?? parent?.store.holdings.striping;
     if (striping) holdings.putFirst(batch, { striping, groups: parent ? [] : share!.groups }, at);
@@ -264,7 +264,7 @@ export class PageRebuild {
    */
   known(step: RebuildStep): Lsn[] {
     assertNotReplaced(this.store, this.replacements);
-    return lentVersions(this.store, step, step.first, step.count, this.lsn);
+    return inheritedVersions(this.store, step, step.first, step.count, this.lsn);
   }
 
   /**

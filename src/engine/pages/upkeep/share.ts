@@ -14,7 +14,7 @@ import type { SlruName } from '../../page/slru.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../rocksdb/binding.js';
 import { EMPTY_ID, FactClass, rangesHave } from '../rows/facts.js';
-import { putLentForksFormat, putSharedFormat } from '../rows/header.js';
+import { putInheritedForksFormat, putSharedFormat } from '../rows/header.js';
 import {
   spaceKey,
   KeySpace,
@@ -111,7 +111,7 @@ export function* shareFrom(
       throw parentGone(point, child.dir);
   };
   assertThere();
-  const lender = parent.partsAsOf(at, null);
+  const ancestor = parent.partsAsOf(at, null);
   // Leftovers of an interrupted attempt are removed by one range deletion; if that fails, beginImport()
   // removes them row by row.
   if (child.appliedLsn === 0 && child.parts.db.keys(FIRST_KEY, AFTER_LAST_KEY, 2).length > 1)
@@ -119,8 +119,8 @@ export function* shareFrom(
   child.beginImport(at);
   const { db, facts, origin, holdings } = child.parts;
   const batch = db.batch();
-  putLentForksFormat(batch);
-  const steps = newestInSteps(lender.db, spaceKey(KeySpace.fact), at, (key, value) => {
+  putInheritedForksFormat(batch);
+  const steps = newestInSteps(ancestor.db, spaceKey(KeySpace.fact), at, (key, value) => {
     // Rows of dropped objects are not kept, as after garbage collection.
     if (value[0] !== 0 && !isControl(key)) batch.put(key, value);
   });
@@ -129,12 +129,12 @@ export function* shareFrom(
     yield;
     assertThere();
   }
-  const control = lender.facts.get(FactClass.control, EMPTY_ID, at);
+  const control = ancestor.facts.get(FactClass.control, EMPTY_ID, at);
   if (control?.since !== at) throw parentGone(point, child.dir);
   facts.put(batch, FactClass.control, EMPTY_ID, at, control.data);
   origin.put(batch, { ...point, upTo: at });
   origin.putForks(batch);
-  origin.lentBy(lender);
+  origin.inheritFrom(ancestor);
   holdings.putShared(batch, parent.holdings, at);
   const { lastRecordLsn } = JSON.parse(control.data.toString()) as ControlState;
   child.commitFirst(batch, { appliedLsn: at, lastRecordLsn }, at);
@@ -183,7 +183,7 @@ export function pointAgain(parent: PageStore, name: string, upTo: Lsn): SharedPa
  * The LSN of each page's newest version in the parent, as `child` would share it; 0: there is none. Empty if the
  * child shares nothing. Throws PAGE_PARENT_GONE.
  */
-export function lentVersions(
+export function inheritedVersions(
   child: PageStore,
   run: { kind: 'slru'; slru: SlruName } | { kind: 'pages'; rel: Fork },
   first: number,
@@ -195,11 +195,11 @@ export function lentVersions(
   const blocks = Array.from({ length: count }, (_, i) => first + i);
   if (run.kind === 'slru') {
     const key = new SlruVersionKey();
-    return blocks.map((pageno) => uncached.lentVersion(key.setPage(run.slru, pageno), OLDEST));
+    return blocks.map((pageno) => uncached.inheritedVersion(key.setPage(run.slru, pageno), OLDEST));
   }
   const fork = forks.asOf(run.rel, run.rel.fork, at)!;
   const key = new PageVersionKey().setPage(run.rel, run.rel.fork, first);
-  return blocks.map((blkno) => uncached.lentVersion(key.setBlock(blkno), oldestVisible(fork, blkno)));
+  return blocks.map((blkno) => uncached.inheritedVersion(key.setBlock(blkno), oldestVisible(fork, blkno)));
 }
 
 type Fork = RelFileLocator & { readonly fork: number };
@@ -221,10 +221,10 @@ export function* hidePagesInSteps(
   for (const rel of yield* forks.listInSteps(at)) {
     const version = forks.rowAt(rel, rel.fork, at)!.version;
     key.setPage(rel, rel.fork, 0);
-    for (let blkno = rel.nblocks, end = origin.blocksLent(rel, rel.fork); blkno < end; blkno++) {
+    for (let blkno = rel.nblocks, end = origin.blocksInherited(rel, rel.fork); blkno < end; blkno++) {
       const oldest = oldestVisible(version, blkno);
-      if (!origin.lends(oldest)) break; // a floor hides all later blocks too
-      if (isCopied(rel, blkno) && uncached.lentVersion(key.setBlock(blkno), oldest) > 0)
+      if (!origin.inherits(oldest)) break; // a floor hides all later blocks too
+      if (isCopied(rel, blkno) && uncached.inheritedVersion(key.setBlock(blkno), oldest) > 0)
         putHidden(batch, key, at);
       if (++looked % PAGES_PER_STEP === 0) yield;
     }
@@ -236,7 +236,7 @@ export function* hidePagesInSteps(
 /** Like hidePagesInSteps(), for the pages of SLRUs. */
 export function* hideSlruPagesInSteps(child: PageStore, at: Lsn): Generator<void, void> {
   const { db, facts, origin, uncached } = child.parts;
-  const { lender: parent, point } = origin.kept();
+  const { ancestor: parent, point } = origin.kept();
   const batch = db.batch();
   let looked = 0;
   const key = new SlruVersionKey();
@@ -244,7 +244,7 @@ export function* hideSlruPagesInSteps(child: PageStore, at: Lsn): Generator<void
     const own = facts.slruPages(slru, at);
     for (const [first, last] of ranges)
       for (let pageno = first; pageno <= last; pageno++) {
-        if (!rangesHave(own, pageno) && uncached.lentVersion(key.setPage(slru, pageno), OLDEST) > 0)
+        if (!rangesHave(own, pageno) && uncached.inheritedVersion(key.setPage(slru, pageno), OLDEST) > 0)
           putHidden(batch, key, at);
         if (++looked % PAGES_PER_STEP === 0) yield;
       }

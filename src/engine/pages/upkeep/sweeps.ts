@@ -66,13 +66,13 @@ export class RowSweep extends KeySweep {
     // exists.
     if (last?.[0] === KeySpace.fork) removePagesOf(this.pass, last);
     if (id === null || hiding.length === 0) return;
-    if (!this.isLent(id)) for (const { key } of hiding) this.remove(key);
+    if (!this.isInherited(id)) for (const { key } of hiding) this.remove(key);
     else for (const { point } of hiding) if (point !== undefined) this.hold(point, id);
   }
 
   /** Whether the parent's fork would show through if no row here marked the drop. */
-  private isLent(id: Buffer): boolean {
-    return id[0] === KeySpace.fork && this.pass.parts.forks.rows.lent(relOf(id), id[17]!) !== null;
+  private isInherited(id: Buffer): boolean {
+    return id[0] === KeySpace.fork && this.pass.parts.forks.rows.inherited(relOf(id), id[17]!) !== null;
   }
 }
 

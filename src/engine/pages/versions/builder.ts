@@ -90,10 +90,13 @@ export class PageBuilder implements PageSource {
   }
 
   /** Like newestVersion() for a page without versions in this store, held or not. Throws PAGE_PARENT_GONE. */
-  lentVersion(key: VersionedKey, oldest: Lsn): Lsn {
-    const loan = this.origin.lends(oldest) ? this.origin.loan(this.kind, key, oldest) : null;
-    const lent = loan === null ? NO_VERSION : loan.source.newestVersion(key, loan.at, loan.oldest);
-    return loan === null || lent > loan.upTo ? NO_VERSION : lent;
+  inheritedVersion(key: VersionedKey, oldest: Lsn): Lsn {
+    const inheritance = this.origin.inherits(oldest) ? this.origin.inheritance(this.kind, key, oldest) : null;
+    const inherited =
+      inheritance === null
+        ? NO_VERSION
+        : inheritance.source.newestVersion(key, inheritance.at, inheritance.oldest);
+    return inheritance === null || inherited > inheritance.upTo ? NO_VERSION : inherited;
   }
 
   chainReader(end: Buffer, pages: number): ChainReader {
@@ -136,8 +139,8 @@ export class PageBuilder implements PageSource {
     }
     const onBase = endsInBase(rows);
     if (!onBase && !usable) this.unfetched.assertUnwritten(key, oldest);
-    const isLent = !onBase && !usable && this.origin.lends(oldest);
-    if (rows.length === 0 && !isLent) return NEVER_WRITTEN;
+    const isInherited = !onBase && !usable && this.origin.inherits(oldest);
+    if (rows.length === 0 && !isInherited) return NEVER_WRITTEN;
     let page: Buffer;
     let after = NO_VERSION;
     let deltas = onBase && versionKind(rows[rows.length - 2]!) !== Kind.init ? -1 : 0;
@@ -149,12 +152,12 @@ export class PageBuilder implements PageSource {
     } else {
       page = bulk ? bulk.page.fill(0) : this.cache.blank();
     }
-    if (isLent) {
-      const lent = this.lent(key, target, oldest, page, bulk?.rows ?? null);
+    if (isInherited) {
+      const inherited = this.inherited(key, target, oldest, page, bulk?.rows ?? null);
       if (rows.length === 0) {
-        if (lent.version === NO_VERSION) return NEVER_WRITTEN;
-        newest = lent.version;
-        deltas = lent.deltas;
+        if (inherited.version === NO_VERSION) return NEVER_WRITTEN;
+        newest = inherited.version;
+        deltas = inherited.deltas;
       }
     }
     for (let i = rows.length - 2; i >= 0; i -= 2)
@@ -172,7 +175,7 @@ export class PageBuilder implements PageSource {
     const [row, value] = this.db.range(key.newest(at), end, 1);
     if (row && value) return newestInRow(row, value, at);
     this.unfetched.assertUnwritten(key, oldest);
-    return this.lentVersion(key, oldest);
+    return this.inheritedVersion(key, oldest);
   }
 
   private listVersions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[] {
@@ -180,29 +183,29 @@ export class PageBuilder implements PageSource {
     if (!endsInBase(rows)) this.unfetched.assertUnwritten(key, oldest);
     const chain: VersionInfo[] = [];
     for (let i = 0; i < rows.length; i += 2) chain.push(...versionsInRow(rows[i]!, rows[i + 1]!, at));
-    const isLent = !endsInBase(rows) && this.origin.lends(oldest);
-    const loan = isLent ? this.origin.loan(this.kind, key, oldest) : null;
-    if (loan === null) return chain;
-    const lent = loan.source.versions(key, loan.at, loan.oldest);
-    return lent.length > 0 && lent[0]!.lsn > loan.upTo ? chain : [...chain, ...lent];
+    const isInherited = !endsInBase(rows) && this.origin.inherits(oldest);
+    const inheritance = isInherited ? this.origin.inheritance(this.kind, key, oldest) : null;
+    if (inheritance === null) return chain;
+    const inherited = inheritance.source.versions(key, inheritance.at, inheritance.oldest);
+    return inherited.length > 0 && inherited[0]!.lsn > inheritance.upTo ? chain : [...chain, ...inherited];
   }
 
   /**
    * Writes the parent's page over `page`, which is zeros. Bypasses the parent's cache, which is for the
    * parent's own readers.
    */
-  private lent(
+  private inherited(
     key: VersionedKey,
     target: PageKey | null,
     oldest: Lsn,
     page: Buffer,
     ahead: ChainReader | null,
   ): BuiltPage {
-    const loan = this.origin.loan(this.kind, key, oldest);
-    if (loan === null) return NEVER_WRITTEN;
-    const { source, at, upTo } = loan;
+    const inheritance = this.origin.inheritance(this.kind, key, oldest);
+    if (inheritance === null) return NEVER_WRITTEN;
+    const { source, at, upTo } = inheritance;
     const rows = ahead && (ahead.parent ??= source.chainReader(ahead.end, ahead.pages));
-    const built = source.build(key, target, at, loan.oldest, { rows, page });
+    const built = source.build(key, target, at, inheritance.oldest, { rows, page });
     if (built.version > upTo) {
       page.fill(0);
       return NEVER_WRITTEN;

@@ -74,7 +74,7 @@ export class ChainReader {
     return chain;
   }
 
-  /** Whether the rows of this later page have been read already, here or in the parent that lends the pages. */
+  /** Whether the rows of this later page have been read already, here or in the parent. */
   holds(pageno: number): boolean {
     if (this.parent) return this.parent.holds(pageno);
     const { rows } = this;

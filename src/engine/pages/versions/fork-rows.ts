@@ -39,7 +39,7 @@ export interface KnownRelations {
 }
 
 /** A parent's forks, which count as of `at`. */
-export interface LentForks {
+export interface InheritedForks {
   readonly rows: ForkRows;
   readonly relations: KnownRelations;
   readonly at: Lsn;
@@ -47,8 +47,8 @@ export interface LentForks {
 
 /** The source of forks that have no row in this store; see Origin. */
 interface ForkOrigin {
-  readonly lendsForks: boolean;
-  forks(): LentForks | null;
+  readonly inheritsForks: boolean;
+  forks(): InheritedForks | null;
 }
 
 /**
@@ -74,13 +74,13 @@ export class ForkRows {
    * The parent's rows and list, for forks without a row here; null: all rows are here. Throws
    * PAGE_PARENT_GONE.
    */
-  parent(): LentForks | null {
+  parent(): InheritedForks | null {
     return this.origin.forks();
   }
 
   /** Whether some forks may be read from a parent. */
-  get areLent(): boolean {
-    return this.origin.lendsForks;
+  get areInherited(): boolean {
+    return this.origin.inheritsForks;
   }
 
   /**
@@ -93,8 +93,8 @@ export class ForkRows {
     writeInvertedLsn(this.endKey, OLDEST, REL_PREFIX);
     const [key, value] = this.db.range(this.key, this.endKey, 1);
     if (key && value) return { value, at: readInvertedLsn(key, REL_PREFIX) };
-    const lent = this.lent(rel, fork);
-    return lent !== null && lent.at <= at ? lent : null;
+    const inherited = this.inherited(rel, fork);
+    return inherited !== null && inherited.at <= at ? inherited : null;
   }
 
   /**
@@ -115,13 +115,13 @@ export class ForkRows {
       : forkOrder(lastNear, LAST_FORK);
     const parent = this.origin.forks();
     if (parent === null) return next;
-    const lent = parent.rows.nearest(rel, fork, parent.at);
-    if (typeof lent === 'number') return Math.min(next, lent);
-    return exists(lent.value) ? lent : forkOrder(rel.relNumber, fork) + 1;
+    const inherited = parent.rows.nearest(rel, fork, parent.at);
+    if (typeof inherited === 'number') return Math.min(next, inherited);
+    return exists(inherited.value) ? inherited : forkOrder(rel.relNumber, fork) + 1;
   }
 
   /** The parent's row of a fork; null if the fork does not exist there. Throws PAGE_PARENT_GONE. */
-  lent(rel: RelFileLocator, fork: number): ForkRow | null {
+  inherited(rel: RelFileLocator, fork: number): ForkRow | null {
     const parent = this.origin.forks();
     const row = parent === null ? null : parent.rows.newest(rel, fork, parent.at);
     return row !== null && exists(row.value) ? row : null;
@@ -148,17 +148,17 @@ export class ForkRows {
         if (next % ROWS_PER_STEP === 0) yield;
       }
     };
-    let lent: KeptRow[] = [];
-    const steps = parent.rows.newestInSteps(prefix, parent.at, (key, value) => lent.push([key, value]));
+    let inherited: KeptRow[] = [];
+    const steps = parent.rows.newestInSteps(prefix, parent.at, (key, value) => inherited.push([key, value]));
     for (let more = true; more;) {
       this.origin.forks(); // the parent may have been emptied between the steps
       more = steps.next().done !== true;
-      for (const [key, value] of lent) {
+      for (const [key, value] of inherited) {
         if (next < own.length) yield* useOwn(key);
         const isOwn = own[next]?.[0].compare(key, 0, REL_PREFIX, 0, REL_PREFIX) === 0;
         if (!isOwn && exists(value) && readInvertedLsn(key, REL_PREFIX) <= at) use(key, value);
       }
-      lent = [];
+      inherited = [];
       yield;
     }
     yield* useOwn(null);

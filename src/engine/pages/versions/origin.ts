@@ -38,7 +38,7 @@ import { eachInRun } from '../rows/values.js';
 import type { PageKey, VersionInfo } from '../types.js';
 import type { PageCache } from './cache.js';
 import type { ChainReader } from './chain-reader.js';
-import type { LentForks } from './fork-rows.js';
+import type { InheritedForks } from './fork-rows.js';
 import { oldestVisible, type ForkTable, type ForkVersion } from './forks.js';
 
 /** A page in the builder's own buffer. Read or copy it before the next call, and never change it. */
@@ -76,7 +76,7 @@ export interface SharedPoint extends Point {
 }
 
 /** The parent's part of a page: its newest version from `oldest` to `at`, unless that is after `upTo`. */
-interface Loan {
+interface Inheritance {
   readonly source: PageSource;
   readonly at: Lsn;
   readonly oldest: Lsn;
@@ -84,10 +84,10 @@ interface Loan {
 }
 
 /** The parts of a parent that its children read from. */
-interface Lender {
+interface Ancestor {
   readonly points: Pick<Points, 'find'>;
   readonly forks: Pick<ForkTable, 'rowAt' | 'rows'>;
-  readonly relations: LentForks['relations'];
+  readonly relations: InheritedForks['relations'];
   readonly facts: Pick<Facts, 'allSlruPages'>;
   readonly builder: { readonly forChildren: PageSource };
   readonly uncached: { readonly forChildren: PageSource };
@@ -95,7 +95,7 @@ interface Lender {
   readonly cache: Pick<PageCache, 'repairs'>;
   readonly db: Pick<Rocks, 'openings' | 'isWritable' | 'shared'>;
   readonly names: NameSource | null;
-  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent' | 'sharedStores' | 'needsBackups'>;
+  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksInherited' | 'sharedStores' | 'needsBackups'>;
   readonly unfetched: Pick<Unfetched, 'lsn'>;
 }
 
@@ -111,7 +111,7 @@ export class Origin {
 
   constructor(
     private readonly db: Rocks,
-    private lender: Lender | null,
+    private ancestor: Ancestor | null,
   ) {
     this.load();
   }
@@ -134,25 +134,25 @@ export class Origin {
   }
 
   /** Sets the parent whose pages the store is about to share. */
-  lentBy(lender: Lender): void {
-    this.lender = lender;
+  inheritFrom(ancestor: Ancestor): void {
+    this.ancestor = ancestor;
     this.fork = null;
   }
 
   /** Grows when a page is repaired in any ancestor. */
   get repairs(): number {
-    return this.lender === null ? 0 : this.lender.cache.repairs + this.lender.origin.repairs;
+    return this.ancestor === null ? 0 : this.ancestor.cache.repairs + this.ancestor.origin.repairs;
   }
 
   /** Grows when any ancestor's store is reopened. */
   get openings(): number {
-    return this.lender === null ? 0 : this.lender.db.openings + this.lender.origin.openings;
+    return this.ancestor === null ? 0 : this.ancestor.db.openings + this.ancestor.origin.openings;
   }
 
   /** Whether any ancestor has pages that are still in a base backup. */
   get needsBackups(): boolean {
-    const { lender } = this;
-    return lender !== null && (lender.unfetched.lsn !== null || lender.origin.needsBackups);
+    const { ancestor } = this;
+    return ancestor !== null && (ancestor.unfetched.lsn !== null || ancestor.origin.needsBackups);
   }
 
   put(batch: RocksBatch, point: SharedPoint): void {
@@ -168,24 +168,24 @@ export class Origin {
   }
 
   /** Whether forks without a row here may have one in the parent. */
-  get lendsForks(): boolean {
+  get inheritsForks(): boolean {
     return this.hasForks;
   }
 
   /**
    * The rows of the parent's forks, which count as of `at`; null: all rows are here. Throws PAGE_PARENT_GONE.
    */
-  forks(): LentForks | null {
+  forks(): InheritedForks | null {
     if (!this.hasForks) return null;
-    const { lender, point } = this.kept();
-    return { rows: lender.forks.rows, relations: lender.relations, at: point.lsn };
+    const { ancestor, point } = this.kept();
+    return { rows: ancestor.forks.rows, relations: ancestor.relations, at: point.lsn };
   }
 
   /**
    * Whether a page without a base version here may continue in the parent, if versions at or after `oldest`
    * count; if not, it was never written before.
    */
-  lends(oldest: Lsn): boolean {
+  inherits(oldest: Lsn): boolean {
     return this.point !== null && oldest <= this.point.upTo;
   }
 
@@ -194,47 +194,47 @@ export class Origin {
    * PAGE_PARENT_GONE, NODE_STORE_BUSY.
    */
   sharedStores(oldest: Lsn): (SharedStore & { readonly at: Lsn })[] {
-    if (!this.lends(oldest)) return [];
-    const { lender, point } = this.kept();
-    return [{ ...lender.db.shared, at: point.lsn }, ...lender.origin.sharedStores(oldest)];
+    if (!this.inherits(oldest)) return [];
+    const { ancestor, point } = this.kept();
+    return [{ ...ancestor.db.shared, at: point.lsn }, ...ancestor.origin.sharedStores(oldest)];
   }
 
   /** Whether the parent keeps its pages as of the point. */
   get isKept(): boolean {
-    const { lender, point } = this;
-    return lender !== null && point !== null && lender.points.find(point.name) === point.lsn;
+    const { ancestor, point } = this;
+    return ancestor !== null && point !== null && ancestor.points.find(point.name) === point.lsn;
   }
 
   /** The parent's holdings; null unless it keeps pages for this store. */
   get holdings(): Holdings | null {
-    return this.isKept ? this.lender!.holdings : null;
+    return this.isKept ? this.ancestor!.holdings : null;
   }
 
   /** The number of a fork's blocks for which any ancestor may have a page. Throws PAGE_PARENT_GONE. */
-  blocksLent(rel: RelFileLocator, fork: number): number {
+  blocksInherited(rel: RelFileLocator, fork: number): number {
     if (this.point === null) return 0;
-    const { lender, point } = this.kept();
-    const version = lender.forks.rowAt(rel, fork, point.lsn)?.version;
-    return version?.exists ? Math.max(version.nblocks, lender.origin.blocksLent(rel, fork)) : 0;
+    const { ancestor, point } = this.kept();
+    const version = ancestor.forks.rowAt(rel, fork, point.lsn)?.version;
+    return version?.exists ? Math.max(version.nblocks, ancestor.origin.blocksInherited(rel, fork)) : 0;
   }
 
   /** The parent, which keeps its pages as of the point. Throws PAGE_PARENT_GONE. */
-  kept(): { readonly lender: Lender; readonly point: SharedPoint } {
-    const { lender, point } = this;
-    if (lender === null) throw parentGone(point, this.db.dir, 'which is not open');
+  kept(): { readonly ancestor: Ancestor; readonly point: SharedPoint } {
+    const { ancestor, point } = this;
+    if (ancestor === null) throw parentGone(point, this.db.dir, 'which is not open');
     if (point === null || !this.isKept) throw parentGone(point, this.db.dir);
-    return { lender, point };
+    return { ancestor, point };
   }
 
   /**
-   * The parent's part of a page for which lends() is true; null: it was never written before. Throws
+   * The parent's part of a page for which inherits() is true; null: it was never written before. Throws
    * PAGE_PARENT_GONE.
    */
-  loan(kind: 'builder' | 'uncached', key: VersionedKey, oldest: Lsn): Loan | null {
-    const { lender, point } = this.kept();
+  inheritance(kind: 'builder' | 'uncached', key: VersionedKey, oldest: Lsn): Inheritance | null {
+    const { ancestor, point } = this.kept();
     const { lsn: at, upTo } = point;
-    const since = at === upTo ? oldest : this.visibleSince(lender, key.bytes, at, oldest);
-    return since > upTo ? null : { source: lender[kind].forChildren, at, oldest: since, upTo };
+    const since = at === upTo ? oldest : this.visibleSince(ancestor, key.bytes, at, oldest);
+    return since > upTo ? null : { source: ancestor[kind].forChildren, at, oldest: since, upTo };
   }
 
   /**
@@ -242,7 +242,7 @@ export class Origin {
    * gone: only those that its own readers see at the point stay. An SLRU page that is gone there has a
    * version that says so.
    */
-  private visibleSince(lender: Lender, key: Buffer, at: Lsn, oldest: Lsn): Lsn {
+  private visibleSince(ancestor: Ancestor, key: Buffer, at: Lsn, oldest: Lsn): Lsn {
     if (key[0] !== KeySpace.page) return oldest;
     if (this.fork?.name.compare(key, 0, REL_PREFIX) !== 0) {
       const name = Buffer.from(key.subarray(0, REL_PREFIX));
@@ -251,7 +251,7 @@ export class Origin {
         dbOid: key.readUInt32BE(9),
         relNumber: key.readUInt32BE(13),
       };
-      const version = lender.forks.rowAt(rel, key[17]!, at)?.version ?? null;
+      const version = ancestor.forks.rowAt(rel, key[17]!, at)?.version ?? null;
       this.fork = { name, version: version?.exists ? version : null };
     }
     const { version } = this.fork!;

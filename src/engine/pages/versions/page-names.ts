@@ -58,13 +58,13 @@ export class PageNames implements NameSource {
     return names;
   }
 
-  /** The store that has the same history up to an LSN, and lends its pages as of that one. */
+  /** The store that has the same history up to an LSN, and whose pages as of that one are inherited. */
   private parent(at: Lsn): { names: NameSource; at: Lsn } | null {
     const { origin } = this.parts;
     if (!origin.isKept) return null;
-    const { lender, point } = origin.kept();
-    const isUsable = point.lsn === point.upTo && point.lsn <= at && lender.db.isWritable;
-    return isUsable && lender.names ? { names: lender.names, at: point.lsn } : null;
+    const { ancestor, point } = origin.kept();
+    const isUsable = point.lsn === point.upTo && point.lsn <= at && ancestor.db.isWritable;
+    return isUsable && ancestor.names ? { names: ancestor.names, at: point.lsn } : null;
   }
 
   /** The first block from `blkno` on that has a version in this store; `end` if none before it has. */

@@ -99,7 +99,7 @@ export class RelationList implements KnownRelations {
    */
   *listInSteps(at: Lsn, applied: () => Lsn, ...directory: Directory): Generator<void, Buffer> {
     // A request for one database of a branch must not wait for a scan of all its parent's forks.
-    const wanted: Directory = this.forks.rows.areLent ? directory : [];
+    const wanted: Directory = this.forks.rows.areInherited ? directory : [];
     const known = wanted.length > 0 ? yield* this.knownInSteps(at, directory) : null;
     if (known) return known;
     if (!this.has(directory) && !this.isMaking) yield* this.make(applied, wanted);
@@ -112,8 +112,10 @@ export class RelationList implements KnownRelations {
     const parent = this.forks.rows.parent();
     const [spcOid, dbOid] = directory;
     if (parent === null || spcOid === undefined) return null;
-    const lent = yield* parent.relations.knownInSteps(parent.at, directory);
-    return lent && (yield* mergeForksInSteps(lent, yield* this.forks.ownInSteps(at, spcOid, dbOid!)));
+    const inherited = yield* parent.relations.knownInSteps(parent.at, directory);
+    return (
+      inherited && (yield* mergeForksInSteps(inherited, yield* this.forks.ownInSteps(at, spcOid, dbOid!)))
+    );
   }
 
   /** Existing forks of one database in one tablespace. Makes no rows. */

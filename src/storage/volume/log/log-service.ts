@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
-import { Loan, type Written } from '../../../engine/log/loan.js';
+import { Permit, type Written } from '../../../engine/log/permit.js';
 import { SyncTimes } from '../../../engine/log/sync-times.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import {
@@ -27,7 +27,7 @@ import {
 } from '../../../engine/quorum/index.js';
 import type { EpochHistory } from '../../../engine/quorum/types.js';
 import type { Identity } from '../../identity.js';
-import { LentEnd, type Borrower } from './lent-end.js';
+import { GrantedPermit, type Appender } from './granted-permit.js';
 
 /** The receiver of the answers to one connection's appends. */
 export interface AppendSink {
@@ -77,8 +77,8 @@ const SETTLING_BYTES = 64 * 1024;
  * identity, and answers. One sync covers every append that arrived before it (group commit), and each
  * connection then gets one answer for all of its appends.
  *
- * While a writer's appends arrive on an append channel and nothing else happens, the end of the WAL is lent
- * to the log thread. The loan is recalled before the Acceptor decides anything that changes an
+ * While a writer's appends arrive on an append channel and nothing else happens, the end of the WAL is granted
+ * to the log thread. The permit is recalled before the Acceptor decides anything that changes an
  * acknowledgement.
  */
 export class LogService {
@@ -96,9 +96,9 @@ export class LogService {
   private readonly stopping = new AbortController();
   private again = false;
   private knownConfiguration: string;
-  private lent: LentEnd | null = null;
-  /** The channel on which the last append arrived. It gets the loan once that append is durable. */
-  private candidate: { readonly borrower: Borrower; readonly epoch: number } | null = null;
+  private granted: GrantedPermit | null = null;
+  /** The channel on which the last append arrived. It gets the permit once that append is durable. */
+  private candidate: { readonly appender: Appender; readonly epoch: number } | null = null;
   private isDraining = false;
   private settlingBytes = SETTLING_BYTES;
 
@@ -238,14 +238,14 @@ export class LogService {
   acceptLog(
     sink: AppendSink,
     message: { epoch: number; begin: Lsn; commitLsn: Lsn; bytes: Buffer },
-    channel: Borrower | null = null,
+    channel: Appender | null = null,
   ): void {
     const { epoch, commitLsn } = message;
     let { begin, bytes } = message;
     if (bytes.length === 0) this.collect();
     else {
       this.recall();
-      this.candidate = channel && { borrower: channel, epoch };
+      this.candidate = channel && { appender: channel, epoch };
     }
     // No answer: the next append reveals the gap, and the writer sends these bytes again. The commit LSN counts all
     // the same, since a crash may have set it back behind pages that computes read.
@@ -278,14 +278,14 @@ export class LogService {
 
   /** Collects the WAL that the log thread has made durable. Cheap when there is none. */
   collect(): void {
-    this.lent?.collect();
+    this.granted?.collect();
     if (this.hooks.isFull()) this.recall();
   }
 
-  /** Recalls the loan from an append channel that has closed. */
-  forgetChannel(channel: Borrower): void {
-    if (this.lent?.borrower === channel) this.recall();
-    if (this.candidate?.borrower === channel) this.candidate = null;
+  /** Recalls the permit from an append channel that has closed. */
+  forgetChannel(channel: Appender): void {
+    if (this.granted?.appender === channel) this.recall();
+    if (this.candidate?.appender === channel) this.candidate = null;
   }
 
   /** Drops the pending answers of a closed connection. */
@@ -387,15 +387,15 @@ export class LogService {
     return true;
   }
 
-  private lend(): void {
+  private grant(): void {
     const { candidate, hooks } = this;
-    if (!candidate || this.lent || this.isDraining || hooks.isFull()) return;
+    if (!candidate || this.granted || this.isDraining || hooks.isFull()) return;
     const answer = this.acceptor.appendAnswer(candidate.epoch);
-    const end = answer?.kind === 'accepted' && answer.learner === null && this.log.lend();
+    const end = answer?.kind === 'accepted' && answer.learner === null && this.log.grant();
     if (!end) return;
-    const { borrower, epoch } = candidate;
+    const { appender, epoch } = candidate;
     const standing = { epoch, generation: answer.generation ?? 0, life: answer.life ?? 0 };
-    this.lent = new LentEnd(borrower, new Loan(end, borrower.ring, this.syncTimes), standing, {
+    this.granted = new GrantedPermit(appender, new Permit(end, appender.ring, this.syncTimes), standing, {
       onWritten: (written) => this.adopt(epoch, written),
       onTick: () => this.collect(),
       isAwaited: () => hooks.isAwaited(),
@@ -404,9 +404,9 @@ export class LogService {
   }
 
   private recall(): void {
-    const { lent } = this;
-    this.lent = this.candidate = null;
-    if (lent) this.log.returned(lent.recall());
+    const { granted } = this;
+    this.granted = this.candidate = null;
+    if (granted) this.log.returned(granted.recall());
   }
 
   private adopt(epoch: number, written: Written): void {
@@ -468,7 +468,7 @@ export class LogService {
       if (this.log.durableEnd > endBefore)
         this.syncTimes.record(this.log.durableEnd, performance.now() - begunMs);
       this.acceptor.durable(this.log.durableEnd, this.log.durableHistory.at(-1)?.epoch ?? -1);
-      if (!this.again) this.lend(); // before the answer, which triggers the next append
+      if (!this.again) this.grant(); // before the answer, which triggers the next append
       this.flushAnswers(due);
       for (const caller of callers) caller.resolve();
       this.hooks.onReadable();

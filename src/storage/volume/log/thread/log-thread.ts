@@ -7,7 +7,7 @@ import type { Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../../engine/errors.js';
-import type { LoanState } from '../../../../engine/log/loan.js';
+import type { PermitTerms } from '../../../../engine/log/permit.js';
 import {
   TICKET_ID_BYTES,
   TICKET_KEY_BYTES,
@@ -31,7 +31,7 @@ export interface ChannelOwner {
 
 export interface OpenedChannel {
   readonly ticket: ChannelTicket;
-  lend(terms: LoanState, standing: Standing): void;
+  grant(terms: PermitTerms, standing: Standing): void;
   /** Closes the channel, or cancels its ticket. The owner gets no further calls. Idempotent. */
   close(): void;
 }
@@ -67,7 +67,7 @@ export class LogThread {
     this.invited.set(ticket.id.toString('hex'), entry);
     return {
       ticket,
-      lend: (terms, standing) => this.order({ kind: 'lend', channel, terms, standing }),
+      grant: (terms, standing) => this.order({ kind: 'grant', channel, terms, standing }),
       close: () => {
         entry.owner = null;
         if (!this.invited.delete(ticket.id.toString('hex'))) this.order({ kind: 'close', channel });

@@ -1,7 +1,7 @@
 /**
  * The log thread of a storage node: reads appends from append channels (net/append-channel.ts), then writes,
  * syncs and acknowledges them. It uses blocking calls, because it has nothing else to do. It makes no
- * protocol decisions: it extends a WAL that is lent to it (engine/log/loan.ts), and passes every other append
+ * protocol decisions: it extends a WAL that is granted to it (engine/log/permit.ts), and passes every other append
  * to the main thread.
  *
  * storage/volume/log/README.md explains the design.
@@ -11,7 +11,7 @@ import { Socket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
 import { createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { parentPort } from 'node:worker_threads';
 import { errorMessage } from '../../../../engine/errors.js';
-import { BorrowedEnd, type LoanDisk, type LoanState } from '../../../../engine/log/loan.js';
+import { PermittedEnd, type PermitDisk, type PermitTerms } from '../../../../engine/log/permit.js';
 import type { Lsn } from '../../../../engine/lsn.js';
 import {
   newChannelAck,
@@ -38,10 +38,10 @@ const inbox = Buffer.allocUnsafeSlow(256 * 1024);
 const port = parentPort!;
 const report = (message: Report, moved?: ArrayBuffer): void => port.postMessage(message, moved && [moved]);
 
-class ServedChannel implements LoanDisk {
+class ServedChannel implements PermitDisk {
   private socket: Socket;
   private readonly reader = new ChannelReader((head, bytes) => this.gather(head, bytes));
-  private loan: { readonly end: BorrowedEnd; readonly epoch: number; readonly ack: Buffer } | null = null;
+  private permit: { readonly end: PermittedEnd; readonly epoch: number; readonly ack: Buffer } | null = null;
   /** This thread opens the file itself: the main thread may close its own descriptor at any time. */
   private file: { readonly name: string; fd: number | null } | null = null;
   /** Consecutive appends that arrived in this turn of the event loop. */
@@ -79,9 +79,9 @@ class ServedChannel implements LoanDisk {
     });
   }
 
-  borrow(terms: LoanState, standing: Standing): void {
+  accept(terms: PermitTerms, standing: Standing): void {
     this.useFile(terms.file);
-    this.loan = { end: new BorrowedEnd(terms, this), epoch: standing.epoch, ack: newChannelAck(standing) };
+    this.permit = { end: new PermittedEnd(terms, this), epoch: standing.epoch, ack: newChannelAck(standing) };
   }
 
   close(): void {
@@ -123,15 +123,15 @@ class ServedChannel implements LoanDisk {
 
   private readonly flush = (): void => {
     if (this.length === 0) return;
-    const { channel, loan, epoch, begin, commitLsn } = this;
+    const { channel, permit, epoch, begin, commitLsn } = this;
     const bytes = this.gathered.subarray(0, this.length);
     this.length = 0;
     let failure: string | null = null;
     try {
-      if (loan?.epoch === epoch && loan.end.append(begin, bytes, commitLsn)) {
-        setChannelAck(loan.ack, loan.end.end, loan.end.appliedLsn);
-        writeNow(this.socket, loan.ack);
-        if (loan.end.takeWake()) report({ kind: 'written', channel });
+      if (permit?.epoch === epoch && permit.end.append(begin, bytes, commitLsn)) {
+        setChannelAck(permit.ack, permit.end.end, permit.end.appliedLsn);
+        writeNow(this.socket, permit.ack);
+        if (permit.end.takeWake()) report({ kind: 'written', channel });
         return;
       }
     } catch (err) {
@@ -142,10 +142,10 @@ class ServedChannel implements LoanDisk {
     report({ kind: 'append', channel, epoch, begin, commitLsn, bytes: copy, failure }, copy.buffer);
   };
 
-  /** Ends the loan, if there is one. */
+  /** Ends the permit, if there is one. */
   private useFile(name: string | null): void {
     const { file } = this;
-    this.loan = null;
+    this.permit = null;
     if (file?.name === name) return;
     this.file = name === null ? null : { name, fd: null };
     if (file && file.fd !== null) closeSync(file.fd);
@@ -167,6 +167,6 @@ const channels = new Map<number, ServedChannel>();
 port.on('message', (order: Order) => {
   if (order.kind === 'serve')
     channels.set(order.channel, new ServedChannel(order.channel, order.fd, order.key, order.syncUs));
-  else if (order.kind === 'lend') channels.get(order.channel)?.borrow(order.terms, order.standing);
+  else if (order.kind === 'grant') channels.get(order.channel)?.accept(order.terms, order.standing);
   else channels.get(order.channel)?.close();
 });

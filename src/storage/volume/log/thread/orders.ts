@@ -2,7 +2,7 @@
  * The messages between a storage node's main thread and its log thread. Each identifies its append channel by
  * a number. See storage/volume/log/README.md.
  */
-import type { LoanState } from '../../../../engine/log/loan.js';
+import type { PermitTerms } from '../../../../engine/log/permit.js';
 import type { AppendHead, Standing } from '../../../../net/append-channel.js';
 
 export type Order = { readonly channel: number } & (
@@ -14,7 +14,7 @@ export type Order = { readonly channel: number } & (
       /** The duration of a sync on a simulated disk (engine/lab/switches.ts); null for the real disk. */
       readonly syncUs: number | null;
     }
-  | { readonly kind: 'lend'; readonly terms: LoanState; readonly standing: Standing }
+  | { readonly kind: 'grant'; readonly terms: PermitTerms; readonly standing: Standing }
   | { readonly kind: 'close' }
 );
 

@@ -1,12 +1,12 @@
 /**
- * Lends the end of a WAL to another thread, which then appends, syncs and acknowledges on its own. The owner
- * learns of new WAL through shared memory, and can recall the loan at any moment without waiting, even if a
+ * A permit lets another thread append to a WAL, sync and acknowledge on its own. The owner
+ * learns of new WAL through shared memory, and can recall the permit at any moment without waiting, even if a
  * sync hangs.
  *
- * One shared word arbitrates between the two threads. The borrower changes it from IDLE to WRITING before it
+ * One shared word arbitrates between the two threads. The appender changes it from IDLE to WRITING before it
  * touches the file, and back after it has synced and published the WAL. It may acknowledge only if both
  * changes succeed. The owner sets the word to RECALLED, and then takes the published WAL. So before the owner
- * answers a promise, it has all WAL that was, or ever will be, acknowledged under this loan. A write that was
+ * answers a promise, it has all WAL that was, or ever will be, acknowledged under this permit. A write that was
  * in progress may still reach the file, so the owner abandons that file.
  */
 import { lsn, maxAlign, type Lsn } from '../lsn.js';
@@ -23,16 +23,16 @@ export interface OpenEnd {
   readonly end: Lsn;
 }
 
-/** Everything that a borrower needs. It can be posted to a thread. */
-export interface LoanState extends OpenEnd {
+/** Everything that an appender needs. It can be posted to a thread. */
+export interface PermitTerms extends OpenEnd {
   readonly control: SharedArrayBuffer;
-  /** Created by newRing(). Successive loans to the same borrower may reuse it. */
+  /** Created by newRing(). Successive permits to the same appender may reuse it. */
   readonly ring: SharedArrayBuffer;
   /** The memory of the owner's SyncTimes. */
   readonly syncTimes: SharedArrayBuffer;
 }
 
-/** WAL that a borrower has made durable. */
+/** WAL that an appender has made durable. */
 export interface Written {
   readonly bytes: Buffer;
   /** The payload of each DATA frame that holds them. */
@@ -42,8 +42,8 @@ export interface Written {
   readonly lastSyncMs: number;
 }
 
-/** The borrower's own access to the file. Both throw the file system's errors. */
-export interface LoanDisk {
+/** The appender's own access to the file. Both throw the file system's errors. */
+export interface PermitDisk {
   /** Returns the number of bytes written. */
   writev(buffers: Buffer[], position: number): number;
   datasync(): void;
@@ -87,8 +87,8 @@ function positionAfter(position: number, length: number): number {
 }
 
 /** The owner's side. */
-export class Loan {
-  readonly terms: LoanState;
+export class Permit {
+  readonly terms: PermitTerms;
   private readonly words: Int32Array;
   private readonly lsns: BigInt64Array;
   private readonly ring: Buffer;
@@ -131,20 +131,20 @@ export class Loan {
   }
 
   /**
-   * Asks the borrower for one wake-up after its next write. Call take() afterwards: that write may already
+   * Asks the appender for one wake-up after its next write. Call take() afterwards: that write may already
    * have happened.
    */
   wantWake(): void {
     Atomics.store(this.words, WAKE, 1);
   }
 
-  /** Sets the applied LSN that the borrower's acknowledgements carry. */
+  /** Sets the applied LSN that the appender's acknowledgements carry. */
   setApplied(at: Lsn): void {
     Atomics.store(this.lsns, APPLIED, BigInt(at));
   }
 
   /**
-   * Ends the loan. Call take() afterwards. Returns false if a write is in progress or has failed; the file
+   * Ends the permit. Call take() afterwards. Returns false if a write is in progress or has failed; the file
    * must then be abandoned.
    */
   recall(): boolean {
@@ -156,8 +156,8 @@ export class Loan {
   }
 }
 
-/** The borrower's side. */
-export class BorrowedEnd {
+/** The appender's side. */
+export class PermittedEnd {
   /** End of the WAL; durable. */
   end: Lsn;
   private offset: number;
@@ -168,8 +168,8 @@ export class BorrowedEnd {
   private readonly ring: Buffer;
 
   constructor(
-    private readonly terms: LoanState,
-    private readonly disk: LoanDisk,
+    private readonly terms: PermitTerms,
+    private readonly disk: PermitDisk,
   ) {
     this.end = terms.end;
     this.syncTimes = new SyncTimes(terms.syncTimes);
@@ -185,7 +185,7 @@ export class BorrowedEnd {
 
   /**
    * Appends and syncs. Returns true if the WAL up to `end` may be acknowledged. If it returns false or throws
-   * the disk's error, the loan is over and the owner must write the bytes.
+   * the disk's error, the permit is over and the owner must write the bytes.
    */
   append(begin: Lsn, bytes: Buffer, commitLsn: Lsn): boolean {
     const { words, offset } = this;

@@ -1,18 +1,18 @@
 /**
- * The main thread's side of a loan (engine/log/loan.ts): decides when to collect the WAL that the log thread
+ * The main thread's side of a permit (engine/log/permit.ts): decides when to collect the WAL that the log thread
  * has written. See README.md in this directory.
  */
-import type { Loan, LoanState, Written } from '../../../engine/log/loan.js';
+import type { Permit, PermitTerms, Written } from '../../../engine/log/permit.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import type { Standing } from '../../../net/append-channel.js';
 
 /** An append channel on the log thread. */
-export interface Borrower {
+export interface Appender {
   readonly ring: SharedArrayBuffer;
-  lend(terms: LoanState, standing: Standing): void;
+  grant(terms: PermitTerms, standing: Standing): void;
 }
 
-export interface LentEndHooks {
+export interface GrantedPermitHooks {
   onWritten(written: Written): void;
   /** It is time to call collect(). */
   onTick(): void;
@@ -26,27 +26,27 @@ export interface LentEndHooks {
  */
 const COLLECT_MS = 25;
 
-export class LentEnd {
+export class GrantedPermit {
   private timer: NodeJS.Timeout | null = null;
   private hadWrites = false;
 
   constructor(
-    readonly borrower: Borrower,
-    private readonly loan: Loan,
+    readonly appender: Appender,
+    private readonly permit: Permit,
     standing: Standing,
-    private readonly hooks: LentEndHooks,
+    private readonly hooks: GrantedPermitHooks,
   ) {
-    loan.wantWake();
-    loan.setApplied(hooks.appliedLsn());
-    borrower.lend(loan.terms, standing);
+    permit.wantWake();
+    permit.setApplied(hooks.appliedLsn());
+    appender.grant(permit.terms, standing);
   }
 
   /** Collects the WAL that the log thread has made durable. */
   collect(): void {
-    const { loan, hooks } = this;
-    loan.setApplied(hooks.appliedLsn());
-    if (!this.timer || hooks.isAwaited()) loan.wantWake();
-    const written = loan.take();
+    const { permit, hooks } = this;
+    permit.setApplied(hooks.appliedLsn());
+    if (!this.timer || hooks.isAwaited()) permit.wantWake();
+    const written = permit.take();
     if (!written) return;
     this.hadWrites = true;
     this.timer ??= setInterval(() => this.tick(), COLLECT_MS);
@@ -54,12 +54,12 @@ export class LentEnd {
   }
 
   /**
-   * Ends the loan, and collects all WAL that was acknowledged under it. Returns the result of Loan.recall().
+   * Ends the permit, and collects all WAL that was acknowledged under it. Returns the result of Permit.recall().
    */
   recall(): boolean {
-    const isClean = this.loan.recall();
+    const isClean = this.permit.recall();
     this.stopTimer();
-    const written = this.loan.take();
+    const written = this.permit.take();
     if (written) this.hooks.onWritten(written);
     return isClean;
   }

@@ -1,10 +1,10 @@
 /**
- * The loan of a WAL's end: the owner has all that the borrower may acknowledge, whenever it recalls the loan.
+ * The permit of a WAL's end: the owner has all that the appender may acknowledge, whenever it recalls the permit.
  */
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writevSync } from 'node:fs';
 import fc from 'fast-check';
-import { BorrowedEnd, Loan, newRing, type LoanDisk } from '../../../src/engine/log/loan.js';
+import { PermittedEnd, Permit, newRing, type PermitDisk } from '../../../src/engine/log/permit.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { create, IMPORT, logFiles, open, pattern, put, START, unsyncedFs, withDir } from './helpers.js';
@@ -12,20 +12,20 @@ import { create, IMPORT, logFiles, open, pattern, put, START, unsyncedFs, withDi
 const MIB = 1024 * 1024;
 const ring = newRing();
 
-/** A loan with both sides in this thread. `during` runs in the middle of the borrower's calls to the disk. */
-class Lent implements LoanDisk {
-  during: Partial<Record<keyof LoanDisk, () => void>> = {};
-  readonly loan: Loan;
-  readonly end: BorrowedEnd;
+/** A permit with both sides in this thread. `during` runs in the middle of the appender's calls to the disk. */
+class Granted implements PermitDisk {
+  during: Partial<Record<keyof PermitDisk, () => void>> = {};
+  readonly permit: Permit;
+  readonly end: PermittedEnd;
 
   constructor(private readonly store: LogStore) {
-    this.loan = new Loan(store.lend()!, ring);
-    this.end = new BorrowedEnd(this.loan.terms, this);
+    this.permit = new Permit(store.grant()!, ring);
+    this.end = new PermittedEnd(this.permit.terms, this);
   }
 
   writev(buffers: Buffer[], position: number): number {
     this.during.writev?.();
-    const fd = openSync(this.loan.terms.file, 'r+');
+    const fd = openSync(this.permit.terms.file, 'r+');
     try {
       return writevSync(fd, buffers, position);
     } finally {
@@ -42,18 +42,18 @@ class Lent implements LoanDisk {
   }
 
   collect(): void {
-    const written = this.loan.take();
+    const written = this.permit.take();
     if (written) this.store.adopt(written);
   }
 
   recall(): void {
-    const isClean = this.loan.recall();
+    const isClean = this.permit.recall();
     this.collect();
     this.store.returned(isClean);
   }
 }
 
-describe('the loan of a WAL’s end', () => {
+describe('the permit of a WAL’s end', () => {
   const withLog = (
     body: (store: LogStore, dir: string) => Promise<void>,
     fileBytes = 64 * MIB,
@@ -75,52 +75,52 @@ describe('the loan of a WAL’s end', () => {
     const source = pattern(0, MIB + 4096);
     const size = fc.oneof(fc.integer({ min: 1, max: 2000 }), fc.integer({ min: 200_000, max: MIB }));
     const steps = fc.array(fc.record({ size, collects: fc.boolean() }), { minLength: 40, maxLength: 60 });
-    let borrowed = 0;
+    let appended = 0;
     const property = fc.asyncProperty(steps, (appends) =>
       withLog(async (store, dir) => {
         const all: Buffer[] = [];
-        let lent: Lent | null = new Lent(store);
+        let granted: Granted | null = new Granted(store);
         for (const [i, { size, collects }] of appends.entries()) {
           const bytes = source.subarray(i, i + size);
           all.push(bytes);
-          if (lent?.append(bytes)) {
-            borrowed += size;
-            if (collects) lent.collect();
+          if (granted?.append(bytes)) {
+            appended += size;
+            if (collects) granted.collect();
             continue;
           }
-          lent?.recall();
+          granted?.recall();
           store.append(store.endLsn, bytes);
           await store.sync();
-          const mayLend = store.lend() !== null;
+          const mayGrant = store.grant() !== null;
           store.returned(true);
-          lent = mayLend ? new Lent(store) : null;
+          granted = mayGrant ? new Granted(store) : null;
         }
-        lent?.recall();
+        granted?.recall();
         await assertHolds(store, dir, Buffer.concat(all));
       }, 9 * MIB),
     );
     await fc.assert(property, { seed: 1, numRuns: 4 });
-    assert.ok(borrowed > 30 * MIB, `the borrower wrote ${borrowed} bytes`);
+    assert.ok(appended > 30 * MIB, `the appender wrote ${appended} bytes`);
   });
 
   it('is refused while anything is not durable, and keeps the owner from changing the WAL', () =>
     withLog(async (store) => {
       store.append(START, pattern(START, 10));
-      assert.equal(store.lend(), null);
+      assert.equal(store.grant(), null);
       await store.sync();
-      const lent = new Lent(store);
+      const granted = new Granted(store);
       assert.throws(() => store.append(store.endLsn, Buffer.of(1)), { code: 'BUG_LOG_LENT' });
       assert.throws(() => store.setHistory(START, IMPORT), { code: 'BUG_LOG_LENT' });
-      lent.recall();
+      granted.recall();
       await store.close();
     }));
 
   it('accepts no append after a recall, and the owner continues in the same file', () =>
     withLog(async (store, dir) => {
-      const lent = new Lent(store);
-      assert.ok(lent.append(pattern(START, 100)));
-      lent.recall();
-      assert.equal(lent.append(pattern(0, 500, 1)), false);
+      const granted = new Granted(store);
+      assert.ok(granted.append(pattern(START, 100)));
+      granted.recall();
+      assert.equal(granted.append(pattern(0, 500, 1)), false);
       await put(store, 50);
       assert.equal(logFiles(dir).length, 1);
       await assertHolds(store, dir, pattern(START, 150));
@@ -129,10 +129,10 @@ describe('the loan of a WAL’s end', () => {
   for (const call of ['writev', 'datasync'] as const) {
     it(`allows no acknowledgement when it is recalled during ${call}, and those bytes are cut off`, () =>
       withLog(async (store, dir) => {
-        const lent = new Lent(store);
-        assert.ok(lent.append(pattern(START, 100)));
-        lent.during[call] = () => lent.recall();
-        assert.equal(lent.append(pattern(0, 500, 1)), false);
+        const granted = new Granted(store);
+        assert.ok(granted.append(pattern(START, 100)));
+        granted.during[call] = () => granted.recall();
+        assert.equal(granted.append(pattern(0, 500, 1)), false);
         assert.equal(store.durableEnd, START + 100);
         await put(store, 50);
         await assertHolds(store, dir, pattern(START, 150));
@@ -140,12 +140,12 @@ describe('the loan of a WAL’s end', () => {
 
     it(`has the owner begin a new file after a failure of ${call}`, () =>
       withLog(async (store, dir) => {
-        const lent = new Lent(store);
-        lent.during[call] = () => assert.fail('EIO');
-        assert.throws(() => lent.append(pattern(START, 500)), /EIO/);
-        lent.during = {};
-        assert.equal(lent.append(pattern(START, 500)), false, 'a second sync of that file proves nothing');
-        lent.recall();
+        const granted = new Granted(store);
+        granted.during[call] = () => assert.fail('EIO');
+        assert.throws(() => granted.append(pattern(START, 500)), /EIO/);
+        granted.during = {};
+        assert.equal(granted.append(pattern(START, 500)), false, 'a second sync of that file proves nothing');
+        granted.recall();
         await put(store, 500);
         assert.equal(logFiles(dir).length, 2);
         await assertHolds(store, dir, pattern(START, 500));
