@@ -305,7 +305,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         // At a connection's first status the other nodes may not have answered yet.
         hasCaughtUp = count > 0 && status.scl >= committed;
         commitLsn = status.commitLsn;
-        // The loss is not repaired by waiting, so that of another branch must not take this one's clients away.
+        // The loss may never be repaired, so that of another branch must not take this one's clients away.
         const lacksLog = status.lacksLogIn?.includes(status.volumeId) ?? false;
         refusal = walRefusal(status) ?? (lacksLog ? lostLogText(status) : null);
         isWhole = voter && rebuild === null && !branchesToCopy && !lacksVoteIn && !moves?.isRefilling;

@@ -109,11 +109,11 @@ export function openFilesProblem(files: number, limit: number): string | null {
     : `the page store has ${files} files open, of ${limit} that the process may have, and cannot write pages beyond that: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node`;
 }
 
-/** Describes the loss of WAL that the node cannot repair; null if there is none. */
-export function lostLogText({ id, lacksLogIn = [] }: NodeStatus): string | null {
+/** Describes the loss of WAL in last segments; null if there is none. */
+export function lostLogText({ lacksLogIn = [] }: NodeStatus): string | null {
   if (lacksLogIn.length === 0) return null;
   const branches = lacksLogIn.length === 1 ? '1 branch' : `${lacksLogIn.length} branches`;
-  return `has lost WAL of ${branches}, which a compute needs to start; if the other nodes are healthy, run: aurora storage replace ${id}`;
+  return `has lost WAL of ${branches}, which a compute needs to start`;
 }
 
 /** Describes the expiry of a certificate with `days` left; null while it is far off. */

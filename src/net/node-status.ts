@@ -43,7 +43,7 @@ export interface NodeStatus {
   commitLsn: Lsn;
   /** The WAL up to this LSN has been turned into page versions. */
   appliedLsn: Lsn;
-  /** The first LSN of the WAL that the node still has. */
+  /** The first LSN of the node's WAL. What it lacks from there on is in `damaged`. */
   logStart: Lsn;
   damaged: { begin: Lsn; end: Lsn; file: string }[];
   ingestError: { code: string; message: string; lsn: Lsn } | null;
@@ -81,12 +81,14 @@ export interface NodeStatus {
   mainBranch?: MainBranchStatus;
   /** A hash of the node's list of branches; absent if there never was one. */
   branches?: string;
-  /** The number of branches whose pages it is copying from its peers, or has yet to check or copy; absent if there are none. */
+  /** The number of branches whose pages or WAL it is copying from its peers, or has yet to check or copy; absent if there are none. */
   branchesToCopy?: number | undefined;
   /** The volumes in which it has lost its memory, and does not vote again yet; absent if there are none. */
   lacksVoteIn?: readonly string[] | undefined;
-  /** The volumes in which it lacks the beginning of the last WAL segment; absent if there are none. */
+  /** The volumes in which it lacks part of the last WAL segment; absent if there are none. */
   lacksLogIn?: readonly string[] | undefined;
+  /** The volumes in which it lacks WAL or pages that no running node has; absent if there are none. */
+  beyondRepairIn?: readonly string[] | undefined;
   /** The groups of pages that it holds of this volume. Absent if it holds every page. */
   holdings?: HeldGroups;
   /** The groups that it copied after `gcLsn`, and lacks the earlier history of. Absent if there are none. */

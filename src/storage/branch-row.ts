@@ -4,6 +4,7 @@ import { DbError } from '../engine/errors.js';
 import { lsn, type Lsn } from '../engine/lsn.js';
 import type { HeldGroups } from '../engine/placement/held-groups.js';
 import { parseConfiguration, type Configuration } from '../engine/quorum/index.js';
+import { WHOLE, type Condition } from '../engine/repair/condition.js';
 
 /**
  * The name of the branch that the computes in the cluster's own directory serve. It names the nodes' home
@@ -32,12 +33,8 @@ export interface BranchRow {
   readonly state: BranchState;
   /** Whether the parent's page store must keep its state at `at`, or later, for this node's copy. */
   readonly shares: boolean;
-  /**
-   * True from the loss of this copy's pages until they are rebuilt. The node's next start resumes the rebuild.
-   */
-  readonly inRepair?: boolean;
-  /** Volume.lacksVote, for use while this node's copy is closed (node/volumes/missing-votes.ts). */
-  readonly lacksVote?: true | undefined;
+  /** That of this node's copy, kept up to date while it is open (Branches.conditionOf). Absent: whole. */
+  readonly condition?: Condition;
   /**
    * The groups of pages that this node's copy holds, for use while it is closed (node/placement/inventory.ts).
    * Absent: every page. Null: not known.
@@ -52,6 +49,20 @@ export interface BranchRow {
   readonly scrubbedMs?: number;
   /** When it was dropped, in milliseconds since 1970; 0: it was not. */
   readonly droppedMs: number;
+}
+
+/** Releases before 0.13 read and write only these two parts of the condition, so they count after a return from one. */
+export type StoredRow = BranchRow & { readonly inRepair?: boolean; readonly lacksVote?: true | undefined };
+
+export function storedRow(row: BranchRow): StoredRow {
+  const { pages, vote } = row.condition ?? WHOLE;
+  return { ...row, inRepair: pages === 'lacking', lacksVote: vote === 'lost' || undefined };
+}
+
+export function loadedRow({ inRepair, lacksVote, ...row }: StoredRow): BranchRow {
+  if (!row.condition && !inRepair && !lacksVote) return row;
+  const [pages, vote] = [inRepair ? 'lacking' : 'whole', lacksVote ? 'lost' : 'kept'] as const;
+  return { ...row, condition: { ...WHOLE, ...row.condition, pages, vote } };
 }
 
 /** Ids must be safe as directory names. */
@@ -83,7 +94,7 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
-    .map(({ inRepair: _, holdings: __, scrubbedMs: ___, lacksVote: ____, listing: _____, ...row }) => ({
+    .map(({ condition: _, holdings: __, scrubbedMs: ___, listing: ____, ...row }) => ({
       ...row,
       shares: false,
       state: isGone(row) ? 'dropped' : 'ready',

@@ -8,7 +8,7 @@ import { INVALID_LSN, lsn, type Lsn } from '../engine/lsn.js';
 import type { Placement } from '../engine/placement/placement.js';
 import type { IdentityRecord } from '../engine/quorum/index.js';
 import type { HistoryWindow, RestoringPeer } from '../net/node-status.js';
-import type { BranchRow } from './branch-row.js';
+import { loadedRow, storedRow, type BranchRow, type StoredRow } from './branch-row.js';
 import type { RegisterMemory, RegisterRecord } from '../engine/register/index.js';
 
 export const IDENTITY_FILE = 'identity.db';
@@ -314,10 +314,10 @@ export class Identity {
         this.db
           .prepare<[], { value: string }>(`SELECT value FROM identity WHERE ${IS_BRANCH}`)
           .all()
-          .map(({ value }) => JSON.parse(value) as BranchRow),
+          .map(({ value }) => loadedRow(JSON.parse(value) as StoredRow)),
       save: (row) =>
         this.db.transaction(() => {
-          this.write(`${BRANCH_KEY}${row.volumeId}`, row);
+          this.write(`${BRANCH_KEY}${row.volumeId}`, storedRow(row));
           this.markBranches();
         })(),
       remove: (volumeId) =>

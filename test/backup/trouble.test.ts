@@ -81,20 +81,19 @@ describe('when backups run into trouble,', function () {
       await cluster.sql(`select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
     const before = await end();
     await archived('the beginning of the segment is archived', before);
-    for (const { id, dir } of cluster.storageNodes.slice(0, nodes)) {
+    const losers = cluster.storageNodes.slice(0, nodes);
+    for (const { id, dir } of losers) {
       // A kill would lose unflushed pages too, which the remaining WAL cannot bring back.
       await stopStorageNodes(cluster.layout.root, id, PATIENCE_MS);
       const log = path.join(dir, 'log');
       const files = readdirSync(log).filter((name) => name.endsWith('.log'));
       for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
-      await withStorageSettings(SETTINGS, () => cluster.startStorage(id));
-      assert.equal((await cluster.withNode(id, (node) => node.status())).lacksLogIn?.length, 1);
     }
+    for (const { id } of losers) await withStorageSettings(SETTINGS, () => cluster.startStorage(id));
   }
 
-  it('a node that has lost WAL leaves the archive to the others, and records no gap', async () => {
+  it('a node that has lost WAL fetches it again, and records no gap', async () => {
     await loseWal();
-    assert.deepEqual((await cluster.status()).shortfalls, ['storage node 1 lacks WAL of: main']);
     await cluster.sql('insert into item select i from generate_series(1, 1000) i');
     const committed = await end();
     await archived('the new commit is archived', committed);
@@ -102,12 +101,12 @@ describe('when backups run into trouble,', function () {
     assert.ok(all.at(-1)!.end >= committed, 'it can be restored');
     assert.deepEqual(gaps(), []);
 
-    await cluster.sql('select pg_switch_wal()');
-    await cluster.sql('insert into item values (0)');
     await eventually('the first one makes them again', async () => (await backup()).node === '1');
+    await eventually('nothing is missing', async () => (await cluster.status()).shortfalls === undefined);
+    assert.ok((await cluster.withNode('1', (node) => node.status())).catchUp.healedBytes >= 4 * MIB);
   });
 
-  thorough('such a node records no gap, however long the others fail to write', async () => {
+  thorough('such a node records no gap, although the store refuses all WAL for a while', async () => {
     await loseWal();
     server.faults = [{ kind: 'full', on: (method, key) => method === 'PUT' && !key.includes(`/${GAPS}`) }];
     await cluster.sql('select pg_switch_wal()');
@@ -116,7 +115,7 @@ describe('when backups run into trouble,', function () {
       cluster.withNode('1', async (node) => (await node.status()).backup?.problem ?? '');
     await eventually(
       'node 1 has its turn',
-      async () => gaps().length > 0 || /waits for/.test(await problem()),
+      async () => gaps().length > 0 || (await problem()) !== '',
       200_000,
     );
     assert.deepEqual(gaps(), []);
@@ -182,6 +181,9 @@ describe('when backups run into trouble,', function () {
     await loseWal(3);
     await eventually('status tells', async () => /waits for/.test((await backup()).problem ?? ''));
     assert.deepEqual(gaps(), before);
+    await eventually('status names the way out', async () =>
+      (await cluster.status()).shortfalls?.some((line) => line.endsWith('aurora export --branch main')),
+    );
     const lost = await end();
     await cluster.sql('select pg_switch_wal()');
     await cluster.sql('insert into item values (0)');

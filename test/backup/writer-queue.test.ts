@@ -13,7 +13,8 @@ const LONG_MS = 30_000;
 
 function node(id: string, logStart: number): Candidate {
   const membership = { configuration: null, settled: 0 };
-  return { id, status: { voter: true, logStart: lsn(logStart), scl: lsn(3900), backup: null, membership } };
+  const wal = { logStart: lsn(logStart), scl: lsn(3900), lacksLog: logStart > NEEDED || undefined };
+  return { id, status: { voter: true, ...wal, backup: null, membership } };
 }
 const whole = (id: string): Candidate => node(id, NEEDED);
 const damaged = (id: string): Candidate => node(id, NEEDED + 500);
@@ -21,8 +22,8 @@ const damaged = (id: string): Candidate => node(id, NEEDED + 500);
 describe('the writer of the backups', () => {
   it("is not a node that lacks part of its last segment, even before the archive's end is known", () => {
     for (const needed of [NEEDED, null]) {
-      assert.equal(queuePosition(damaged('1'), [whole('2'), whole('3')], needed, SEGMENT), 2);
-      assert.equal(queuePosition(whole('2'), [damaged('1'), whole('3')], needed, SEGMENT), 0);
+      assert.equal(queuePosition(damaged('1'), [whole('2'), whole('3')], needed), 2);
+      assert.equal(queuePosition(whole('2'), [damaged('1'), whole('3')], needed), 0);
     }
   });
 

@@ -101,7 +101,7 @@ const CASES: Record<ProblemKind, Expected> = {
   },
   'log-incomplete': {
     status: { id: '3', lacksLogIn: ['main', 'dev'] },
-    says: 'has lost WAL of 2 branches, which a compute needs to start; if the other nodes are healthy, run: aurora storage replace 3',
+    says: 'has lost WAL of 2 branches, which a compute needs to start',
     health: 'degraded',
     condition: 'ok',
   },

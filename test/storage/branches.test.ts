@@ -11,6 +11,7 @@ import { PageStore } from '../../src/engine/pages/store.js';
 import type { ScrubStatus } from '../../src/net/node-status.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import type { BranchRow } from '../../src/storage/branch-row.js';
+import { WHOLE } from '../../src/engine/repair/condition.js';
 import { Identity } from '../../src/storage/identity.js';
 import { Volumes } from '../../src/storage/node/volumes/volumes.js';
 import type { Volume } from '../../src/storage/volume/volume.js';
@@ -362,7 +363,7 @@ describe('storage: branches', function () {
     await restart('n3', (dir) => {
       rmSync(path.join(dir, 'branches', 'keep'), { recursive: true });
       const identity = Identity.open(dir, { nodeId: 'n3', volumeId: volume.volumeId })!;
-      identity.branches.save({ ...row('keep', 'ready'), inRepair: true });
+      identity.branches.save({ ...row('keep', 'ready'), condition: { ...WHOLE, pages: 'lacking' } });
       identity.close();
     });
     await until('n3 continues with the repair by itself', () => directories('n3').includes('keep'));
@@ -519,7 +520,7 @@ describe('storage: branches', function () {
   it('are rebuilt after they are closed, if they have lost a file while they were open', async () => {
     const { branches, volumes } = volume.node('n2').daemon!;
     await volumes.with('keep', () => filesOf('keep', '.blob').forEach((file) => rmSync(file)));
-    await until('the loss is noticed', () => branches.find('keep')!.files === 'changed');
+    await until('the loss is noticed', () => branches.find('keep')!.row.condition?.pages === 'lacking');
     await until('nothing is missing', async () => !(await tools[1]!.status()).branchesToCopy);
     assert.ok(filesOf('keep', '.blob').every((file) => statSync(file).size > 100));
     await whole('keep', at(0.6));
@@ -539,7 +540,7 @@ describe('storage: branches', function () {
     });
     await until(
       'the loss is recorded and repaired',
-      () => writes > 3 && !branches.find('child')!.row.inRepair,
+      () => writes > 3 && branches.find('child')!.row.condition?.pages === 'whole',
     );
     // Two rebuilds can leave files of the same names and sizes, but an opening always makes a new MANIFEST.
     await closed(tools[1]!, 'child');
@@ -548,7 +549,7 @@ describe('storage: branches', function () {
     await whole('child', at(1));
   });
 
-  it('are reported while closed if their WAL lacks its beginning, and do not delay the repair of others', async () => {
+  it('get lost WAL files back while closed; a loss on all nodes is reported, and does not delay the repair of others', async () => {
     const { configuration } = volume;
     for (const { id } of volume.nodes) {
       const tool = await volume.branch('keep').client(id);
@@ -564,16 +565,40 @@ describe('storage: branches', function () {
     await there.waitApplied({ lsn: at(0.61), timeoutMs: 60_000 });
     there.close();
     mine.close();
+    const logOf = (id: string): string => path.join(volume.node(id).dir, 'branches', 'cut', 'log');
+    const keepNewestFileOf = (id: string): void => {
+      const names = readdirSync(logOf(id)).filter((name) => name.endsWith('.log'));
+      assert.ok(names.length > 1);
+      for (const name of names.sort().slice(0, -1)) rmSync(path.join(logOf(id), name));
+    };
+    const healedBytes = (): number =>
+      volume.node('n2').daemon!.volumes.find('cut')?.catchUp.status.healedBytes ?? 0;
+    assert.deepEqual(await openedAfter(() => keepNewestFileOf('n2')), ['cut']);
+    await until('it has the WAL again', async () => !(await tools[1]!.status()).lacksLogIn);
+    assert.ok(healedBytes() > 0);
+    await closed(tools[1]!, 'cut');
+    keepNewestFileOf('n2');
+    await until('a running node fetches it too', () => healedBytes() > 0);
+
+    // The newest file now has all of it, so the branch gets another.
+    await until('it has the WAL again', async () => !(await tools[1]!.status()).lacksLogIn);
+    const next = new MiniWriter(volume.branch('cut'), 2, 'cut again', configuration);
+    for (const tool of tools) await closed(tool, 'cut');
+    for (const { id } of volume.nodes) await next.join(id);
+    await next.lead();
+    next.close();
     const opened = await openedAfter(() => {
-      rmSync(path.join(volume.node('n2').dir, 'branches', 'cut', 'log', '00000001.log'));
+      for (const { id } of volume.nodes) keepNewestFileOf(id);
       for (const file of filesOf('next', '.sst')) rmSync(file);
     });
     assert.deepEqual(opened, ['cut', 'next']);
     await whole('next', at(1));
     assert.deepEqual(await openedAfter(() => undefined), ['cut']);
-    await closed(tools[1]!, 'cut');
-    assert.deepEqual((await tools[1]!.status()).lacksLogIn, ['cut']);
-    assert.equal((await tools[0]!.status()).lacksLogIn, undefined);
+    for (const tool of tools) await closed(tool, 'cut');
+    for (const tool of tools) {
+      const { lacksLogIn, beyondRepairIn } = await tool.status();
+      assert.deepEqual([lacksLogIn, beyondRepairIn], [['cut'], ['cut']]);
+    }
   });
 });
 

@@ -82,7 +82,9 @@ describe('storage: a node whose writes fail', function () {
       includesStart: true,
       prepare: () => lose(rig.dir(), LOG_DIRECTORY),
       async setUp() {
-        for (const id of ['n1', 'n2']) assert.ok((await rig.node(id).home.log.dropBefore(rig.middle)) > 0);
+        // Both at once, or the first would fetch its WAL again from the second.
+        const dropped = ['n1', 'n2'].map((id) => rig.node(id).home.log.dropBefore(rig.middle));
+        for (const bytes of await Promise.all(dropped)) assert.ok(bytes > 0);
       },
     },
     {
@@ -237,7 +239,7 @@ describe('storage: a node whose writes fail', function () {
         if (stateOfBranch(node) !== 'ready') return false;
         // After EIO the parent's pages are rebuilt, and then those of the branch.
         if (failure?.code !== 'EIO') assert.deepEqual(pointsOf(node), [BRANCH]);
-        return pointsOf(node).length > 0 && !node.branches.find(BRANCH)!.row.inRepair;
+        return pointsOf(node).length > 0 && node.branches.find(BRANCH)!.row.condition?.pages !== 'lacking';
       },
       check: (node) => node.volumes.with(BRANCH, ({ pages }) => rig.assertSame(pages, rig.middle)),
     },

@@ -1,4 +1,4 @@
-/** A node whose pages have gone back replays its WAL, also on a full disk. If that WAL is lost, it is rebuilt. */
+/** A node whose pages have gone back replays its WAL, also on a full disk. If that WAL is lost, it is repaired. */
 import assert from 'node:assert/strict';
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -15,6 +15,7 @@ const WORKLOAD = [
   'SELECT pg_switch_wal()',
   `UPDATE account SET name = 'x' WHERE id < 1000`,
 ];
+const LAST_SEGMENT = 0x2000000 as Lsn;
 const FILES = { logFileBytes: 50_000 };
 /** Removes old WAL as fast as it can. */
 const FORGETFUL: Partial<StorageConfigInput> = {
@@ -124,24 +125,53 @@ describe('storage: a node whose pages have gone back', function () {
     await assertRightPages();
   });
 
-  it('is rebuilt if that WAL is damaged, and its peers have removed it', async () => {
+  it('gets the pages of a peer if that WAL is damaged, and its peers have removed it', async () => {
     setPagesBack();
     damageLog();
     await votesAgain(await volume.start('n3', FILES));
     await assertRightPages();
   });
 
-  it('reports that the beginning of its last WAL segment is gone, but not that older WAL is', async () => {
-    const names = readdirSync(third('log'))
-      .filter((name) => name.endsWith('.log'))
-      .sort();
-    rmSync(third('log', names[0]!));
-    assert.equal((await volume.start('n3', FILES)).status().lacksLogIn, undefined);
-    await volume.stop('n3');
-    for (const name of names.slice(1, -1)) rmSync(third('log', name), { force: true }); // or garbage collection has
-    const { lacksLogIn, volumeId, rebuild, voter } = (await volume.start('n3', FILES)).status();
-    assert.deepEqual({ lacksLogIn, rebuild, voter }, { lacksLogIn: [volumeId], rebuild: null, voter: true });
+  /** Removes all WAL files but the newest. `hasRecord`: false for a WAL of an earlier release. */
+  function keepNewestFileOf(id: string, hasRecord = true): void {
+    const log = path.join(volume.node(id).dir, 'log');
+    const names = readdirSync(log).sort();
+    const newest = names.findLast((name) => name.endsWith('.log'));
+    for (const name of names)
+      if (name.endsWith('.log') ? name !== newest : !hasRecord) rmSync(path.join(log, name));
+  }
+
+  async function hasLastSegment(node: StorageNode): Promise<void> {
+    await eventually('it has its last segment, and votes', () => {
+      const { voter, logStart, damaged, lacksLogIn } = node.status();
+      return voter && logStart <= LAST_SEGMENT && damaged.length === 0 && !lacksLogIn;
+    });
+    const { wal, importLsn } = volume.recording;
+    assert.ok(node.home.log.read(LAST_SEGMENT, end).equals(wal.subarray(LAST_SEGMENT - importLsn)));
     await assertRightPages();
+  }
+
+  for (const hasRecord of [true, false])
+    it(`fetches its first WAL files again, ${hasRecord ? 'as far as the peers keep them' : 'also if an earlier release wrote them'}`, async () => {
+      keepNewestFileOf('n3', hasRecord);
+      const node = await volume.start('n3', FILES);
+      await hasLastSegment(node);
+      assert.equal(node.status().metrics['rebuildBytes'], 0);
+      await volume.stop('n3');
+      const { damaged, logStart } = (await volume.start('n3', FILES)).status();
+      assert.deepEqual([damaged, logStart], [[], node.home.log.startLsn]);
+    });
+
+  it('notices that WAL files are removed while it runs, the newest too', async () => {
+    const node = await volume.start('n3', FILES);
+    for (let round = 0; round < 2; round++) {
+      const { healedBytes } = node.status().catchUp;
+      for (const name of readdirSync(third('log'))) rmSync(third('log', name));
+      await eventually('it fetches them', () => node.status().catchUp.healedBytes > healedBytes);
+      await hasLastSegment(node);
+    }
+    await volume.stop('n3');
+    await hasLastSegment(await volume.start('n3', FILES));
   });
 
   it('keeps its pages if they no longer need the damaged WAL', async () => {
@@ -154,13 +184,9 @@ describe('storage: a node whose pages have gone back', function () {
 
   // These tests come last, because they leave the peers damaged.
   describe('and whose peers have lost the beginning of the last segment', () => {
-    const LAST_SEGMENT = 0x2000000;
-
-    async function keepNewestFileOf(id: string): Promise<void> {
-      await volume.stop(id);
-      const log = path.join(volume.node(id).dir, 'log');
-      const names = readdirSync(log).filter((name) => name.endsWith('.log'));
-      for (const name of names.sort().slice(0, -1)) rmSync(path.join(log, name));
+    /** Its peers must be down, or have the same loss. */
+    async function startWithLoss(id: string): Promise<void> {
+      keepNewestFileOf(id, false);
       assert.ok((await volume.start(id, FILES)).status().logStart > LAST_SEGMENT);
       await writer.join(id);
       writer.heartbeat();
@@ -171,26 +197,31 @@ describe('storage: a node whose pages have gone back', function () {
       return volume.start('n3', FILES);
     }
 
-    it('waits for a peer that has all of it', async () => {
-      await keepNewestFileOf('n1');
-      await volume.stop('n2');
+    it('is rebuilt from such a peer, and gets the rest from one that has all of it', async () => {
+      for (const id of ['n1', 'n2']) await volume.stop(id);
+      await startWithLoss('n1');
       const node = await startWiped();
-      await eventually('it waits', () =>
-        /^node n1 lacks the WAL from 0\/2000000 to /.test(node.status().rebuild?.lastError ?? ''),
-      );
+      await eventually('it has the same loss', () => node.status().lacksLogIn !== undefined);
       await volume.start('n2', FILES);
       await writer.join('n2');
       await votesAgain(node);
-      const { logStart, lacksLogIn } = node.status();
-      assert.deepEqual({ logStart, lacksLogIn }, { logStart: LAST_SEGMENT, lacksLogIn: undefined });
-      await assertRightPages();
+      await hasLastSegment(node);
+      assert.equal(node.status().logStart, LAST_SEGMENT);
+      await eventually('so does that peer', () => !volume.node('n1').daemon!.status().lacksLogIn);
     });
 
     it('is rebuilt, and reports the same loss, if no peer has it', async () => {
-      for (const id of ['n1', 'n2']) await keepNewestFileOf(id);
+      for (const id of ['n1', 'n2']) await volume.stop(id);
+      // The newest file of the first has what it has fetched.
+      await volume
+        .start('n1', FILES)
+        .then(({ home: { log } }) => (log.setHistory(log.endLsn, log.history), log.sync()));
+      await volume.stop('n1');
+      for (const id of ['n1', 'n2']) await startWithLoss(id);
       const node = await startWiped();
       await votesAgain(node);
       assert.deepEqual(node.status().lacksLogIn, [node.status().volumeId]);
+      await eventually('it says that no node has it', () => node.status().beyondRepairIn !== undefined);
       await assertRightPages();
     });
   });

@@ -9,6 +9,7 @@ import { BRIEFLY } from '../../archive/stores/check.js';
 import { openStore } from '../../archive/stores/open.js';
 import { amendVolumeFacts, assertOwnsFormerMain, ownerOf } from '../../archive/ownership.js';
 import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
+import { canStart } from '../../engine/repair/condition.js';
 import { warnIfUnprotected } from '../backup/unprotected.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { ensureDirectory, stopComputes } from '../branches/registry/branch-directory.js';
@@ -118,9 +119,7 @@ async function assertHasLastSegment(root: string, { name, volumeId }: Branch): P
   );
   const statuses = answers.flatMap(({ value }) => value ?? []);
   const lacking = statuses.filter(({ lacksLogIn }) => lacksLogIn?.includes(volumeId));
-  // A node that is behind helps only if it can catch up from where the others' WAL begins.
-  const lostUpTo = Math.min(...lacking.map(({ logStart }) => logStart));
-  if (lacking.length === 0 || statuses.some((one) => !lacking.includes(one) && one.scl >= lostUpTo)) return;
+  if (canStart(statuses, lacking)) return;
   const silent = answers.flatMap(({ id, value }) => (value ? [] : id));
   throw new DbError(
     'LOG_GONE',

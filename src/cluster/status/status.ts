@@ -43,6 +43,7 @@ import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
   computeHint,
   explainWaiting,
+  lostBranches,
   missingBranches,
   missingCopies,
   missingLogs,
@@ -319,6 +320,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
           ...missingVotes(live),
           ...missingBranches(live),
           ...missingLogs(live, nameOf),
+          ...lostBranches(live, nameOf),
         ]
       : [];
   const restoring = restoringReport(live, manifest.cluster.storageNodes);

@@ -75,10 +75,21 @@ export function missingBranches(statuses: readonly NodeStatus[]): string[] {
   });
 }
 
-/** Names the branches of which nodes lack the beginning of the last WAL segment. The nodes know only their volumes. */
+/** Names the branches of which nodes lack part of the last WAL segment. The nodes know only their volumes. */
 export function missingLogs(statuses: readonly NodeStatus[], nameOf: (volumeId: string) => string): string[] {
   return statuses.flatMap(({ id, lacksLogIn }) =>
     lacksLogIn ? `storage node ${id} lacks WAL of: ${lacksLogIn.map(nameOf).join(', ')}` : [],
+  );
+}
+
+/** Names the branches that cannot be repaired, and the way out. */
+export function lostBranches(
+  statuses: readonly NodeStatus[],
+  nameOf: (volumeId: string) => string,
+): string[] {
+  return [...new Set(statuses.flatMap(({ beyondRepairIn = [] }) => beyondRepairIn))].map(
+    (volumeId) =>
+      `no running storage node has the files that branch "${nameOf(volumeId)}" has lost; start any node that is down; if none is, restore from backups, or save what is left with: aurora export --branch ${shellWord(nameOf(volumeId))}`,
   );
 }
 

@@ -3,7 +3,7 @@
  * (CheckPoint of PostgreSQL), the parameters last logged, and the identity of the cluster. It is computed
  * from the WAL (advance.ts), versioned by LSN like pages, and stored as plain JSON.
  */
-import type { Lsn } from '../lsn.js';
+import { lsn, type Lsn } from '../lsn.js';
 
 /** PostgreSQL's CheckPoint (88 bytes in WAL and in pg_control; codec in checkpoint.ts). */
 export interface CheckPoint {
@@ -77,4 +77,10 @@ export interface ControlState {
    * replica, which replays the WAL up to here before it accepts sessions.
    */
   consistentFrom?: Lsn;
+}
+
+/** The beginning of the WAL segment of the last record before `at`: a compute that starts at `at` needs all of it. */
+export function lastSegmentAt(at: Lsn, state: Pick<ControlState, 'segmentSize' | 'lastRecordLsn'>): Lsn {
+  const last = Math.min(state.lastRecordLsn || at, at);
+  return lsn(last - (last % state.segmentSize));
 }

@@ -10,7 +10,7 @@ const POINT_EVERY = 256 * 1024;
 
 /** Consecutive DATA frames of one file, with no truncation in between. */
 export interface Run {
-  readonly begin: Lsn;
+  begin: Lsn;
   end: Lsn;
   readonly file: number;
   /**
@@ -119,7 +119,7 @@ export class Extents {
    */
   cut(at: Lsn): void {
     if (at > this.end) {
-      if (this.end === this.base) this.base = at;
+      if (this.end === this.base) [this.base, this.patches] = [at, []];
       return;
     }
     if (at < this.base) this.base = at;
@@ -136,18 +136,30 @@ export class Extents {
   }
 
   /**
-   * Forgets the files before `first`, which was begun when the WAL ended at `startLsn`. Returns the WAL's new
-   * first LSN, which is lower than `startLsn` if the WAL has since been truncated below it.
+   * Forgets the files before `first`, which was begun when the WAL ended at `startLsn`. Returns the first LSN of the
+   * other files, which is lower than `startLsn` if the WAL has since been truncated below it. Call beginAt() next.
    */
   dropFilesBefore(first: number, startLsn: Lsn): Lsn {
     while (this.runs.length > 0 && this.runs[0]!.file < first) this.runs.shift();
-    const base = lsn(Math.min(startLsn, this.runs[0]?.begin ?? startLsn));
-    this.base = base;
-    this.patches = this.patches.filter((p) => p.file >= first && p.end > base);
-    this.damages = this.damages
-      .filter((d) => d.end > base || (d.begin === d.end && d.begin >= base))
-      .map((d) => (d.begin < base ? { ...d, begin: base, payloadCrc: null } : d));
-    return base;
+    this.patches = this.patches.filter((p) => p.file >= first);
+    return (this.base = lsn(Math.min(startLsn, this.runs[0]?.begin ?? startLsn)));
+  }
+
+  /**
+   * Makes `at` the WAL's first LSN, and forgets everything before it. If that is earlier than before, the WAL in between
+   * is damage of `file`, except where HEAL frames have it.
+   */
+  beginAt(at: Lsn, file: string): void {
+    this.patches = this.patches.filter((p) => p.end > at);
+    const reason = 'the first WAL files are missing';
+    const missing =
+      at < this.base ? [{ begin: at, end: this.base, file, offset: 0, reason, payloadCrc: null }] : [];
+    this.damages = [...this.patches.reduce(without, missing), ...this.damages]
+      .filter((d) => d.end > at || d.begin >= at)
+      .map((d) => (d.begin < at ? { ...d, begin: at, payloadCrc: null } : d));
+    while (this.runs[0] && this.runs[0].end <= at) this.runs.shift();
+    if (this.runs[0] && this.runs[0].begin < at) this.runs[0].begin = at;
+    this.base = at;
   }
 
   /** Adds a damaged range, at the end of the index or inside it. */
@@ -157,19 +169,12 @@ export class Extents {
     this.damages.sort((a, b) => a.begin - b.begin);
   }
 
-  /** Adds a HEAL frame: its bytes are good again. */
+  /** Adds a HEAL frame: its bytes are good again. Those before the first LSN count once beginAt() includes them. */
   patch(healed: Patch): void {
     const patch = { ...healed, end: lsn(Math.min(healed.end, this.end)) };
-    if (patch.begin >= patch.end || patch.end <= this.base) return;
+    if (patch.begin >= patch.end) return;
     this.patches.push(patch);
-    this.damages = this.damages.flatMap((d) => {
-      if (d.end <= patch.begin || d.begin >= patch.end) return [d];
-      const rest = [
-        { ...d, end: lsn(Math.min(d.end, patch.begin)), payloadCrc: null },
-        { ...d, begin: lsn(Math.max(d.begin, patch.end)), payloadCrc: null },
-      ];
-      return rest.filter((r) => r.begin < r.end);
-    });
+    this.damages = without(this.damages, patch);
   }
 
   damageIn(begin: Lsn, end: Lsn): Damage | undefined {
@@ -222,7 +227,7 @@ export class Extents {
    */
   inUse(begin: Lsn, end: Lsn, range: FileRange): { begin: Lsn; end: Lsn }[] {
     const out: { begin: Lsn; end: Lsn }[] = [];
-    for (const r of this.plan(begin, end))
+    for (const r of this.plan(lsn(Math.max(begin, this.base)), end))
       if (r.file === range.file && r.healed === range.healed && r.from < range.to && r.to > range.from)
         out.push({ begin: r.begin, end: r.end });
     return out;
@@ -240,6 +245,17 @@ export class Extents {
     }
     return null;
   }
+}
+
+function without(damages: readonly Damage[], patch: Patch): Damage[] {
+  return damages.flatMap((d) => {
+    if (d.end <= patch.begin || d.begin >= patch.end) return [d];
+    const rest = [
+      { ...d, end: lsn(Math.min(d.end, patch.begin)), payloadCrc: null },
+      { ...d, begin: lsn(Math.max(d.begin, patch.end)), payloadCrc: null },
+    ];
+    return rest.filter((r) => r.begin < r.end);
+  });
 }
 
 function patchRange(patch: Patch, begin: Lsn, end: Lsn): FileRange {

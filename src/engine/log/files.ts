@@ -18,6 +18,7 @@ import type { LogFs } from './fs.js';
 import type { OpenEnd } from './permit.js';
 import type { LogOwner, UnsettledTail } from './recover.js';
 import type { Place } from './saved-index.js';
+import { recordedStart, recordStart } from './start-record.js';
 
 /** writev takes at most 1024 buffers (IOV_MAX). */
 const MAX_BUFFERS = 1024;
@@ -53,6 +54,8 @@ export class LogFiles {
   /** All files, oldest first, each with the end of the WAL when it was created (null if unknown). */
   private readonly begun: { readonly sequence: number; readonly startLsn: Lsn | null }[];
   private mustRoll: boolean;
+  private recording: Promise<unknown> = Promise.resolve();
+  private readonly lost = new Set<number>();
   private readers = new Map<number, number>();
   /** The most recently requested salt, which is nearly always that of the newest file. */
   private salted: { readonly sequence: number; readonly salt: number } | null = null;
@@ -73,6 +76,8 @@ export class LogFiles {
     files: readonly { readonly sequence: number; readonly startLsn: Lsn | null }[] = [],
     /** The newest file that has frames. */
     public lastUsed = 0,
+    /** See start-record.ts. */
+    public recorded: Lsn | null = null,
   ) {
     this.begun = [...files];
     // A file from before a restart is never appended to: its tail may hold a torn write, which the next
@@ -121,16 +126,43 @@ export class LogFiles {
     return this.salted.salt;
   }
 
+  /** Records where the WAL should begin. Durable on return. Throws the file system's errors. */
+  recordStart(at: Lsn): Promise<void> {
+    const done = this.recording.then(async () => {
+      if (at === this.recorded) return;
+      this.recorded = null; // after a failure the disk may have either
+      await recordStart(this.fs, this.dir, at);
+      this.recorded = at;
+    });
+    this.recording = done.catch(() => undefined); // the caller gets the error
+    return done;
+  }
+
+  /** Returns the files that have vanished since the last call. The newest then gets no more frames. */
+  async missing(): Promise<number[]> {
+    const known = this.begun.map(({ sequence }) => sequence).filter((one) => !this.lost.has(one));
+    const names = await unlessAbsent(this.fs.list(this.dir), []);
+    if (recordedStart(names) === null) this.recorded = null;
+    const present = new Set(names);
+    const missing = known.filter((sequence) => !present.has(fileName(sequence)));
+    // A write to the newest may be in progress, so the next call returns that one again.
+    for (const sequence of missing)
+      if (sequence === this.sequence) this.giveUp();
+      else this.lost.add(sequence);
+    return missing;
+  }
+
   /**
    * Writes frames, makes them durable, and returns their positions. `stand` is the state of the WAL before
-   * them, which is needed for the header if a new file is started. Throws LOG_WRITE_FAILED; nothing is
+   * them, which is needed for the header if a new file is started, and its first LSN with them. Throws LOG_WRITE_FAILED; nothing is
    * acknowledged then, and the call can be repeated with the same frames.
    */
   async write(
     frames: readonly FrameToWrite[],
-    stand: { end: Lsn; history: EpochHistory },
+    stand: { start: Lsn; end: Lsn; history: EpochHistory },
   ): Promise<FileLocation[]> {
     try {
+      if (stand.start !== this.recorded) await this.recordStart(stand.start);
       if (this.mustRoll || this.fd === null || this.offset >= this.fileBytes) await this.roll(stand.end);
       const fd = this.fd!;
       const salt = this.saltOf(this.sequence);
@@ -219,7 +251,7 @@ export class LogFiles {
       this.readers.delete(sequence);
       await unlessAbsent(this.fs.unlink(this.pathOf(sequence)), null);
       await this.fs.syncDir(this.dir);
-      this.begun.shift();
+      this.lost.delete(this.begun.shift()!.sequence);
       dropped++;
     }
     return dropped;

@@ -1,6 +1,7 @@
 /**
  * The on-disk format of a storage node's WAL: files 00000001.log, 00000002.log, ..., each a header area and
- * frames, only ever appended to. All numbers little-endian. Offsets in bytes.
+ * frames, only ever appended to. All numbers little-endian. Offsets in bytes. start-record.ts describes the
+ * only other file.
  *
  * Header area (1024 bytes): two equal copies of the file header, at 0 and at 512, so that one damaged sector
  * costs nothing.

@@ -23,6 +23,7 @@ export interface LogFs {
   read(fd: number, into: Buffer, position: number): Promise<number>;
   readSync(fd: number, into: Buffer, position: number): number;
   unlink(path: string): Promise<void>;
+  rename(from: string, to: string): Promise<void>;
   /** Replaces a file atomically, also across a crash. */
   replaceFile(path: string, bytes: Buffer): Promise<void>;
   /** Whether the directory is on persistent memory, where a power failure may lose any words of a write. */
@@ -67,6 +68,7 @@ export const nodeFs: LogFs = {
     }),
   readSync: (fd, into, position) => fs.readSync(fd, into, 0, into.length, position),
   unlink: (path) => fs.promises.unlink(path),
+  rename: (from, to) => fs.promises.rename(from, to),
   replaceFile,
   isPersistentMemory,
 };

@@ -84,6 +84,13 @@ export class LogReader {
     return { bytesChecked, found: this.extents.damages.filter((d) => !before.has(d)) };
   }
 
+  /** Records all WAL in these files as damaged. */
+  lose(files: readonly number[]): void {
+    for (const range of this.extents.everything(Infinity))
+      if (files.includes(range.file))
+        this.recordDamage(range, range.begin, range.end, range.from, 'the file is missing', null);
+  }
+
   private extract(buf: Buffer, range: FileRange): Buffer[] {
     const out: Buffer[] = [];
     this.check(buf, range, (begin, payload) => {

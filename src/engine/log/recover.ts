@@ -26,6 +26,7 @@ import {
 } from './format.js';
 import type { LogFs } from './fs.js';
 import { readIndex, type SavedIndex } from './saved-index.js';
+import { recordedStart } from './start-record.js';
 
 export interface LogOwner {
   readonly volumeId: string;
@@ -44,6 +45,8 @@ export interface UnsettledTail {
 /** A WAL as found on disk. */
 export interface Recovered {
   readonly startLsn: Lsn;
+  /** See start-record.ts. */
+  readonly recorded: Lsn | null;
   readonly history: EpochHistory;
   readonly extents: Extents;
   readonly lastSequence: number;
@@ -83,7 +86,7 @@ export async function recoverLog(
   owner: LogOwner,
   indexFile?: string,
 ): Promise<Recovered | null> {
-  const { files, leftover } = await findFiles(fs, dir, owner);
+  const { files, leftover, recorded } = await findFiles(fs, dir, owner);
   const first = files[0];
   if (!first) return null;
   const startLsn = first.header?.startLsn;
@@ -145,11 +148,14 @@ export async function recoverLog(
       }
     }
   }
+  // A record beyond the end is that of a new beginning, whose first write a crash has prevented.
+  extents.beginAt(recorded !== null && recorded <= extents.end ? recorded : extents.start, first.file);
   const lastSequence = files.at(-1)!.sequence;
   const endOf = (i: number): number =>
     i + 1 < files.length ? (files[i + 1]!.header?.prevEnd ?? Infinity) : lastOffset;
   return {
     startLsn: extents.start,
+    recorded,
     history,
     extents,
     lastSequence,
@@ -194,8 +200,9 @@ export async function findFiles(
   fs: LogFs,
   dir: string,
   owner: LogOwner,
-): Promise<{ files: FoundFile[]; leftover: string | null }> {
-  const sequences = (await fs.list(dir))
+): Promise<{ files: FoundFile[]; leftover: string | null; recorded: Lsn | null }> {
+  const names = await fs.list(dir);
+  const sequences = names
     .map(fileSequence)
     .filter((s) => s !== null)
     .sort((a, b) => a - b);
@@ -216,7 +223,7 @@ export async function findFiles(
     if (!header && !more && sequence === sequences.at(-1)) leftover = file;
     else files.push({ sequence, file, header });
   }
-  return { files, leftover };
+  return { files, leftover, recorded: recordedStart(names) };
 }
 
 async function readHeaderArea(fs: LogFs, file: string): Promise<{ area: Buffer; more: boolean }> {

@@ -6,6 +6,7 @@ import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import type { LogState } from '../quorum/steps.js';
 import type { EpochHistory } from '../quorum/types.js';
+import { guard } from '../guards.js';
 import { Extents } from './extents.js';
 import type { Damage } from './extents.js';
 import { LogFiles } from './files.js';
@@ -79,6 +80,7 @@ export class LogStore {
   private readonly extents: Extents;
   private readonly reader: LogReader;
   private readonly index: IndexKeeper;
+  private readonly onDamage: (damage: Damage) => void;
   private end: Lsn;
   private durable: Lsn;
   private durableEntries: EpochHistory;
@@ -106,6 +108,7 @@ export class LogStore {
       (upTo) => this.index.save({ ...owner, upTo, history: this.durableEntries, extents: this.extents }),
       found.files,
       found.lastUsed,
+      found.recorded,
     );
     this.index = new IndexKeeper(fs, options.indexFile);
     this.extents = found.extents;
@@ -114,10 +117,11 @@ export class LogStore {
     this.entries = this.durableEntries = found.history;
     this.cache = new TailCache(this.end, cacheBytes);
     this.queue = new WriteQueue(this.cache);
-    this.reader = new LogReader(this.extents, this.files, (damage) => {
+    this.onDamage = (damage) => {
       this.index.forget();
       options.onDamage?.(damage);
-    });
+    };
+    this.reader = new LogReader(this.extents, this.files, this.onDamage);
     const { tornTail, bytesScanned, indexed } = found;
     this.report = { tornTail, bytesScanned, indexed };
   }
@@ -141,6 +145,7 @@ export class LogStore {
     await new IndexKeeper(fs, options.indexFile).remove(); // left over from a WAL that no longer exists
     const store = new LogStore(dir, options, {
       startLsn,
+      recorded: null,
       history,
       extents: new Extents(startLsn),
       lastSequence: 0,
@@ -185,7 +190,7 @@ export class LogStore {
     return store;
   }
 
-  /** First LSN of the WAL (inclusive). */
+  /** First LSN of the WAL (inclusive). Whatever is missing from here on is in `damages`. */
   get startLsn(): Lsn {
     return this.start;
   }
@@ -248,14 +253,14 @@ export class LogStore {
 
   /**
    * Truncates the WAL at `cutAt` and sets its epoch history. Effective at once in memory, durable with the
-   * next sync(); a crash before that leaves the WAL as it was. An empty WAL may be moved to any later LSN: a
+   * next sync(); a crash before that leaves the WAL as it was. An empty WAL may be moved to any LSN: a
    * node that lost its WAL begins again where its peers' WAL begins. Throws LOG_NOT_CONTIGUOUS (bug) when
    * cutAt is outside [startLsn, endLsn] otherwise.
    */
   setHistory(cutAt: Lsn, history: EpochHistory): void {
     this.assertOurs();
     const empty = this.start === this.end;
-    if (cutAt < this.start || (cutAt > this.end && !empty))
+    if (!empty && (cutAt < this.start || cutAt > this.end))
       throw new DbError(
         'LOG_NOT_CONTIGUOUS',
         `cannot truncate at ${formatLsn(cutAt)}, which is outside the WAL [${formatLsn(this.startLsn)}, ${formatLsn(this.end)})`,
@@ -396,6 +401,25 @@ export class LogStore {
     return this.reader.scrub(stop, dutyPercent);
   }
 
+  /** Adds the WAL of files that were removed since open() to `damages`. Costs one listing of the directory. */
+  async checkFiles(): Promise<void> {
+    const missing = await this.files.missing();
+    if (!this.closed && guard('WAL file removed in use', missing.length > 0)) this.reader.lose(missing);
+  }
+
+  /**
+   * Sets where the WAL should begin, which must not be after `durableEnd`. WAL that this adds is damage until it is
+   * healed, and damage before `at` is forgotten. Durable on return, though effective at once, as with dropBefore().
+   */
+  async beginAt(at: Lsn): Promise<void> {
+    this.assertOpen();
+    const isEarlier = at < this.start;
+    this.extents.beginAt(at, this.files.pathOf(this.files.found[0]!.sequence));
+    this.start = at;
+    if (isEarlier && this.damages[0]) this.onDamage(this.damages[0]);
+    await this.files.recordStart(at);
+  }
+
   /** Ends files at this size, if that is less than `fileBytes`. A file that is granted keeps its limit. */
   limitFiles(bytes: number): void {
     this.files.smallerBytes = bytes;
@@ -410,7 +434,7 @@ export class LogStore {
   /**
    * Removes WAL before `at`, all of which must be durable. Only whole files are removed, and never the
    * newest, so the remaining WAL may begin well before `at`. startLsn moves immediately, and the files are
-   * gone on return. After a crash in between, the WAL begins somewhere between the old and the new start.
+   * gone on return. The new start is recorded before the first file is removed.
    * Returns the number of WAL bytes removed. Throws LOG_DROP_FAILED; a later call then removes the remaining
    * files.
    */
@@ -427,8 +451,14 @@ export class LogStore {
     const before = this.start;
     const { extents } = this;
     // An empty WAL that was moved forward begins after its newest file did.
-    if (first.startLsn > before) this.start = extents.dropFilesBefore(first.sequence, first.startLsn);
-    const result = this.dropping.then(() => this.files.dropBefore(first.sequence));
+    if (first.startLsn > before) {
+      this.start = lsn(Math.max(before, extents.dropFilesBefore(first.sequence, first.startLsn)));
+      extents.beginAt(this.start, '');
+    }
+    const dropped = this.start - before;
+    const result = this.dropping
+      .then(() => this.files.recordStart(this.start))
+      .then(() => this.files.dropBefore(first.sequence));
     this.dropping = result.then(
       () => undefined,
       () => undefined,
@@ -439,7 +469,7 @@ export class LogStore {
         cause: err,
       });
     });
-    return this.start - before;
+    return dropped;
   }
 
   /**
@@ -466,6 +496,7 @@ export class LogStore {
     const { sequence: lastSequence, offset: lastOffset } = this.files.place;
     return {
       startLsn: this.start,
+      recorded: this.files.recorded,
       history: this.durableEntries,
       extents: this.extents,
       lastSequence,
@@ -513,6 +544,7 @@ export class LogStore {
       const { batch } = this;
       try {
         const places = await this.files.write(batch.frames, {
+          start: this.start,
           end: this.extents.end,
           history: this.durableEntries,
         });

@@ -64,7 +64,6 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly home: Volume;
   readonly balancer: Balancer;
   readonly mover: Mover;
-  readonly missingVotes: MissingVotes;
   readonly askBranch: NodeServices['askBranch'] = async (volumeId, ask) =>
     !this.volumes.has(volumeId) || this.volumes.with(volumeId, ({ pages }) => ask(pages));
   private readonly inventory: Inventory;
@@ -121,14 +120,14 @@ export class StorageNode implements NodeServices, ReportingNode {
     this.mover = new Mover({ ...holder, home, inventory, disk, pace, stop: this.stopping.signal, logger });
     home.peers.on('update', () => this.mover.wake());
     this.placement.on('change', () => this.mover.wake());
-    this.missingVotes = new MissingVotes({ home, volumes, branches, commands }, logger);
+    const missingVotes = new MissingVotes({ home, volumes, branches, commands }, logger);
     this.upkeep = new BranchUpkeep(
       {
         volumes,
         branches,
         home,
         memory,
-        missingVotes: this.missingVotes,
+        missingVotes,
         pool,
         disk,
         pace: this.pace,

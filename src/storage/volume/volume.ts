@@ -7,13 +7,15 @@ import type { Logger } from 'pino';
 import { isDbError } from '../../engine/errors.js';
 import { ownerOf } from '../../archive/ownership.js';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
+import { errorMessage } from '../../engine/errors.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
-import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
+import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Ingester } from '../../engine/pages/ingest.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { AskBranch } from '../../engine/pages/upkeep/late-pages.js';
 import type { SharedParent } from '../../engine/pages/upkeep/share.js';
 import type { Placement } from '../../engine/placement/placement.js';
+import { lacksData, type Condition } from '../../engine/repair/condition.js';
 import type { LiveVerifier } from '../../engine/verify/index.js';
 import type { NodeStatus, RebuildStatus } from '../../net/node-status.js';
 import type { Pace } from '../../net/time/pace.js';
@@ -44,8 +46,8 @@ import type { ReadThreads } from './pages/prefetch/read-threads.js';
 import { StoreTrouble } from './pages/store-trouble.js';
 import { Questions } from './questions.js';
 import { CatchUp } from './repair/catch-up.js';
-import { LastSegment } from './repair/lost-log.js';
 import { Rebuild } from './repair/rebuild.js';
+import { Repairer } from './repair/repairer.js';
 import { ScrubService } from './repair/scrub-service.js';
 import { volumeRoutes } from './requests.js';
 import { Sessions, type Route } from './sessions.js';
@@ -59,6 +61,9 @@ export const IDLE_INTERVALS = { home: 10, branch: 60 };
 
 /** In a spread cluster, a full node still applies its WAL if no more than this is left. The pages wait in memory. */
 const FULL_INGEST_BYTES = 32 * 1024 * 1024;
+
+/** Rounds of gossip between two checks that all files are there. That of the pages costs a system call for each file. */
+const CHECK_ROUNDS = { log: 5, pages: 60 };
 
 /** The services that a storage node provides to each of its volumes. */
 export interface NodeServices {
@@ -124,7 +129,7 @@ export class Volume {
 
   readonly catchUp: CatchUp;
   readonly rebuild: Rebuild;
-  private readonly lastSegment: LastSegment;
+  private readonly repairer: Repairer;
   readonly scrub: ScrubService;
 
   readonly history: History;
@@ -136,6 +141,7 @@ export class Volume {
   private closed: Promise<void> | null = null;
   /** PageStore.parentOpenings when ingest last started. */
   private parentOpenings: number;
+  private rounds = 0;
   private fail!: (err: unknown) => void;
   private readonly isFull = (): boolean => this.node.disk.full;
   private readonly onPagesDamaged = (why: string): void => {
@@ -193,7 +199,7 @@ export class Volume {
       ? new RestoringPeers(identity.restoringPeers, this.peers, logger)
       : null;
     this.peers.on('update', () => this.learnFromPeers());
-    this.peers.on('round', () => this.rebuild.checkLag());
+    this.peers.on('round', () => this.endRound());
     this.gossip = this.makeGossip(options);
 
     // Repair
@@ -201,11 +207,16 @@ export class Volume {
     this.catchUp = this.makeCatchUp(peers);
     this.rebuild = this.makeRebuild(peers, holders, options);
     this.scrub = this.makeScrub(peers, holders);
-    this.lastSegment = new LastSegment(log, pages);
-    if (this.lacksLog)
-      logger.error(
-        `this node has lost the WAL before ${formatLsn(log.startLsn)}, which a compute needs to start`,
-      );
+    this.repairer = new Repairer(
+      {
+        ...{ nodeId, acceptor, log, logService, pages, ingest, rebuild: this.rebuild, peers: this.peers },
+        voters: () => this.membership.voters,
+        rejoinQuorum: () => this.rejoinQuorum,
+        isShort: () => disk.short,
+        onStep: () => this.resumeWrites(),
+      },
+      logger,
+    );
 
     this.history = this.makeHistory(peers, holders, options);
     this.backup = this.makeBackup(peers);
@@ -288,6 +299,7 @@ export class Volume {
   private makeCatchUp(peers: () => Peers): CatchUp {
     const { acceptor, log, pages } = this.stores;
     const hooks = {
+      nextRepair: () => this.repairer.next,
       segmentSize: () => pages.controlSnapshot(pages.appliedLsn)?.state.segmentSize ?? null,
       isFull: this.isFull,
       onHealed: () => this.ingest.kick(),
@@ -308,6 +320,7 @@ export class Volume {
         ingest: () => ingest,
         peers,
         holders,
+        nextRepair: () => this.repairer.next.action,
         onLogReady: () => this.catchUp.wake(),
         recordPagesGivenUp: (givenUp) => identity.recordPagesGivenUp(givenUp),
         sharedParent: () => sharedParent?.() ?? null,
@@ -449,14 +462,8 @@ export class Volume {
     return this.stores.acceptor.learner === null;
   }
 
-  /** True while this copy has lost its memory, although the configuration counts on its vote. */
-  get lacksVote(): boolean {
-    return this.stores.acceptor.learner === 'amnesia' && this.membership.status.state === 'voter';
-  }
-
-  /** True while this copy counts, although no compute could start from its WAL. */
-  get lacksLog(): boolean {
-    return this.votes && this.lastSegment.isIncomplete;
+  get condition(): Condition {
+    return this.repairer.condition;
   }
 
   /** See QuorumConfig. */
@@ -468,9 +475,12 @@ export class Volume {
     return this.stopping.signal.aborted;
   }
 
-  /** True while a repair from peers is running or due. That of pages which end before the WAL begins waits for a peer's status. */
+  /** True while a repair from peers is running or due. A copy can do without the start of its last segment. */
   get needsPeers(): boolean {
-    return isInRepair(this.rebuild.status, this.log.damages) || this.log.startLsn > this.pages.appliedLsn;
+    const { condition } = this;
+    return (
+      (lacksData(condition) && !condition.isBeyondRepair) || isInRepair(this.rebuild.status, this.log.damages)
+    );
   }
 
   /** True while a compute or a command is connected, or work is running that will end by itself. */
@@ -542,7 +552,14 @@ export class Volume {
 
   private async stopServices(): Promise<void> {
     this.stopping.abort();
-    const usersOfPeers = [this.catchUp, this.rebuild, this.membership, this.scrub, this.backup];
+    const usersOfPeers = [
+      this.catchUp,
+      this.rebuild,
+      this.repairer,
+      this.membership,
+      this.scrub,
+      this.backup,
+    ];
     const stopped = [...usersOfPeers, this.instantRestore].map(async (service) => service?.stop());
     await this.history.stop();
     this.gossip.stop();
@@ -563,6 +580,14 @@ export class Volume {
     } catch (err) {
       this.fail(err);
     }
+  }
+
+  private endRound(): void {
+    void this.repairer.round();
+    const warn = (err: unknown): void => this.logger.warn({ err }, `files not checked: ${errorMessage(err)}`);
+    if (++this.rounds % CHECK_ROUNDS.log === 0) this.log.checkFiles().catch(warn);
+    if (this.rounds % CHECK_ROUNDS.pages === 0 && this.rebuild.pagesSound)
+      this.pages.parts.db.hasAllFiles().catch(warn);
   }
 
   private learnFromPeers(): void {

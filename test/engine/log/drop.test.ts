@@ -125,7 +125,7 @@ describe('LogStore.dropBefore', function () {
       const { dir: copy, remove } = tempDir();
       copyLog(dir, copy);
       const survivor = await open(copy);
-      assert.ok(survivor.startLsn > START && survivor.startLsn < store.startLsn);
+      assert.ok(survivor.startLsn > START && survivor.startLsn === store.startLsn);
       assert.deepEqual(survivor.damages, []);
       assert.deepEqual(survivor.read(at, survivor.endLsn), pattern(at, survivor.endLsn - at));
       await survivor.close();

@@ -52,6 +52,7 @@ export async function put(store: LogStore, length: number, flavour = 0): Promise
 export function logFiles(dir: string): string[] {
   return fs
     .readdirSync(dir)
+    .filter((name) => name.endsWith('.log'))
     .sort()
     .map((name) => path.join(dir, name));
 }
@@ -101,6 +102,7 @@ export class FaultyFs implements LogFs {
   read = nodeFs.read;
   readSync = nodeFs.readSync;
   unlink = nodeFs.unlink;
+  rename = nodeFs.rename;
   replaceFile = nodeFs.replaceFile;
   isPersistentMemory = nodeFs.isPersistentMemory;
 

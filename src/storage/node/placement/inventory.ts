@@ -61,10 +61,11 @@ export class Inventory {
       const ids = { volumeId, parentId: parent ? parentId : null };
       const open = volumes.find(volumeId);
       const { held, filling, dropping } = row.holdings ?? everything;
+      const lacksPages = row.condition?.pages === 'lacking';
       const one: VolumeHoldings = open
         ? ofOpen(open, ids.parentId)
-        : row.inRepair || row.holdings === null
-          ? { ...ids, state: row.inRepair ? 'unready' : 'unknown', ...NOTHING }
+        : lacksPages || row.holdings === null
+          ? { ...ids, state: lacksPages ? 'unready' : 'unknown', ...NOTHING }
           : {
               ...ids,
               state: 'ready',

@@ -4,6 +4,7 @@
  * it too.
  */
 import { copiedAfter } from '../../../engine/placement/history-start.js';
+import type { Condition } from '../../../engine/repair/condition.js';
 import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/security/tls.js';
@@ -11,9 +12,6 @@ import type { Volume } from '../../volume/volume.js';
 import type { Balancer } from '../placement/balancer.js';
 import type { Mover } from '../placement/mover.js';
 import { ownRestarts } from '../restart-count.js';
-import { lacksPages } from '../volumes/missing-pages.js';
-import type { MissingVotes } from '../volumes/missing-votes.js';
-import type { Volumes } from '../volumes/volumes.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
 import { ownRelease } from '../../../engine/package-root.js';
 
@@ -22,11 +20,9 @@ const RELEASE = ownRelease();
 export interface ReportingNode extends MeasuredNode {
   readonly isStopping: boolean;
   readonly home: Volume;
-  readonly volumes: Pick<Volumes, 'find'>;
   readonly balancer: Pick<Balancer, 'status'>;
   readonly mainBranch: MainBranchStatus;
   readonly mover: Pick<Mover, 'status'>;
-  readonly missingVotes: Pick<MissingVotes, 'volumeIds'>;
 }
 
 export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
@@ -34,11 +30,19 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
   const { acceptor, log, pages, identity } = volume.stores;
   const { state } = acceptor;
   const space = node.placement.current && disk.ofPages;
-  const lacksVoteIn = node.missingVotes.volumeIds;
-  const lacksLogIn = node.branches.ready
-    .filter(({ row, lacksLog }) => node.volumes.find(row.volumeId)?.lacksLog ?? lacksLog)
-    .map(({ row }) => row.volumeId);
-  if (node.home.lacksLog) lacksLogIn.unshift(node.home.id);
+  const conditions = node.branches.conditions(node.home);
+  const volumesIn = (has: (condition: Condition) => boolean): string[] | undefined => {
+    const ids = [...conditions].flatMap(([id, condition]) => (has(condition) ? id : []));
+    return ids.length > 0 ? ids : undefined;
+  };
+  const lacksPages = (id: string): boolean => conditions.get(id)?.pages === 'lacking';
+  const toCopy = node.branches.ready.filter(
+    ({ row: { volumeId, parentId, shares }, files }) =>
+      files !== 'complete' ||
+      conditions.get(volumeId)!.log === 'damaged' ||
+      lacksPages(volumeId) ||
+      (shares && lacksPages(parentId)),
+  );
   return {
     // The node
     id: volume.config.nodeId,
@@ -59,11 +63,10 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     balancer: volume === node.home ? node.balancer.status : undefined,
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
-    branchesToCopy:
-      node.branches.ready.filter(({ row, files }) => files !== 'complete' || lacksPages(node.volumes, row))
-        .length || undefined,
-    lacksVoteIn: lacksVoteIn.length > 0 ? lacksVoteIn : undefined,
-    lacksLogIn: lacksLogIn.length > 0 ? lacksLogIn : undefined,
+    branchesToCopy: toCopy.length || undefined,
+    lacksVoteIn: volumesIn(({ vote }) => vote === 'lost'),
+    lacksLogIn: volumesIn((condition) => condition.log === 'incomplete'),
+    beyondRepairIn: volumesIn(({ isBeyondRepair }) => isBeyondRepair),
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,
     poolProblem: node.pool.problem ?? undefined,

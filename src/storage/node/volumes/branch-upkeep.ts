@@ -8,6 +8,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
 import { votersOf } from '../../../engine/quorum/membership.js';
+import { lacksData } from '../../../engine/repair/condition.js';
 import type { Cancel } from '../../../net/time/clock.js';
 import type { Pace } from '../../../net/time/pace.js';
 import { isGone, parseAnnounced, type BranchRow } from '../../branch-row.js';
@@ -19,7 +20,6 @@ import type { DiskGuard } from '../disk-guard.js';
 import type { HostPool } from '../host-pool.js';
 import type { Branch, Branches } from './branches.js';
 import { HistoryTrimmer } from './history-trimmer.js';
-import { isOrphan, needsRebuild } from './missing-pages.js';
 import type { MissingVotes } from './missing-votes.js';
 import type { Volumes } from './volumes.js';
 
@@ -55,7 +55,9 @@ export class BranchUpkeep {
   private readonly recalledFrom = new Set<string>();
   /** BranchMemory.isForgetful(), which is a query, and never becomes true while the node runs. */
   private isForgetful: boolean;
-  private wokenMs = -Infinity;
+  private woken = { atMs: -Infinity, ids: '' };
+  private checks = 0;
+  private peersConnected = 0;
   private readonly errors = new Map<string, string>();
   private readonly trimmer: HistoryTrimmer;
   private stopping = false;
@@ -136,7 +138,6 @@ export class BranchUpkeep {
           async () => void branches.save({ ...row, configuration }),
         );
     }
-    void this.watched('recording the votes', async () => missingVotes.record());
     void this.watched('regaining the votes', () => missingVotes.regain());
     void this.watched('opening the main branch', () => volumes.openMain());
     void this.watched('closing idle branches', () => volumes.closeIdle(idleMs));
@@ -150,20 +151,26 @@ export class BranchUpkeep {
 
   /** Opens the branches whose files are not as they left them. That starts their repair, one at a time. */
   private async checkFiles(): Promise<void> {
-    const { volumes, branches, missingVotes } = this.parts;
+    const { volumes, branches, home } = this.parts;
+    const { ready } = branches;
     const isNext = ({ row, files }: Branch, wanted: Branch['files']): boolean =>
       files === wanted && row.state === 'ready' && !this.stopping;
-    for (const branch of branches.ready)
-      if (isNext(branch, 'unchecked'))
+    // Each check lists one more closed branch, to notice a loss while the node runs.
+    const again = ready[this.checks++ % ready.length];
+    const isDue = again?.listing !== null && (again?.listing ?? again?.row.listing);
+    const hasNewPeer = home.peers.connected.length > this.peersConnected;
+    this.peersConnected = home.peers.connected.length;
+    for (const branch of ready)
+      if (hasNewPeer && branch.row.condition?.isBeyondRepair) branch.files = 'changed';
+      else if (isNext(branch, 'unchecked') || (branch === again && isDue && isNext(branch, 'complete')))
         await this.watched(`files of ${branch.row.volumeId}`, () => branches.compareFiles(branch));
     for (const branch of branches.ready) {
       if (!isNext(branch, 'changed')) continue;
       const { volumeId } = branch.row;
       const isOpened = await this.watched(`files of ${volumeId}`, () =>
         volumes.visit('files', volumeId, async (volume) => {
-          await this.recordLosses();
-          missingVotes.record();
-          if (!volume.needsPeers) branch.files = 'complete';
+          await this.recordConditions();
+          if (!isBeingRepaired(volume)) branch.files = 'complete';
         }),
       );
       if (isOpened && branch.files === 'changed') return;
@@ -175,8 +182,10 @@ export class BranchUpkeep {
     const { volumes, branches, scrub, idleMs } = this.parts;
     const intervalMs = Math.max(scrub.pagesIntervalMs, SCRUB_IDLES_MIN * idleMs);
     // The clock may have been set back.
-    const isDue = ({ volumeId, inRepair, scrubbedMs = 0 }: BranchRow): boolean =>
-      !volumes.find(volumeId) && !inRepair && Math.abs(Date.now() - scrubbedMs) >= intervalMs;
+    const isDue = ({ volumeId, condition, scrubbedMs = 0 }: BranchRow): boolean =>
+      !volumes.find(volumeId) &&
+      condition?.pages !== 'lacking' &&
+      Math.abs(Date.now() - scrubbedMs) >= intervalMs;
     const branch = branches.ready.find(({ row }) => isDue(row));
     if (!branch) return;
     const { volumeId, at, scrubbedMs } = branch.row;
@@ -200,18 +209,18 @@ export class BranchUpkeep {
   /** Opens one closed branch at a time for its repair, because main is served meanwhile. */
   private async repair(): Promise<void> {
     const { volumes, branches } = this.parts;
-    await this.watched('recording lost pages', () => this.recordLosses());
-    const sharing = branches.ready.filter(({ row }) => row.shares || row.inRepair);
-    for (const branch of sharing) {
+    await this.watched('recording the conditions', () => this.recordConditions());
+    const lacksPages = ({ condition }: BranchRow): boolean => condition?.pages === 'lacking';
+    for (const branch of branches.ready.filter(({ row }) => row.shares || lacksPages(row))) {
       const { row } = branch;
       const volume = volumes.find(row.volumeId);
       // Pages that are being set aside still look orphaned, and a second report would discard their replacement.
       if (!volume?.rebuild.pagesReady) continue;
       const isShared = volume.pages.sharedFrom !== null;
       volume.resumeAfterParent();
-      if (isOrphan(volumes, row))
+      if (branches.isOrphan(row))
         volume.rebuild.pagesDamaged('the node no longer keeps the pages that the branch shares');
-      else if ((row.inRepair || !isShared) && !volume.needsPeers)
+      else if ((lacksPages(row) || !isShared) && !volume.needsPeers)
         await this.watched(`pages of ${row.volumeId}`, () => this.endRepair(branch));
     }
     const inRepair = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.needsPeers);
@@ -221,37 +230,35 @@ export class BranchUpkeep {
     );
     const wanted = [...inRepair, ...inBackup, ...inScrub];
     if (wanted.length > 0) await this.openOnPeers(wanted);
-    if (inRepair.length > 0) return;
-    const next = sharing.find(
-      ({ row }) => !volumes.find(row.volumeId) && (row.inRepair || isOrphan(volumes, row)),
-    );
+    if (inRepair.some(({ row }) => isBeingRepaired(volumes.find(row.volumeId)))) return;
+    const next = branches.ready.find((branch) => {
+      const condition = branches.conditionOf(branch);
+      const isDue = condition.pages === 'lacking' || (lacksData(condition) && !condition.isBeyondRepair);
+      return isDue && !volumes.find(branch.row.volumeId);
+    });
     if (next && !this.stopping)
       await this.watched(`repair of ${next.row.volumeId}`, () => volumes.open(next.row.volumeId));
   }
 
-  /** Records which branches need a rebuild, so that it is known after they or their parents have been closed. */
-  private async recordLosses(): Promise<void> {
-    const { volumes, branches } = this.parts;
-    for (const branch of branches.ready) {
-      const { row } = branch;
-      if (row.state !== 'ready' || row.inRepair || !needsRebuild(volumes, row)) continue;
-      branches.save({ ...row, inRepair: true });
-      await turn(); // each row costs a sync
-    }
+  private async recordConditions(): Promise<void> {
+    const { branches } = this.parts;
+    for (const branch of branches.ready) if (branches.recordCondition(branch)) await turn(); // each row costs a sync
   }
 
   /** Nothing opens the branch again after its repair, so the losses of its children are recorded first. */
   private async endRepair(branch: Branch): Promise<void> {
-    await this.recordLosses();
+    await this.recordConditions();
     await this.parts.branches.endRepair(branch);
   }
 
   /** Asks the peers to open branches that are to be copied from them or compared: they may have closed them. */
   private async openOnPeers(branches: readonly Branch[]): Promise<void> {
-    const now = performance.now();
-    if (now - this.wokenMs < Math.min(WAKE_MS_MAX, this.parts.idleMs / 4)) return;
-    this.wokenMs = now;
     const { connected } = this.parts.home.peers;
+    const atMs = performance.now();
+    const ids = [...connected.map(({ id }) => id), ...branches.map(({ row }) => row.volumeId)].join();
+    if (ids === this.woken.ids && atMs - this.woken.atMs < Math.min(WAKE_MS_MAX, this.parts.idleMs / 4))
+      return;
+    this.woken = { atMs, ids };
     for (const { row } of branches)
       await Promise.all(
         connected.map(({ id, client }) =>
@@ -274,6 +281,11 @@ export class BranchUpkeep {
       return false;
     }
   }
+}
+
+/** A copy that no peer can repair must not keep the others waiting. */
+function isBeingRepaired(volume: Volume | null): boolean {
+  return volume !== null && volume.needsPeers && !volume.condition.isBeyondRepair;
 }
 
 /** Sorts rows so that a child is made after its parent, and dropped before it. */

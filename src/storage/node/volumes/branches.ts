@@ -10,9 +10,15 @@ import { isThere } from '../../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { Recovered } from '../../../engine/log/index.js';
 import { formatLsn, type Lsn } from '../../../engine/lsn.js';
-import { pointAgain, releasePoint, type SharedParent } from '../../../engine/pages/upkeep/share.js';
+import {
+  pointAgain,
+  releasePoint,
+  retainedLsn,
+  type SharedParent,
+} from '../../../engine/pages/upkeep/share.js';
 import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { sameConfiguration, type Configuration } from '../../../engine/quorum/index.js';
+import { WHOLE, type Condition } from '../../../engine/repair/condition.js';
 import { syncPath } from '../../../engine/sync-path.js';
 import type { BranchStatus } from '../../../net/node-status.js';
 import { wrongVolume } from '../../../net/server.js';
@@ -48,10 +54,13 @@ export interface Branch {
   /** The WAL that this process wrote for the branch, until it is first opened. */
   made: { readonly log: Recovered; readonly atMs: number } | null;
   readonly use: DirectoryUse;
-  /** unchecked: not listed since the node's start. changed: not as they were left, and not known to be complete. */
+  /**
+   * The stored condition is true only if they are complete. unchecked: not listed since the node's start. changed: not as
+   * they were left, so the branch must be opened.
+   */
   files: 'unchecked' | 'changed' | 'complete';
-  /** Volume.lacksLog, as of its last closing. */
-  lacksLog: boolean;
+  /** BranchRow.listing as of its last closing, also if that was not stored. Null while it is open, or being opened. */
+  listing?: string | null;
   /** How often this process has closed it. */
   closings: number;
   /** When this process learned of it, or last closed it while it had leases; by performance.now(). */
@@ -131,6 +140,41 @@ export class Branches {
 
   find(volumeId: string): Branch | undefined {
     return this.byId.get(volumeId);
+  }
+
+  /**
+   * The condition of this node's copy, open or closed. Its pages count as lacking until endRepair(). They are lost with
+   * those of the parent, which shows only while the parent is open, so record the condition before its repair ends.
+   */
+  conditionOf({ row }: Branch): Condition {
+    const stored = row.condition ?? WHOLE;
+    const now = this.parts.volumes.find(row.volumeId)?.condition ?? stored;
+    return stored.pages === 'lacking' || this.isOrphan(row) ? { ...now, pages: 'lacking' } : now;
+  }
+
+  /** The conditions of all copies on this node, by volume. */
+  conditions(home: Volume): Map<string, Condition> {
+    const ofBranches = this.ready.map((branch) => [branch.row.volumeId, this.conditionOf(branch)] as const);
+    return new Map([[home.id, home.condition], ...ofBranches]);
+  }
+
+  /** Stores the condition of a branch that is ready, and returns whether it had changed. Durable on return. */
+  recordCondition(branch: Branch): boolean {
+    const condition = this.conditionOf(branch);
+    if (branch.row.state !== 'ready' || isDeepStrictEqual(condition, branch.row.condition ?? WHOLE))
+      return false;
+    this.save({ ...branch.row, condition });
+    return true;
+  }
+
+  /** Whether the pages that the branch shares are gone from its parent. False while the parent is closed or has no pages. */
+  isOrphan({ volumeId, parentId, shares }: BranchRow): boolean {
+    const [parent, volume] = [this.parts.volumes.find(parentId), this.parts.volumes.find(volumeId)];
+    if (!parent || parent.pages.appliedLsn === 0) return false;
+    const kept = retainedLsn(parent.pages, volumeId);
+    if (!volume) return shares && kept === undefined;
+    const { sharedFrom } = volume.pages;
+    return sharedFrom !== null && sharedFrom.lsn !== kept;
   }
 
   /** Whether the branch is known to be dropped, or held by other nodes only. */
@@ -237,8 +281,8 @@ export class Branches {
     // A directory that is still here counts: it has an identity.db of its own.
     const shares = await isThere(this.directoryOf(volumeId));
     if (this.dropIfOrdered(theirs)) return;
-    const lacksVote = member.voter || undefined;
-    this.save({ ...theirs, state: 'ready', shares, inRepair: true, lacksVote, listing: '' });
+    const condition = { ...WHOLE, pages: 'lacking', vote: member.voter ? 'lost' : 'kept' } as const;
+    this.save({ ...theirs, state: 'ready', shares, condition, listing: '' });
     await volumes.open(volumeId); // starts the rebuild
   }
 
@@ -258,7 +302,7 @@ export class Branches {
       });
     if (!isWhole()) return;
     const holdings = volumes.find(volumeId)!.pages.holdings.summary ?? undefined;
-    this.save({ ...branch.row, shares: isShared(), inRepair: false, holdings });
+    this.save({ ...branch.row, shares: isShared(), condition: volumes.find(volumeId)!.condition, holdings });
   }
 
   /** Sets BranchRow.holdings of a branch that is ready. Durable on return. */
@@ -269,8 +313,11 @@ export class Branches {
 
   /** Sets Branch.files by whether they have the names and sizes with which the branch left them. */
   async compareFiles(branch: Branch): Promise<void> {
+    const { closings } = branch;
     const listing = await listingOf(this.directoriesOf(branch.row.volumeId));
-    branch.files = listing === branch.row.listing ? 'complete' : 'changed';
+    // An open copy changes its files, and checks them itself.
+    if (branch.files === 'complete' && (branch.listing === null || branch.closings !== closings)) return;
+    branch.files = listing === (branch.listing ?? branch.row.listing) ? 'complete' : 'changed';
   }
 
   /** Adds or replaces a row. Durable on return. */
@@ -286,7 +333,6 @@ export class Branches {
       made: null,
       use: new DirectoryUse(...this.directoriesOf(volumeId)),
       files: 'complete',
-      lacksLog: false,
       closings: 0,
       leasesLostMs: performance.now(),
     };
@@ -304,7 +350,7 @@ export class Branches {
       parentId,
       open: (budget, parent) => {
         const { row, made } = branch;
-        branch.made = null;
+        branch.made = branch.listing = null;
         return this.parts.open({
           row,
           dir: this.directoryOf(volumeId),
@@ -323,27 +369,27 @@ export class Branches {
     await volume.drain();
     branch.closings += 1;
     if (volume.history.gc.leases.list(performance.now()).length > 0) branch.leasesLostMs = performance.now();
-    const hasAllFiles = await volume.pages.parts.db.hasAllFiles().catch((err: unknown) => {
+    let isWhole = false;
+    // A node must be able to stop on a full disk, and an outdated listing only costs an opening.
+    const warn = (err: unknown): void =>
       this.logger.warn(
         { err, branch: volume.id },
-        `the files of branch ${volume.id} were not checked: ${errorMessage(err)}`,
+        `the state of branch ${volume.id} was not recorded: ${errorMessage(err)}`,
       );
-      return false;
-    });
-    branch.lacksLog = volume.lacksLog;
-    const isWhole = hasAllFiles && !volume.needsPeers && !volume.lacksVote && !branch.lacksLog;
-    await volume.close();
-    if (!hasAllFiles) branch.files = 'changed';
-    if (!isWhole || branch.row.state !== 'ready') return;
     try {
-      const listing = await listingOf(this.directoriesOf(volume.id));
-      this.save({ ...branch.row, listing });
+      await Promise.all([volume.pages.parts.db.hasAllFiles(), volume.log.checkFiles()]);
+      this.recordCondition(branch);
+      isWhole = isDeepStrictEqual(volume.condition, WHOLE);
     } catch (err) {
-      // A node must be able to stop on a full disk, and an outdated listing only costs an opening.
-      this.logger.warn(
-        { err, branch: volume.id },
-        `the files of branch ${volume.id} were not listed: ${errorMessage(err)}`,
-      );
+      branch.files = 'changed';
+      warn(err);
+    }
+    await volume.close();
+    try {
+      const listing = (branch.listing = await listingOf(this.directoriesOf(volume.id)));
+      if (isWhole && branch.row.state === 'ready') this.save({ ...branch.row, listing });
+    } catch (err) {
+      warn(err);
     }
   }
 
@@ -352,9 +398,10 @@ export class Branches {
    * from them. Throws PAGE_NOT_APPLIED while the parent has no pages itself.
    */
   private shareAgain(branch: Branch, parent: Volume): SharedParent {
-    const { volumeId, shares, inRepair, at } = branch.row;
+    const { volumeId, shares, condition = WHOLE, at } = branch.row;
     // The row comes first: a later drop must know that there is a point to release.
-    if (!shares || !inRepair) this.save({ ...branch.row, shares: true, inRepair: true });
+    if (!shares || condition.pages === 'whole')
+      this.save({ ...branch.row, shares: true, condition: { ...condition, pages: 'lacking' } });
     return pointAgain(parent.pages, volumeId, at);
   }
 

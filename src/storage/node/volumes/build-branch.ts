@@ -4,6 +4,7 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
+import { lastSegmentAt } from '../../../engine/control/state.js';
 import { LogStore, type Recovered } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { DbError } from '../../../engine/errors.js';
@@ -53,9 +54,7 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
   // Each flush adds a file, and every few files start a compaction. So one flush takes the point and all before it.
   retainPoint(parent.pages, volumeId, at, control, false);
   await parent.pages.flush();
-  // A compute that starts at `at` continues in the middle of the segment of the last record.
-  const last = Math.min(control.lastRecordLsn || at, at);
-  const begin = lsn(last - (last % control.segmentSize));
+  const begin = lastSegmentAt(at, control);
   const build = async (partial: string): Promise<BuiltBranch> => {
     // WAL on another device is written in its final place. It counts only once the branch's directory exists.
     if (apart !== null) await fs.rm(apart, { recursive: true, force: true });

@@ -5,7 +5,7 @@
 import type { Logger } from 'pino';
 import type { Volume } from '../../volume/volume.js';
 import type { OwnCommands } from '../own-commands.js';
-import type { Branch, Branches } from './branches.js';
+import type { Branches } from './branches.js';
 import type { Volumes } from './volumes.js';
 
 /** The time that a running primary gets. It is also the first pause between two runs, which doubles. */
@@ -31,21 +31,6 @@ export class MissingVotes {
     private readonly logger: Logger,
   ) {}
 
-  get volumeIds(): string[] {
-    const { home, branches } = this.parts;
-    const lacking = branches.ready.filter((branch) => this.lacksVote(branch));
-    return [...(home.lacksVote ? [home.id] : []), ...lacking.map(({ row }) => row.volumeId)];
-  }
-
-  /** Call it regularly. Records what the open branches show, so that it is known while they are closed. */
-  record(): void {
-    const { branches } = this.parts;
-    for (const branch of branches.ready) {
-      const lacksVote = this.lacksVote(branch) || undefined;
-      if (lacksVote !== branch.row.lacksVote) branches.save({ ...branch.row, lacksVote });
-    }
-  }
-
   /** Call it regularly. Resolves when the command that it has begun, if any, has ended. */
   async regain(): Promise<void> {
     const { commands } = this.parts;
@@ -67,15 +52,14 @@ export class MissingVotes {
     this.dueMs = performance.now() + this.pauseMs;
   }
 
-  private lacksVote({ row }: Branch): boolean {
-    return this.parts.volumes.find(row.volumeId)?.lacksVote ?? row.lacksVote === true;
-  }
-
   /** The volumes that have their pages again. */
   private waiting(): string[] {
-    const { volumes, branches } = this.parts;
-    return this.volumeIds.filter(
-      (volumeId) => !(volumes.find(volumeId)?.needsPeers ?? branches.find(volumeId)!.row.inRepair),
-    );
+    const { home, volumes, branches } = this.parts;
+    return [...branches.conditions(home)]
+      .filter(
+        ([id, condition]) =>
+          condition.vote === 'lost' && !(volumes.find(id)?.needsPeers ?? condition.pages === 'lacking'),
+      )
+      .map(([id]) => id);
   }
 }

@@ -301,7 +301,7 @@ export class BackupService {
     const { archived } = this;
     const { segmentSize } = this.settings!.form;
     const needed = archived === null ? null : lsn(archived - (archived % segmentSize));
-    const place = queuePosition(this.self, this.parts.peers().connected, needed, segmentSize);
+    const place = queuePosition(this.self, this.parts.peers().connected, needed);
     return place === 0 || isTurnOf(place, this.stillMs);
   }
 

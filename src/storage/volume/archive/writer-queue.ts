@@ -2,11 +2,13 @@
 import type { Lsn } from '../../../engine/lsn.js';
 import { votersOf } from '../../../engine/quorum/membership.js';
 import type { PeerStatus } from '../members/peer-status.js';
-import { hasIncompleteSegment } from '../repair/lost-log.js';
 
 export interface Candidate {
   readonly id: string;
-  readonly status: Pick<PeerStatus, 'voter' | 'logStart' | 'scl' | 'backup' | 'holdings' | 'membership'>;
+  readonly status: Pick<
+    PeerStatus,
+    'voter' | 'logStart' | 'scl' | 'lacksLog' | 'backup' | 'holdings' | 'membership'
+  >;
 }
 
 /** How long to wait for a node that is ahead in the queue and archives nothing, or that does not answer. */
@@ -16,14 +18,9 @@ export const STANDSTILL_MS = 30_000;
  * Returns the node's position in the queue; 0 writes. Each node computes it from the statuses of all. Two
  * nodes that write at once do no harm, so they need no agreement.
  */
-export function queuePosition(
-  self: Candidate,
-  others: readonly Candidate[],
-  needed: Lsn | null,
-  segmentSize: number,
-): number {
+export function queuePosition(self: Candidate, others: readonly Candidate[], needed: Lsn | null): number {
   const lacksWal = (node: Candidate): boolean =>
-    (needed !== null && node.status.logStart > needed) || hasIncompleteSegment(node, segmentSize);
+    (needed !== null && node.status.logStart > needed) || node.status.lacksLog === true;
   const rank = (node: Candidate): number =>
     (lacksWal(node) ? 8 : 0) +
     (node.status.voter ? 0 : 4) + // a learner

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
+import { lastSegmentAt } from '../../../engine/control/state.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
@@ -560,10 +561,10 @@ export class LogRetention {
   /** After a crash, a compute may have to start where the flushed pages end: in the segment of their last record. */
   private pagesNeed(): Lsn {
     const { pages } = this.parts;
-    const last = pages.flushed.lastRecordLsn || pages.flushed.appliedLsn;
-    if (last === INVALID_LSN) return last;
+    const { appliedLsn, lastRecordLsn } = pages.flushed;
+    if (appliedLsn === INVALID_LSN) return appliedLsn;
     const { segmentSize } = pages.controlSnapshot(pages.appliedLsn)!.state;
-    return lsn(last - (last % segmentSize));
+    return lastSegmentAt(appliedLsn, { segmentSize, lastRecordLsn });
   }
 
   private recordPeers(): void {

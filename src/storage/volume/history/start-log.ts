@@ -1,4 +1,5 @@
 /** The WAL that a start in the history needs. */
+import { lastSegmentAt } from '../../../engine/control/state.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 
@@ -7,10 +8,7 @@ type Pages = Pick<PageReader, 'appliedLsn' | 'controlSnapshot'>;
 /** Returns the WAL that a start at `at` needs: from the control state kept before it on, in whole WAL segments. */
 export function logOfStart(pages: Pages, at: Lsn): Lsn {
   const snapshot = at === INVALID_LSN ? null : pages.controlSnapshot(at);
-  if (!snapshot) return INVALID_LSN;
-  const { segmentSize, lastRecordLsn } = snapshot.state;
-  const first = lastRecordLsn === 0 ? snapshot.lsn : Math.min(lastRecordLsn, snapshot.lsn);
-  return lsn(Math.floor(first / segmentSize) * segmentSize);
+  return snapshot ? lastSegmentAt(snapshot.lsn, snapshot.state) : INVALID_LSN;
 }
 
 /**

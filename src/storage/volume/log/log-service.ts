@@ -8,7 +8,7 @@ import { DbError, errorMessage } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { Permit, type Written } from '../../../engine/log/permit.js';
 import { SyncTimes } from '../../../engine/log/sync-times.js';
-import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import {
   commonPoint,
   formatHistory,
@@ -226,6 +226,8 @@ export class LogService {
     this.save(record);
     const { startLsn, endLsn } = this.log;
     if (endLsn > startLsn) this.log.setHistory(startLsn, this.log.history);
+    // The files may have WAL before its recorded start, which the next start must not find either.
+    this.log.setHistory(INVALID_LSN, this.log.history);
     this.log.setHistory(at, history);
     this.hooks.onCut(startLsn);
     await this.sync();

@@ -18,7 +18,7 @@ export function logDisk({ syncUs, logInPlace }: StorageSwitches, fileBytes: numb
   if (logInPlace)
     disk.open = async (path, flags) => {
       const fd = await nodeFs.open(path, flags);
-      if (flags === 'wx+') await fill(fd, fileBytes);
+      if (flags === 'wx+' && path.endsWith('.log')) await fill(fd, fileBytes);
       return fd;
     };
   return disk;

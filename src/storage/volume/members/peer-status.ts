@@ -47,6 +47,8 @@ interface Facts extends Pick<
   readonly rebuild: Pick<RebuildStatus, 'cause' | 'state'> | null;
   readonly moves?: Pick<MoveStatus, 'state' | 'heldInAll' | 'heldInAny'> | undefined;
   readonly restoring?: Omit<RestoringPeer, 'id'> | undefined;
+  /** Whether its last WAL segment is incomplete. Absent otherwise, so that the hash is that of earlier releases. */
+  readonly lacksLog?: true | undefined;
   readonly window: HistoryWindow | undefined;
   /** Undefined for a release without backups. */
   readonly backup?: Pick<BackupStatus, 'version' | 'problem' | 'base' | 'lost'> | null | undefined;
@@ -111,6 +113,7 @@ function factsOf(status: NodeStatus): Facts {
     promisedWriter: status.promisedWriter,
     history: status.history,
     damaged: status.damaged,
+    lacksLog: status.lacksLogIn?.includes(status.volumeId) || undefined,
     ingestError: status.ingestError,
     branches: status.branches,
     holdings: status.holdings,

@@ -11,11 +11,11 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { commonPoint, type Acceptor } from '../../../engine/quorum/index.js';
 import type { EpochHistory } from '../../../engine/quorum/types.js';
-import { APPEND_BYTES_MAX } from '../../../net/messages.js';
+import type { Repair } from '../../../engine/repair/next-repair.js';
 import type { CatchUpStatus } from '../../../net/node-status.js';
 import type { LogService } from '../log/log-service.js';
 import { checkWalPages } from '../log/log-reader.js';
-import { keepingClients, type Peer, type Peers } from '../members/peers.js';
+import type { Peer, Peers } from '../members/peers.js';
 
 const FETCH_BYTES = 4 * 1024 * 1024;
 const BACKOFF_MS_MIN = 100;
@@ -24,6 +24,7 @@ const BACKOFF_MS_MAX = 5000;
 const STREAM_LAG_BYTES = 16 * 1024 * 1024;
 
 export interface CatchUpOptions {
+  nextRepair(): Repair;
   segmentSize(): number | null;
   /** Whether the disk is full. */
   isFull(): boolean;
@@ -87,14 +88,18 @@ export class CatchUp {
     await this.running;
   }
 
+  /** Fetches one piece of WAL. Returns false if there is none to fetch. */
+  async step(): Promise<boolean> {
+    await this.learn();
+    return (await this.healSome()) || this.fetchSome();
+  }
+
   private async run(): Promise<void> {
     const { signal } = this.stopping;
     const random = this.options.random ?? Math.random;
     for (let failures = 0; !signal.aborted;) {
       try {
-        await this.learn();
-        const worked = (await this.healSome()) || (await this.fetchSome());
-        if (!worked) break;
+        if (!(await this.step())) break;
         failures = 0;
         this.status.lastError = null;
       } catch (err) {
@@ -181,52 +186,42 @@ export class CatchUp {
     return sources[0] ?? null;
   }
 
-  /** Replaces one damaged range by a peer's bytes. False when there is none, or no peer that could help. */
+  /** Replaces a piece of damaged or missing WAL by a peer's bytes. False unless that is the next repair. */
   private async healSome(): Promise<boolean> {
-    // Damage without a length is an unreadable end of the WAL: the fetch brings those bytes as new WAL.
-    const range = this.log.damages.find((damage) => damage.begin < damage.end);
-    if (!range) {
-      if (this.log.damages.length === 0 && this.acceptor.learner === 'damaged-log') this.healed();
-      return false;
+    const { log, acceptor, options } = this;
+    if (log.damages.length === 0 && (acceptor.learner === 'damaged-log' || this.status.state === 'healing')) {
+      acceptor.setDamaged(false);
+      options.onHealed();
     }
-    const { history } = this.acceptor.state;
+    const { action, offers } = options.nextRepair();
+    if (action !== 'fetch WAL') return false;
     this.status.state = 'healing';
-    let lastError: unknown = null;
-    for (const peer of keepingClients(this.peers().connected)) {
-      const end = lsn(Math.min(range.end, range.begin + APPEND_BYTES_MAX));
-      const common = commonPoint(history, end, peer.status.history);
-      if (common === null || common < end || peer.status.scl < end || peer.status.logStart > range.begin)
-        continue;
+    let lastError: unknown;
+    for (const offer of offers.filter((one, i) => offers.findIndex(({ id }) => id === one.id) === i))
       try {
-        const reply = await peer.client.readLog({ begin: range.begin, end });
-        const agreed = commonPoint(this.acceptor.state.history, end, reply.history);
-        if (
-          reply.begin !== range.begin ||
-          reply.bytes.length !== end - range.begin ||
-          agreed === null ||
-          agreed < end
-        )
-          throw new DbError('CATCHUP_EMPTY', `node ${peer.id} does not have the whole range`);
-        checkWalPages(reply.bytes, reply.begin, this.options.segmentSize());
-        await this.log.heal(range.begin, reply.bytes);
-        this.status.healedBytes += reply.bytes.length;
-        this.logger.warn(
-          { peer: peer.id, file: range.file, begin: formatLsn(range.begin), end: formatLsn(end) },
-          `damaged WAL [${formatLsn(range.begin)}, ${formatLsn(end)}) of ${range.file} healed from node ${peer.id}`,
-        );
-        if (this.log.damages.length === 0) this.healed();
+        await (offer.begin < log.startLsn ? log.beginAt(offer.begin) : this.heal(offer));
         return true;
       } catch (err) {
         lastError = err;
       }
-    }
-    if (lastError !== null) throw lastError;
-    return false;
+    throw lastError;
   }
 
-  private healed(): void {
-    this.acceptor.setDamaged(false);
-    this.options.onHealed();
+  private async heal({ id, end, ...offer }: Repair['offers'][number]): Promise<void> {
+    const begin = lsn(Math.max(offer.begin, end - FETCH_BYTES));
+    const peer = this.peers().connected.find((one) => one.id === id);
+    const reply = await peer?.client.readLog({ begin, end });
+    const agreed = reply && commonPoint(this.acceptor.state.history, end, reply.history);
+    if (reply?.begin !== begin || reply.bytes.length !== end - begin || agreed !== end)
+      throw new DbError('CATCHUP_EMPTY', `node ${id} does not have the whole range`);
+    checkWalPages(reply.bytes, begin, this.options.segmentSize());
+    const file = this.log.damages.find((damage) => damage.end >= end)?.file;
+    await this.log.heal(begin, reply.bytes);
+    this.status.healedBytes += reply.bytes.length;
+    this.logger.warn(
+      { peer: id, file, begin: formatLsn(begin), end: formatLsn(end) },
+      `damaged WAL [${formatLsn(begin)}, ${formatLsn(end)}) of ${file} healed from node ${id}`,
+    );
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * Rebuilds a node from its peers, after it has lost all or part of its disk, or needs WAL that they no longer
- * keep, because it is behind or its own copy is damaged (lost-log.ts):
+ * keep. The rule of repair (engine/repair/next-repair.ts) decides when.
  *
  * 1. It registers a new disk generation with enough voters (engine/quorum/disk-generations.ts), and remains a
  *    learner until it may vote.
@@ -30,8 +30,8 @@ import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../engine/backoff.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
-import type { ControlState } from '../../../engine/control/index.js';
 import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
+import { lastSegmentAt, type ControlState } from '../../../engine/control/state.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { PageRebuild } from '../../../engine/pages/upkeep/rebuild.js';
@@ -45,6 +45,7 @@ import {
   type OtherCopy,
 } from '../../../engine/placement/last-copies.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
+import type { Action } from '../../../engine/repair/next-repair.js';
 import type { RebuildStatus } from '../../../net/node-status.js';
 import type { IngestLoop } from '../pages/ingest-loop.js';
 import type { LogService } from '../log/log-service.js';
@@ -52,7 +53,6 @@ import type { Holders } from '../members/holders.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 import { Registration } from './catch-up.js';
 import { DamagedStore } from './damaged-store.js';
-import { hasIncompleteSegment, isLogLost, whyCutOff } from './lost-log.js';
 import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
@@ -73,6 +73,7 @@ export interface RebuildParts {
   ingest: () => IngestLoop;
   peers: () => Peers;
   holders: Holders;
+  nextRepair(): Action;
   /** The WAL may be fetched from peers now. */
   onLogReady(): void;
   /**
@@ -92,8 +93,6 @@ export interface RebuildParts {
 const BACKOFF_MS_MIN = 200;
 const BACKOFF_MS_MAX = 5000;
 const PROGRESS_MS = 10_000;
-/** A node gives up after it was left behind for this many rounds of gossip in a row. */
-const BEHIND_ROUNDS = 5;
 const OVERTAKEN = 'the pages are now spread over the nodes';
 
 export class Rebuild {
@@ -103,14 +102,11 @@ export class Rebuild {
   private readonly aside: DamagedStore;
   private readonly rescued: RescuedGroups;
   private running: Promise<void> | null = null;
-  private confirming: Promise<void> | null = null;
   private current: PageRebuild | null = null;
   private step: 'copying' | 'waiting' = 'waiting';
   private copiedBytes = 0;
   private attempts = 0;
   private lastError: string | null = null;
-  private behindRounds = 0;
-  private behindAt = INVALID_LSN;
   /** The store must not be used although it may have pages: it is being exchanged, or its rebuild concluded. */
   private phase: 'exchanging' | 'finishing' | null = null;
   /** The reason why the pages must be rebuilt. */
@@ -195,28 +191,6 @@ export class Rebuild {
     return this.copiedBytes;
   }
 
-  /**
-   * Called once in each round of gossip. Discards this node's state if it stays behind the WAL that its peers
-   * keep, and its pages if they are cut off from its own WAL.
-   */
-  checkLag(): void {
-    const cutOff = this.damage === null && !this.hasWork ? this.whyCutOff() : null;
-    if (cutOff !== null) this.pagesDamaged(cutOff);
-    const isStuck = (): boolean => !this.stopping.signal.aborted && !this.hasLostMemory && this.staysBehind();
-    if (this.confirming || !isStuck()) return;
-    // Discarding the state costs the volume a voter, so gossip alone does not decide it.
-    this.confirming = this.parts
-      .peers()
-      .refresh()
-      .then(() => {
-        if (!isStuck()) return;
-        this.giveUp();
-        this.wake();
-      })
-      .catch((err: unknown) => this.logger.error({ err }, `rebuild: ${errorMessage(err)}`))
-      .finally(() => (this.confirming = null));
-  }
-
   /** Starts the work that is due. Called whenever there is an update from the peers. */
   wake(): void {
     if (this.stopping.signal.aborted) return;
@@ -244,7 +218,6 @@ export class Rebuild {
 
   async stop(): Promise<void> {
     this.stopping.abort();
-    await this.confirming;
     await this.running;
   }
 
@@ -259,7 +232,7 @@ export class Rebuild {
 
   private get hasWork(): boolean {
     const isDamaged = this.damage !== null || this.copyDamage !== null;
-    return isDamaged || this.pagesMissing || (this.hasLostMemory && !this.isWhole);
+    return isDamaged || this.pagesMissing || (this.hasLostMemory && this.parts.nextRepair() === 'rebuild');
   }
 
   /** Whether a damaged store that has outlasted the rebuild may be due for removal, or needed again. */
@@ -276,63 +249,7 @@ export class Rebuild {
   /** Whether the WAL, as it is or with what peers keep, continues from `at`. */
   private logServes(at: Lsn): boolean {
     const { log } = this.parts;
-    if (log.history.length === 0 || log.startLsn > at) return false;
-    // Only a node that has given up its state may replace its WAL.
-    return !this.isLeftBehind() && !(this.hasLostMemory && this.lostDamage() !== null);
-  }
-
-  /** Whether some peer has more WAL, and none of those still keeps the bytes that come next here. */
-  private isLeftBehind(): boolean {
-    const { connected } = this.parts.peers();
-    return isLogLost(this.parts.log.endLsn, connected) && this.areEnough(connected);
-  }
-
-  /** The beginning of damaged WAL that no peer can replace; null if there is none. */
-  private lostDamage(): Lsn | null {
-    const { connected } = this.parts.peers();
-    const lost = this.parts.log.damages.find(({ begin }) => isLogLost(begin, connected));
-    return lost && this.areEnough(connected) ? lost.begin : null;
-  }
-
-  private whyCutOff(): string | null {
-    const { log, pages, ingest, peers } = this.parts;
-    const own = { appliedLsn: pages.appliedLsn, logStart: log.startLsn, ingestError: ingest().error };
-    return whyCutOff(own, peers().connected);
-  }
-
-  /** Whether these peers are enough for a node that has given up its state to vote again. */
-  private areEnough(peers: readonly ConnectedPeer[]): boolean {
-    const { acceptor, holders } = this.parts;
-    // Page nodes may be many and new, so their lack of old WAL says nothing about the voters'.
-    const members = holders.striping && acceptor.membership.current?.members;
-    const counts = (id: string): boolean =>
-      members?.some((member) => member.id === id && member.voter) ?? true;
-    return peers.filter(({ id }) => counts(id)).length >= this.options.rejoinQuorum();
-  }
-
-  /**
-   * Counts a round. True after several in which this node lacked the same WAL: no peer has it, and no writer sent it
-   * either.
-   */
-  private staysBehind(): boolean {
-    const { log, acceptor, peers } = this.parts;
-    const missing = this.lostDamage() ?? (this.isLeftBehind() ? log.endLsn : INVALID_LSN);
-    // Damaged WAL leaves the promises intact, so several such nodes must not give them up at once.
-    const mayGiveUp =
-      acceptor.learner === null || this.areEnough(peers().connected.filter(({ status }) => status.voter));
-    const still = missing !== INVALID_LSN && missing === this.behindAt && mayGiveUp;
-    this.behindAt = missing;
-    this.behindRounds = still ? this.behindRounds + 1 : 0;
-    return this.behindRounds >= BEHIND_ROUNDS;
-  }
-
-  private giveUp(): void {
-    const { log, logService } = this.parts;
-    this.logger.error(
-      { logEnd: formatLsn(log.endLsn), missing: formatLsn(this.behindAt) },
-      'this node needs WAL that its peers no longer keep: it discards its own state and is rebuilt',
-    );
-    logService.giveUp();
+    return log.history.length > 0 && log.startLsn <= at && this.parts.nextRepair() !== 'rebuild';
   }
 
   private async run(): Promise<void> {
@@ -345,6 +262,7 @@ export class Rebuild {
         await this.parts.peers().refresh();
         if (signal.aborted || !this.hasWork) break;
         if (this.copyDamage !== null) await this.discardCopy(this.copyDamage);
+        this.assertDue();
         if (this.damage !== null && !this.pagesMissing) await this.setPagesAside();
         if (this.pagesMissing) await this.copy();
         else await this.renewLog();
@@ -366,6 +284,17 @@ export class Rebuild {
     }
     this.attempts = 0;
     await this.source.release();
+  }
+
+  /** Throws unless the rule of repair wants pages copied, or this node rebuilt. */
+  private assertDue(): void {
+    const { pages, ingest, nextRepair } = this.parts;
+    const action = nextRepair();
+    const isCopied = this.pagesMissing && pages.appliedLsn > 0;
+    if (isCopied || action === 'copy pages' || (action === 'rebuild' && this.hasLostMemory)) return;
+    if (!this.pagesMissing) ingest().reset(); // as far as it gets: the damage may be elsewhere
+    if (action === 'wait' || action === 'report') throw noPeer(INVALID_LSN);
+    throw new DbError('REBUILD_NO_PEER', 'the WAL of this node is repaired first');
   }
 
   /** Gives up what the peers cannot provide, after a failed attempt. */
@@ -532,27 +461,15 @@ export class Rebuild {
     ingest().reset();
   }
 
-  /**
-   * Chooses the peer whose WAL decides where this node's begins; null if none continues from `at`. Throws rather than
-   * inherit an incomplete last segment while another peer may have all of it.
-   */
+  /** Chooses the peer whose WAL decides where this node's begins; null if none continues from `at`. */
   private peerWithLog(at: Lsn, control: ControlState): ConnectedPeer | null {
-    const segment = lastSegment(at, control);
-    const peer = this.source.withLog(at, lsn(Math.min(segment, this.parts.holders.walNeed() ?? segment)));
-    if (!peer || !hasIncompleteSegment(peer, control.segmentSize)) return peer;
-    const { connected } = this.parts.peers();
-    const hasIt = ({ status }: ConnectedPeer): boolean =>
-      status.voter && status.logStart <= segment && status.scl > segment;
-    if (this.areEnough(connected) && !connected.some(hasIt)) return peer;
-    throw new DbError(
-      'REBUILD_NO_PEER',
-      `node ${peer.id} lacks the WAL from ${formatLsn(segment)} to ${formatLsn(peer.status.logStart)}, and no other peer can provide it yet`,
-    );
+    const segment = lastSegmentAt(at, control);
+    return this.source.withLog(at, lsn(Math.min(segment, this.parts.holders.walNeed() ?? segment)));
   }
 
   private async rebaseLog(peer: ConnectedPeer, at: Lsn, control: ControlState): Promise<void> {
     const { segmentSize } = control;
-    const segment = lastSegment(at, control);
+    const segment = lastSegmentAt(at, control);
     const { logStart } = peer.status;
     // Replication slots would lose their WAL with the last node that is replaced.
     const held =
@@ -675,11 +592,6 @@ export class Rebuild {
     const { pagesDone = 0, pagesTotal = 0 } = this.current ?? {};
     return { peer: this.source.peerId, pagesDone, pagesTotal };
   }
-}
-
-/** The beginning of the WAL segment of the last record before `at`: a compute that starts at `at` continues in it. */
-function lastSegment(at: Lsn, { segmentSize, lastRecordLsn }: ControlState): Lsn {
-  return lsn(Math.floor((lastRecordLsn || at) / segmentSize) * segmentSize);
 }
 
 function gone(at: Lsn): string {

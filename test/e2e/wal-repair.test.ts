@@ -1,0 +1,119 @@
+/** One storage node loses its first WAL files, twice in a row, while clients write. It heals by itself. */
+import assert from 'node:assert/strict';
+import { readdirSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { aurora } from '../commands/cli.js';
+import { auditBank, createBank, LONG_IDLE_MS, runBank } from '../helpers/bank.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { withStorageSettings } from '../helpers/storage-settings.js';
+
+const SETTINGS = { logFileBytes: 200_000, branches: { idleMs: 1000 }, gossip: { intervalMs: 200 } };
+const FILLER = `select pg_logical_emit_message(true, 'filler', repeat('x', 250000))`;
+
+describe('e2e: lost WAL files', function () {
+  this.timeout(PATIENCE_MS * 4);
+  let cluster: TestCluster;
+
+  before(async () => {
+    cluster = await withStorageSettings(SETTINGS, () => TestCluster.start());
+  });
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
+  });
+  after(() => cluster?.destroy());
+
+  async function ok(...args: string[]): Promise<string> {
+    const env = { AURORA_HOME: cluster.layout.root, AURORA_STORAGE_SETTINGS: JSON.stringify(SETTINGS) };
+    const { status, stdout, stderr } = await aurora(args, { env });
+    assert.equal(status, 0, stderr);
+    return stdout;
+  }
+  const sqlOn = (branch: string, ...sql: string[]): Promise<string> =>
+    ok('psql', 'postgres', '--branch', branch, '-At', ...sql.flatMap((one) => ['-c', one]));
+  const volumeOf = (name: string): string =>
+    BranchRegistry.use(cluster.layout.root, (registry) => registry.find(name)!.volumeId);
+
+  function removeFirstFiles(id: string, branch: string): void {
+    const { dir } = cluster.storageNodes.find((node) => node.id === id)!;
+    const log = path.join(dir, ...(branch === 'main' ? [] : ['branches', volumeOf(branch)]), 'log');
+    const files = readdirSync(log).filter((name) => name.endsWith('.log'));
+    assert.ok(files.length > 1, branch);
+    for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));
+  }
+
+  async function useAndClose(branch: string): Promise<void> {
+    await sqlOn(branch, FILLER, FILLER, 'insert into visit default values');
+    await ok('stop', '--branch', branch);
+    for (const { id } of cluster.storageNodes)
+      await eventually('the branch is closed', () =>
+        cluster.withNode(id, async (node) =>
+          (await node.branches()).some(({ volumeId, isOpen }) => volumeId === volumeOf(branch) && !isOpen),
+        ),
+      );
+  }
+
+  const heals = async (branch: string): Promise<number> =>
+    (await cluster.logs(Infinity))
+      .split('\n')
+      .filter(
+        (line) =>
+          /healed from node/.test(line) &&
+          (branch === 'main' ? !/branches\//.test(line) : line.includes(volumeOf(branch))),
+      ).length;
+
+  it('of one node come back, in main and in open and closed branches, whether it is stopped or runs', async () => {
+    const watcher = await cluster.client();
+    await createBank(watcher);
+    await watcher.query('create table visit ()');
+    for (const branch of ['open', 'closed']) await ok('branch', 'create', branch);
+    const stop = new AbortController();
+    const load = runBank([await cluster.client()], 1_000_000, stop.signal, LONG_IDLE_MS);
+    const branches = ['main', 'open', 'closed'];
+    try {
+      for (const isStopped of [true, true, false, false]) {
+        for (const branch of ['main', 'open'])
+          await sqlOn(branch, FILLER, FILLER, 'insert into visit default values');
+        await useAndClose('closed');
+        const before = await Promise.all(branches.map(heals));
+        if (isStopped) await ok('storage', 'stop', '1');
+        for (const branch of branches) removeFirstFiles('1', branch);
+        if (isStopped) await ok('storage', 'start', '1');
+        for (const [i, branch] of branches.entries())
+          await eventually(`${branch} is fetched`, async () => (await heals(branch)) > before[i]!);
+        await eventually('nothing is missing', async () => {
+          const { shortfalls, missingCopies } = await cluster.status();
+          return shortfalls === undefined && missingCopies.length === 0;
+        });
+      }
+    } finally {
+      stop.abort();
+    }
+    const { acknowledged, unknown, errors } = await load;
+    assert.deepEqual(errors, []);
+    assert.equal((await cluster.withNode('1', (node) => node.status())).metrics['rebuildBytes'], 0);
+
+    // The others now depend on what it has fetched.
+    await cluster.stop();
+    await cluster.eraseCompute();
+    for (const id of ['2', '3']) for (const branch of branches) removeFirstFiles(id, branch);
+    await withStorageSettings(SETTINGS, () => cluster.start());
+    await auditBank(await cluster.client(), acknowledged, unknown);
+    for (const branch of branches) assert.equal(await sqlOn(branch, 'select count(*) from visit'), '4\n');
+  });
+
+  it('of all nodes are reported with a way out, which works', async () => {
+    await useAndClose('closed');
+    await cluster.stop();
+    for (const { id } of cluster.storageNodes) removeFirstFiles(id, 'closed');
+    await withStorageSettings(SETTINGS, () => cluster.start());
+    await eventually('the status names it', async () =>
+      (await cluster.status()).shortfalls?.some((line) => line.endsWith('aurora export --branch closed')),
+    );
+    const target = path.join(cluster.root, 'saved');
+    await ok('export', '--branch', 'closed', '-D', target);
+    assert.ok(readdirSync(path.join(target, 'global')).includes('pg_control'));
+    await ok('branch', 'delete', 'closed');
+    await eventually('nothing is missing', async () => (await cluster.status()).shortfalls === undefined);
+  });
+});
