@@ -10,6 +10,7 @@ import { runGossip } from './gossip-seeds.js';
 import { runLifecycle } from './lifecycle-run.js';
 import { runPlacement } from './placement-run.js';
 import { runRegister } from './register-run.js';
+import { runRepair } from './repair-run.js';
 import { run } from './seeds.js';
 import { runTablePositions } from './table-positions-run.js';
 
@@ -28,7 +29,7 @@ let count = Number(values.seeds ?? (values.seed === undefined && !IS_SOAK ? 1000
 const BATCH_MS = SOAK_MS / 100;
 
 /** The quickest first. Each returns what has happened in it. */
-const SIMULATIONS: Readonly<Record<string, () => object>> = {
+const SIMULATIONS: Readonly<Record<string, () => object | Promise<object>>> = {
   lifecycle: () => ({ cases: runLifecycle(first, count).size }),
   'table-positions': () => runTablePositions(first, count),
   forming: () => runForming(first, count),
@@ -37,6 +38,7 @@ const SIMULATIONS: Readonly<Record<string, () => object>> = {
     run(first, count, (seed, options, result) => {
       if (values.verbose) console.log(seed, JSON.stringify(options), JSON.stringify(result));
     }),
+  repair: () => runRepair(first, count),
   placement: () => runPlacement(first, count),
   failover: () => runFailover(first, count),
   gossip: () => runGossip(first, count),
@@ -61,7 +63,7 @@ try {
     [first, count] = [start, least];
     do {
       const begun = performance.now();
-      const totals = JSON.stringify(simulate());
+      const totals = JSON.stringify(await simulate());
       const ms = performance.now() - begun;
       console.log(`${name}: ${count} seeds from ${first} in ${(ms / 1000).toFixed(1)} s: ${totals}`);
       first += count;
