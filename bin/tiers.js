@@ -196,19 +196,19 @@ const soak = (names, minutes, fixed) => ({
 
 /** What runs each night, in four hours. */
 export const NIGHTLY = {
-  thorough: [step('thorough', 36)],
+  thorough: [step('thorough', 45)],
   'long-files': [step('long-files', 36)],
   'spread-files': [step('spread-files', 16)],
   'postgres-17': [step('postgres-17', 6)],
-  updates: [step('update', 2), step('rolling|rolling-update', 3)],
+  updates: [step('update', 1), step('rolling|rolling-update', 3)],
   replay: [step('redo|redo-17', 4), step('wal-coverage', 5)],
-  simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 2)],
+  simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 1)],
   faults: [soak('chaos|chaos-spread', 7, 1), soak('mishaps', 3, 1), soak('hostile', 1, 0.5)],
   'several-hosts': [soak('hosts', 3, 1), soak('forming', 1.5, 0.5), step('regions|jobs', 4)],
-  walks: [soak('walk', 6, 1.5), soak('states', 3, 1), soak('answers|policies', 4, 1)],
-  crashes: [soak('failover', 2, 3), soak('crash', 1, 0.5), soak('warm', 2, 1.5)],
+  walks: [soak('walk', 6, 1), soak('states', 3, 0.5), soak('answers|policies', 4, 1)],
+  crashes: [soak('failover', 2, 2), soak('crash', 1, 0.5), soak('warm', 2, 1)],
   history: [soak('past', 2, 1), soak('backup', 1, 0.5), soak('vacuum', 2, 1)],
-  following: [soak('follow', 3, 1), soak('logical', 3, 1.5)],
+  following: [soak('follow', 3, 0.5), soak('logical', 3, 1.5)],
   branches: [soak('borrowing', 2, 0.5), soak('sleep', 3, 0.5)],
   // `mixed` allows less growth from 20 minutes on.
   load: [soak('replicas', 2, 3), soak('cache', 2, 2), soak('mixed|hour', 20, 3)],
