@@ -114,5 +114,27 @@ describe('WAL that gathers', function () {
         await plain.destroy();
       }
     });
+
+    it('is ingested before it is archived, so that the backups know its settings files', async () => {
+      const run = async (...args: string[]): Promise<void> => {
+        const { status, stderr } = await aurora(['backup', ...args, '-D', cluster.layout.root]);
+        assert.equal(status, 0, stderr);
+      };
+      const backups = path.join(cluster.root, 'backups');
+      await fs.mkdir(backups);
+      await run('configure', '--to', `file://${backups}`, '--schedule', 'never');
+      await run('start', '--wait');
+      const [row] = await cluster.sql(
+        `insert into marks values ('archive') returning pg_current_wal_insert_lsn() as at`,
+      );
+      const at = parseLsn(String(row!['at']));
+      const statuses = await eventually('the commit is archived', async () => {
+        const all = await Promise.all(
+          cluster.storageNodes.map(({ id }) => cluster.withNode(id, (node) => node.status())),
+        );
+        return all.some(({ backup }) => (backup?.archivedLsn ?? 0) >= at) && all;
+      });
+      assert.ok(statuses.some(({ appliedLsn }) => appliedLsn >= at));
+    });
   });
 });

@@ -158,6 +158,13 @@ describe('the pace of ingest', () => {
       assert.equal(store.appliedLsn, applied);
     });
 
+    it('ingests it before it stops', async () => {
+      startWith({});
+      const end = arrive(400);
+      await loop.stop();
+      assert.equal(store.appliedLsn, end);
+    });
+
     it('writes a batch that is full', async () => {
       startWith({ batchBytes: 2 * READ_BYTES });
       const end = arrive(400);

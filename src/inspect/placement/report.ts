@@ -10,6 +10,7 @@ import type { GroupCoverage } from '../../engine/placement/coverage.js';
 import { stripesOf } from '../../engine/placement/striping.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { problemText } from '../../net/node-problems.js';
+import { currentStatus } from '../../net/current-status.js';
 import type { MoveStatus, NodeStatus } from '../../net/node-status.js';
 import type { InspectedRelation } from '../page/relation.js';
 import { balancerReport, type BalancerReport } from './balancer.js';
@@ -207,10 +208,11 @@ async function groupSizes(nodes: NodeClients, answers: PlacementSample['answers'
 
 async function relationStripes(
   nodes: NodeClients,
-  { placement, coverage, members }: Spread,
+  { placement, coverage }: Spread,
   { name, rel }: InspectedRelation,
 ): Promise<NonNullable<PlacementReport['relation']>> {
-  const lsn = members.flatMap(({ status }) => status?.appliedLsn ?? []).sort((a, b) => b - a)[0]!;
+  const answers = await nodes.ask((client) => currentStatus(client, ASK_TIMEOUT_MS));
+  const lsn = answers.flatMap(({ value }) => value?.appliedLsn ?? []).sort((a, b) => b - a)[0]!;
   const blocks = await nodes.askOne(
     (client) => client.relationSize({ ...rel, fork: ForkNumber.main, lsn }),
     () => true,

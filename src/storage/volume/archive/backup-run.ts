@@ -60,7 +60,7 @@ export interface RunParts {
 
 /** Interval at which new WAL is uploaded. */
 const TAIL_MS = 10_000;
-/** How long a base backup waits for the WAL that has gathered. It is complete at any LSN, but should have the last commits. */
+/** How long an upload or a base backup waits until the WAL that has gathered is ingested. Neither depends on that. */
 const CATCH_UP_MS = 1000;
 /** Pause after a base backup has failed. */
 const AGAIN_MS = 60_000;
@@ -243,7 +243,10 @@ export class BackupRun {
   }
 
   private async upload(nowMs: number, tailMs: number): Promise<void> {
-    const { archive } = this.opened;
+    const { archive, files } = this.opened;
+    // A restore ignores a settings file without its mark, and only ingested files get one.
+    if (files && archive.isDue(nowMs, tailMs))
+      await this.parts.catchUp(this.parts.committedLsn(), CATCH_UP_MS);
     if (archive.isContinued) await this.markFiles();
     while (!this.isStopped && (await archive.step(nowMs, tailMs)))
       this.archivedWaiters.applied(archive.archivedLsn);

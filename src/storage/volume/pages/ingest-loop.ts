@@ -18,6 +18,7 @@ import { WalStreamDecoder } from '../../../engine/wal/stream.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
+import { orAfter } from '../../../net/time/waiting.js';
 import type { StorageConfig } from '../../config.js';
 import { clientReads, Rests, type ClientReads } from '../giving-way.js';
 import { needsAllPages } from '../../fetch/source-file.js';
@@ -72,6 +73,7 @@ const COPY_WAITS_MAX = 250;
 const COPY_AHEAD_BLOCKS = 1024;
 const FETCH_AGAIN_MS = 1000;
 const DAMAGE_WAIT_MS = 50;
+const STOP_MS = 1000;
 /** Images written at a time: up to a millisecond, when their pages are not kept. */
 const IMAGES_AT_ONCE = 4;
 /**
@@ -224,8 +226,12 @@ export class IngestLoop {
     await waiting;
   }
 
-  /** Ends after the slice in progress. */
+  /** Ingests the WAL that has gathered, for tools that read a stopped node. Otherwise it ends after the slice in progress. */
   async stop(): Promise<void> {
+    if (this.linger) {
+      this.start();
+      await orAfter(Promise.resolve(this.running), STOP_MS, null);
+    }
     this.stopping = true;
     clearTimeout(this.linger);
     clearTimeout(this.imagesTimer);
