@@ -3,7 +3,9 @@
  * pages does, or until it is among the oldest quarter. Only a compaction of the whole store rewrites them all. That is
  * done after the deletion of many short ranges, and when a small store has much garbage.
  */
+import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { AFTER_LAST_KEY, FIRST_KEY } from './binding.js';
 import type { Family } from './harper-family.js';
 
@@ -11,6 +13,12 @@ import type { Family } from './harper-family.js';
 const ROWS_PER_DELETED = 32;
 /** The old files stay until the rewrite ends. The free disk space that it needs, in sizes of the live rows. */
 const SPACE_NEEDED = 1.25;
+/**
+ * Nodes on one disk find their garbage at the same moment, and each counts on the same free space. So unless that suffices
+ * for this many rewrites, each waits for a random time of up to STAGGER_MS, and looks again.
+ */
+const NODES_ON_DISK = 3;
+const STAGGER_MS = 5000;
 /**
  * RocksDB keeps the garbage of about 16 flushes. That matters only for a store with fewer live bytes than this, whose
  * rewrite also ends before new tables pile up behind it.
@@ -92,6 +100,10 @@ export class Rewriter {
   /** Returns false if the disk lacks the space. */
   private async rewrite(liveBytes: number): Promise<boolean> {
     if (!(await this.hasSpaceFor(liveBytes))) return false;
+    if (!(await this.hasSpaceFor(NODES_ON_DISK * liveBytes))) {
+      await sleep(randomInt(STAGGER_MS), undefined, { ref: false });
+      if (!this.isStopped && !(await this.hasSpaceFor(liveBytes))) return false;
+    }
     if (!this.isStopped) await this.rows.rewrite(() => this.isStopped);
     return true;
   }

@@ -465,7 +465,7 @@ interface Fault {
 function faultOf(err: unknown, dir: string): Fault | null {
   const text = errorMessage(err);
   const code = (err as { code?: unknown } | null)?.code;
-  if (/No space left on device|Disk quota exceeded/i.test(text))
+  if (/No space left on device|Disk quota exceeded|Compaction too large/i.test(text))
     return {
       fault: 'space',
       err: new DbError('NODE_DISK_FULL', `the page store in ${dir} cannot be written: ${text}`, {
