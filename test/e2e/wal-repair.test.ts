@@ -1,11 +1,12 @@
 /** One storage node loses its first WAL files, twice in a row, while clients write. It heals by itself. */
 import assert from 'node:assert/strict';
-import { readdirSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, LONG_IDLE_MS, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 
 const SETTINGS = { logFileBytes: 200_000, branches: { idleMs: 1000 }, gossip: { intervalMs: 200 } };
@@ -108,12 +109,29 @@ describe('e2e: lost WAL files', function () {
     for (const { id } of cluster.storageNodes) removeFirstFiles(id, 'closed');
     await withStorageSettings(SETTINGS, () => cluster.start());
     await eventually('the status names it', async () =>
-      (await cluster.status()).shortfalls?.some((line) => line.endsWith('aurora export --branch closed')),
+      (await cluster.status()).shortfalls?.some((line) =>
+        line.endsWith('aurora export --branch closed -D NEW_DIRECTORY'),
+      ),
     );
     const target = path.join(cluster.root, 'saved');
     await ok('export', '--branch', 'closed', '-D', target);
-    assert.ok(readdirSync(path.join(target, 'global')).includes('pg_control'));
+    const plain = await startPlainPostgres({ copyOf: target });
+    try {
+      assert.deepEqual(await plain.sql('select count(*)::int as n from visit'), [{ n: 5 }]);
+    } finally {
+      await plain.destroy();
+    }
     await ok('branch', 'delete', 'closed');
     await eventually('nothing is missing', async () => (await cluster.status()).shortfalls === undefined);
+  });
+
+  it('come back when a running node loses their whole directory', async () => {
+    const log = path.join(cluster.storageNodes[2]!.dir, 'log');
+    rmSync(log, { recursive: true });
+    await eventually('the node has its WAL and its vote again', async () => {
+      await cluster.sql('insert into visit default values');
+      const status = await cluster.withNode('3', (node) => node.status()).catch(() => null); // it restarts
+      return existsSync(log) && status?.voter && status.damaged.length === 0;
+    });
   });
 });

@@ -89,7 +89,7 @@ export function lostBranches(
 ): string[] {
   return [...new Set(statuses.flatMap(({ beyondRepairIn = [] }) => beyondRepairIn))].map(
     (volumeId) =>
-      `no running storage node has the files that branch "${nameOf(volumeId)}" has lost; start any node that is down; if none is, restore from backups, or save what is left with: aurora export --branch ${shellWord(nameOf(volumeId))}`,
+      `no running storage node has the files that branch "${nameOf(volumeId)}" has lost; start any node that is down; if none is and the branch's primary runs, keep it running, run "SELECT pg_switch_wal()" there and commit something; otherwise restore from backups, or save what is left with: aurora export --branch ${shellWord(nameOf(volumeId))} -D NEW_DIRECTORY`,
   );
 }
 

@@ -4,10 +4,10 @@
  */
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { isDbError } from '../../engine/errors.js';
 import { ownerOf } from '../../archive/ownership.js';
+import { isThere } from '../../engine/absent-files.js';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
-import { errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Ingester } from '../../engine/pages/ingest.js';
@@ -585,9 +585,18 @@ export class Volume {
   private endRound(): void {
     void this.repairer.round();
     const warn = (err: unknown): void => this.logger.warn({ err }, `files not checked: ${errorMessage(err)}`);
-    if (++this.rounds % CHECK_ROUNDS.log === 0) this.log.checkFiles().catch(warn);
+    if (++this.rounds % CHECK_ROUNDS.log === 0) this.checkLog().catch(warn);
     if (this.rounds % CHECK_ROUNDS.pages === 0 && this.rebuild.pagesSound)
       this.pages.parts.db.hasAllFiles().catch(warn);
+  }
+
+  /** Without its directory the WAL can take no repair. The next opening finds that it is lost, and rebuilds the copy. */
+  private async checkLog(): Promise<void> {
+    await this.log.checkFiles();
+    const [damage] = this.log.damages;
+    const dir = damage && path.dirname(damage.file);
+    if (dir && !(await isThere(dir)) && !this.isStopping)
+      this.fail(new DbError('LOG_WRITE_FAILED', `the WAL directory ${dir} was removed`));
   }
 
   private learnFromPeers(): void {
