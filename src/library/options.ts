@@ -22,6 +22,7 @@ export const BRANCH_OPTIONS: Known<BranchOptions> = {
   ...ACCESS_OPTIONS,
   name: true,
   parent: true,
+  port: true,
   ifNotExists: true,
   password: true,
   initSql: true,

@@ -39,6 +39,8 @@ export interface BranchOptions {
   readonly parent?: string;
   /** Use the branch of this name if there is one. */
   readonly ifNotExists?: boolean;
+  /** The port of its server. Default: any that is free. */
+  readonly port?: number;
   /** The database of its URL. Default: postgres. */
   readonly database?: string;
   /** The role of its URL. Default: the superuser; for a restricted API key, the database's owner. */
