@@ -149,7 +149,7 @@ export const networkFlags = {
   }),
   advertise: Flags.string({
     description:
-      'name or address that other hosts reach this one at, and the port from which on storage nodes listen (default: --listen, 5440)',
+      'name or address that other hosts reach this one at, and the port from which on storage nodes listen (default, if --listen is given: its address, 5440)',
     helpValue: 'HOST[:PORT]',
   }),
 };

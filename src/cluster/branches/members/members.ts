@@ -55,7 +55,9 @@ async function syncBranchVoters(options: ChangeOptions, without?: string): Promi
     await Cluster.use(root, (branch) => withNodes(root, 'storage', (nodes) => syncMembers(branch, nodes)));
     const { joining, leaving } = differenceIn(root, wanted);
     if (isAlike({ joining, leaving })) continue;
-    progress?.(isGivenUp ? 'a branch that was given up follows' : `branch "${name}" follows`);
+    progress?.(
+      isGivenUp ? 'a former state, whose pages a branch still shares, follows' : `branch "${name}" follows`,
+    );
     const change = { ...options, root, progress: undefined };
     // The computes in the cluster's own directory write in the main branch.
     await withWriter(name === MAIN ? home : root, options.timeoutMs, async () => {
