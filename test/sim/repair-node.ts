@@ -77,7 +77,10 @@ export class SimNode {
     this.appliedLsn = disk.flushedLsn;
     this.arePagesDamaged = disk.hasLostPageFile;
     const hasNoPages = disk.flushedLsn === 0 && !disk.arePagesGivenUp;
-    const record = disk.identity && { ...disk.identity, amnesia: disk.identity.amnesia || hasNoPages };
+    const record = disk.identity && {
+      ...disk.identity,
+      amnesia: disk.identity.amnesia || hasNoPages || log.hasLostEnd,
+    };
     this.acceptor = Acceptor.recover(record, log.logState, disk.flushedLsn);
     disk.identity = this.acceptor.identity;
     const identity = {

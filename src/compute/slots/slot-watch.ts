@@ -35,7 +35,7 @@ const QUERY = `select
       where s.slot_name <> '${SHIPPER_NAME}') one) as slots`;
 
 const LOSSES: Readonly<Record<string, string>> = {
-  wal_removed: 'its WAL is gone (max_slot_wal_keep_size, or a nearly full disk)',
+  wal_removed: 'its WAL is gone (max_slot_wal_keep_size, a nearly full disk, or lost files)',
   idle_timeout: 'it was unused for idle_replication_slot_timeout',
   wal_level_insufficient: 'a primary ran without wal_level = logical',
 };

@@ -18,7 +18,7 @@ import type { LogFs } from './fs.js';
 import type { OpenEnd } from './permit.js';
 import type { LogOwner, UnsettledTail } from './recover.js';
 import type { Place } from './saved-index.js';
-import { recordedStart, recordStart } from './start-record.js';
+import { record, recordedStart } from './start-record.js';
 
 /** writev takes at most 1024 buffers (IOV_MAX). */
 const MAX_BUFFERS = 1024;
@@ -131,7 +131,7 @@ export class LogFiles {
     const done = this.recording.then(async () => {
       if (at === this.recorded) return;
       this.recorded = null; // after a failure the disk may have either
-      await recordStart(this.fs, this.dir, at);
+      await record(this.fs, this.dir, 'start', at);
       this.recorded = at;
     });
     this.recording = done.catch(() => undefined); // the caller gets the error
@@ -170,6 +170,8 @@ export class LogFiles {
       const buffers: Buffer[] = [];
       let at = this.offset;
       if (at === HEADER_AREA) {
+        // The file is durable, and nothing in it is acknowledged yet.
+        await record(this.fs, this.dir, 'last', this.sequence);
         const payload = encodeHistory(stand.end, stand.history);
         const frame = encodeLogFrame(FrameType.history, stand.end, [payload], salt, at);
         buffers.push(...frame, ...frame);

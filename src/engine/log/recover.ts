@@ -26,7 +26,7 @@ import {
 } from './format.js';
 import type { LogFs } from './fs.js';
 import { readIndex, type SavedIndex } from './saved-index.js';
-import { recordedStart } from './start-record.js';
+import { recordedLast, recordedStart } from './start-record.js';
 
 export interface LogOwner {
   readonly volumeId: string;
@@ -47,6 +47,8 @@ export interface Recovered {
   readonly startLsn: Lsn;
   /** See start-record.ts. */
   readonly recorded: Lsn | null;
+  /** Whether its newest file is missing. The node may have acknowledged WAL in that file. */
+  readonly hasLostEnd?: boolean;
   readonly history: EpochHistory;
   readonly extents: Extents;
   readonly lastSequence: number;
@@ -86,7 +88,8 @@ export async function recoverLog(
   owner: LogOwner,
   indexFile?: string,
 ): Promise<Recovered | null> {
-  const { files, leftover, recorded } = await findFiles(fs, dir, owner);
+  const { files, leftover, names } = await findFiles(fs, dir, owner);
+  const recorded = recordedStart(names);
   const first = files[0];
   if (!first) return null;
   const startLsn = first.header?.startLsn;
@@ -150,12 +153,15 @@ export async function recoverLog(
   }
   // A record beyond the end is that of a new beginning, whose first write a crash has prevented.
   extents.beginAt(recorded !== null && recorded <= extents.end ? recorded : extents.start, first.file);
+  // An index of a release before 0.13 lacks the WAL that was fetched in place of the first files.
+  if (covered && extents.damages.some(({ begin }) => begin < startLsn)) return recoverLog(fs, dir, owner);
   const lastSequence = files.at(-1)!.sequence;
   const endOf = (i: number): number =>
     i + 1 < files.length ? (files[i + 1]!.header?.prevEnd ?? Infinity) : lastOffset;
   return {
     startLsn: extents.start,
     recorded,
+    hasLostEnd: recordedLast(names) > lastSequence,
     history,
     extents,
     lastSequence,
@@ -200,7 +206,7 @@ export async function findFiles(
   fs: LogFs,
   dir: string,
   owner: LogOwner,
-): Promise<{ files: FoundFile[]; leftover: string | null; recorded: Lsn | null }> {
+): Promise<{ files: FoundFile[]; leftover: string | null; names: readonly string[] }> {
   const names = await fs.list(dir);
   const sequences = names
     .map(fileSequence)
@@ -223,7 +229,7 @@ export async function findFiles(
     if (!header && !more && sequence === sequences.at(-1)) leftover = file;
     else files.push({ sequence, file, header });
   }
-  return { files, leftover, recorded: recordedStart(names) };
+  return { files, leftover, names };
 }
 
 async function readHeaderArea(fs: LogFs, file: string): Promise<{ area: Buffer; more: boolean }> {

@@ -87,6 +87,8 @@ export class LogStore {
   private entries: EpochHistory;
   /** The batch taken from the queue and not durable yet: being written, or failed and to be written again. */
   private batch: Batch | null = null;
+  /** Whether open() has found the newest file missing. The node then no longer knows what it has acknowledged. */
+  readonly hasLostEnd: boolean;
   private doneMark = 0;
   private waiters: Waiter[] = [];
   private running: Promise<void> | null = null;
@@ -124,6 +126,7 @@ export class LogStore {
     this.reader = new LogReader(this.extents, this.files, this.onDamage);
     const { tornTail, bytesScanned, indexed } = found;
     this.report = { tornTail, bytesScanned, indexed };
+    this.hasLostEnd = found.hasLostEnd ?? false;
   }
 
   /**

@@ -127,7 +127,7 @@ export async function openStores(
       const noPages = pages.appliedLsn === 0 && !identity.pagesGivenUp;
       const known = lsn(Math.max(identity.commitLsn, pages.appliedLsn));
       const acceptor = Acceptor.recover(
-        { ...record, amnesia: record.amnesia || noPages },
+        { ...record, amnesia: record.amnesia || noPages || log.hasLostEnd },
         lost ? null : log.logState,
         known,
       );
@@ -233,6 +233,7 @@ async function openLog(
         tornTail,
         `torn tail of ${tornTail.file} cut off at offset ${tornTail.offset}: it is not a complete write`,
       );
+    if (log.hasLostEnd) logger.error(`the newest WAL file in ${dir} is missing`);
     for (const damage of log.damages) onDamage(damage);
     return { log, lost: false };
   } catch (err) {

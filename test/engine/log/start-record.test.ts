@@ -64,9 +64,27 @@ describe('the recorded start of a WAL', () => {
       await store.close();
     }));
 
+  it('has a counterpart for the newest file, whose loss would otherwise look like an earlier end', () =>
+    withDir(async (dir) => {
+      let store = await create(dir, SMALL);
+      for (const lose of [fs.rmSync, fs.truncateSync]) {
+        for (let i = 0; i < 2; i++) await put(store, 500);
+        store = await reopened(store, dir);
+        assert.equal(store.hasLostEnd, false);
+        store = await reopened(store, dir, () => lose(logFiles(dir).at(-1)!));
+        assert.equal(store.hasLostEnd, true);
+        store = await reopened(store, dir);
+        assert.equal(store.hasLostEnd, true, 'until it writes again');
+      }
+      await store.close();
+    }));
+
   it('is written before any file is removed', () =>
     withDir(async (dir) => {
-      const rename = (): Promise<void> => Promise.reject(new Error('EIO: injected'));
+      const rename = (from: string, to: string): Promise<void> =>
+        path.basename(to).startsWith('start.')
+          ? Promise.reject(new Error('EIO: injected'))
+          : unsyncedFs.rename(from, to);
       const store = await create(dir, { ...SMALL, fs: { ...unsyncedFs, rename } });
       for (let i = 0; i < 4; i++) await put(store, 500);
       const before = logFiles(dir);

@@ -223,5 +223,5 @@ async function randomRun(dir: string, seed: number): Promise<void> {
   assert.ok(last.read(START, last.endLsn).equals(now.bytes), `seed ${seed}: at the end`);
   assert.deepEqual((await last.scrub()).found, []);
   await last.close();
-  assert.ok(fs.readdirSync(dir).every((name) => /^(\d{8}\.log|start\.[0-9A-F]{16})$/.test(name)));
+  assert.ok(fs.readdirSync(dir).every((name) => /^(\d{8}\.log|(start|last)\.[0-9A-F]{16})$/.test(name)));
 }
