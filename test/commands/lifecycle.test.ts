@@ -385,7 +385,10 @@ describe('over the lifecycle of a cluster,', function () {
     ): Promise<CliResult> => {
       const copy = path.join(dir, name);
       await fs.cp(path.join(root, 'storage/1/log'), copy, { recursive: true });
-      const file = path.join(copy, (await fs.readdir(copy)).sort().at(-1)!);
+      const file = path.join(
+        copy,
+        (await fs.readdir(copy)).sort().findLast((one) => one.endsWith('.log'))!,
+      );
       await how(file, (await fs.stat(file)).size);
       return fails(1, /error in WAL record|is damaged/, 'inspect', 'wal', copy);
     };

@@ -118,7 +118,9 @@ describe('e2e: a rebuilt storage node', function () {
       await sql('gap', `update place set name = 'gap'`);
       await run('stop', '--branch', 'gap');
       let lost: string[] = [];
-      await restart(async () => (lost = await fs.readdir(inBranch('log'))));
+      await restart(
+        async () => (lost = (await fs.readdir(inBranch('log'))).filter((name) => !name.startsWith('last.'))),
+      );
       await run('start', '--branch', 'gap');
       await sql('gap', 'select pg_switch_wal()');
       await run('stop', '--branch', 'gap');

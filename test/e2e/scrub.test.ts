@@ -265,7 +265,9 @@ describe('e2e: the scrub', function () {
     const before = await fs.readdir(log);
     await watcher.query(`select pg_logical_emit_message(true, 'filler', repeat('x', 4 * 1024 * 1024))`);
     const [full] = await eventually('node 2: a new WAL file is full', async () => {
-      const added = (await fs.readdir(log)).filter((name) => !before.includes(name)).sort();
+      const added = (await fs.readdir(log))
+        .filter((name) => name.endsWith('.log') && !before.includes(name))
+        .sort();
       return added.length > 1 && added;
     });
     flip(path.join(log, full!), 500_000);

@@ -1,6 +1,6 @@
 /** A node whose pages have gone back replays its WAL, also on a full disk. If that WAL is lost, it is repaired. */
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Lsn } from '../../src/engine/lsn.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';
@@ -95,6 +95,10 @@ describe('storage: a node whose pages have gone back', function () {
 
   async function votesAgain(node: StorageNode): Promise<void> {
     await eventually('it has a new WAL', () => node.status().logStart > volume.recording.importLsn);
+    await votes(node);
+  }
+
+  async function votes(node: StorageNode): Promise<void> {
     await eventually('it votes', async () => {
       if (!writer.clients.has('n3') || !writer.core.progress('n3').started) await writer.join('n3');
       writer.heartbeat();
@@ -172,6 +176,16 @@ describe('storage: a node whose pages have gone back', function () {
     }
     await volume.stop('n3');
     await hasLastSegment(await volume.start('n3', FILES));
+  });
+
+  it('gives up its vote if a WAL file is gone that it began after it last saved its position', async () => {
+    const { generation } = (await volume.start('n3', FILES)).status();
+    await volume.stop('n3');
+    const last = readdirSync(third('log')).find((name) => name.startsWith('last.'))!;
+    renameSync(third('log', last), third('log', 'last.0000000000001000'));
+    const node = await volume.start('n3', FILES);
+    await eventually('it has registered a new disk', () => node.status().generation > generation);
+    await votes(node);
   });
 
   it('keeps its pages if they no longer need the damaged WAL', async () => {
