@@ -80,7 +80,11 @@ describe('the state at a time', function () {
       assert.ok(lsn <= ends[i]! && lsn > (ends[i - 1] ?? 0), `${lsn} among ${ends.join()}`);
       const catalog = await openCatalog(url, null);
       const bases = (await restorable(catalog)).map(({ base }) => base);
-      assert.deepEqual((await placeTarget(catalog, bases, moment)).target, { kind: 'lsn', lsn });
+      // A base backup from before that time is a state at that time too, even if it has records after the last timed one.
+      const later = bases.findLast((base) => base.lsn > lsn && Date.parse(base.startedAt) <= Date.parse(times[i]!));
+      assert.ok((later?.lsn ?? lsn) <= ends[i]!);
+      const { target } = await placeTarget(catalog, bases, moment);
+      assert.deepEqual(target, { kind: 'lsn', lsn: later?.lsn ?? lsn });
     });
 
   it('is kept for a day in a new cluster', async () => {
