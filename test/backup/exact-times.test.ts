@@ -81,7 +81,9 @@ describe('the state at a time', function () {
       const catalog = await openCatalog(url, null);
       const bases = (await restorable(catalog)).map(({ base }) => base);
       // A base backup from before that time is a state at that time too, even if it has records after the last timed one.
-      const later = bases.findLast((base) => base.lsn > lsn && Date.parse(base.startedAt) <= Date.parse(times[i]!));
+      const later = bases.findLast(
+        (base) => base.lsn > lsn && Date.parse(base.startedAt) <= Date.parse(times[i]!),
+      );
       assert.ok((later?.lsn ?? lsn) <= ends[i]!);
       const { target } = await placeTarget(catalog, bases, moment);
       assert.deepEqual(target, { kind: 'lsn', lsn: later?.lsn ?? lsn });

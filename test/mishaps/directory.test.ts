@@ -114,7 +114,9 @@ describe("a running cluster's directory", function () {
 
   it('gets the directory of a branch back', async () => {
     await cluster.must('aurora psql --branch idle -c "create table kept as select 7"');
-    const { computes } = JSON.parse(await cluster.must('aurora status --branch idle --json')) as ClusterReport;
+    const { computes } = JSON.parse(
+      await cluster.must('aurora status --branch idle --json'),
+    ) as ClusterReport;
     await cluster.must('rm -rf db/branches || rm -rf db/branches');
     assert.ok(await gone(computes[0]!.pid!, END_MS), 'its compute ends');
     assert.deepEqual(await cluster.followAdvice(await cluster.run('aurora status --branch idle')), [
