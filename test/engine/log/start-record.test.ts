@@ -46,6 +46,35 @@ describe('the recorded start of a WAL', () => {
       await store.close();
     }));
 
+  it('holds against a saved index that begins at the first file, as 0.12.12 writes it', () =>
+    withDir(async (root) => {
+      const [dir, indexFile] = [path.join(root, 'log'), path.join(root, 'log.index')];
+      const record = (): string =>
+        path.join(
+          dir,
+          fs.readdirSync(dir).find((name) => /^start\./.test(name))!,
+        );
+      let store = await create(dir, SMALL);
+      for (let i = 0; i < 3; i++) await put(store, 500);
+      store = await reopened(store, dir, () => fs.rmSync(logFiles(dir)[0]!));
+      await store.heal(at(0), pattern(at(0), 500));
+      await store.close();
+
+      // That release does not read the record, and leaves it as it is.
+      const kept = record();
+      fs.rmSync(kept);
+      store = await open(dir, { ...SMALL, indexFile });
+      for (let i = 0; i < 2; i++) await put(store, 500);
+      assert.equal(store.startLsn, at(500));
+      await store.close();
+      fs.renameSync(record(), kept);
+
+      assert.ok(fs.existsSync(indexFile));
+      store = await open(dir, { ...SMALL, indexFile });
+      assert.deepEqual([lacking(store), store.read(at(0), at(2500))], [[], pattern(at(0), 2500)]);
+      await store.close();
+    }));
+
   it('can move past damage, and back again', () =>
     withDir(async (dir) => {
       let store = await create(dir, { ...SMALL, fileBytes: 10_000 });
