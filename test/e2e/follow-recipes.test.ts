@@ -68,6 +68,7 @@ describe('the recipes for following a PostgreSQL server', function () {
 
   before(async () => {
     source = await startFollowedServer({}, PREPARE);
+    await source.sql('create role app login');
     await source.sql('create database shop');
     for (const database of ['postgres', 'shop']) await source.sql(CUSTOMERS, database);
     const { runAs, bindir } = source.install;
