@@ -182,7 +182,9 @@ describe('when backups run into trouble,', function () {
     await eventually('status tells', async () => /waits for/.test((await backup()).problem ?? ''));
     assert.deepEqual(gaps(), before);
     await eventually('status names the way out', async () =>
-      (await cluster.status()).shortfalls?.some((line) => line.endsWith('aurora export --branch main')),
+      (await cluster.status()).shortfalls?.some((line) =>
+        line.endsWith('aurora export --branch main -D NEW_DIRECTORY'),
+      ),
     );
     const lost = await end();
     await cluster.sql('select pg_switch_wal()');

@@ -49,6 +49,9 @@ let copy: TestCluster | null = null;
 try {
   const target: PgbenchTarget = { host: cluster.socketDir, port: cluster.port, user: cluster.superuser };
   await pgbench(target, ['-i', '-q', '-s', String(scale)]);
+  // A stop writes the loaded table to disk. Otherwise a short soak would count it as growth.
+  await cluster.stop();
+  await withStorageSettings(SETTINGS, () => cluster.start());
   const to = `s3://${server.bucket}/hour`;
   await configureBackup(cluster.layout.root, { to, schedule: null, maxLagBytes: LAG_BYTES });
   await eventually('the first base', async () => (await cluster.status()).backup?.base, 5 * PATIENCE_MS);
