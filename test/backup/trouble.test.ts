@@ -15,6 +15,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { freeze } from '../helpers/freeze.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';
@@ -75,12 +76,13 @@ describe('when backups run into trouble,', function () {
   const gaps = (): string[] => server.keys.filter((key) => key.includes(`/${GAPS}`));
 
   /** Begins a WAL segment, and takes its beginning from the first nodes once it is archived. */
-  async function loseWal(nodes = 1): Promise<void> {
+  async function loseWal(nodes = 1, beforeStop?: () => Promise<void>): Promise<void> {
     await cluster.sql('select pg_switch_wal()');
     for (let i = 0; i < 10; i++)
       await cluster.sql(`select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
     const before = await end();
     await archived('the beginning of the segment is archived', before);
+    await beforeStop?.();
     const losers = cluster.storageNodes.slice(0, nodes);
     for (const { id, dir } of losers) {
       // A kill would lose unflushed pages too, which the remaining WAL cannot bring back.
@@ -104,6 +106,33 @@ describe('when backups run into trouble,', function () {
     await eventually('the first one makes them again', async () => (await backup()).node === '1');
     await eventually('nothing is missing', async () => (await cluster.status()).shortfalls === undefined);
     assert.ok((await cluster.withNode('1', (node) => node.status())).catchUp.healedBytes >= 4 * MIB);
+  });
+
+  thorough('such a node writes again after its repair, although it has failed to read that WAL', async () => {
+    const peers = ['2', '3'].map((id) => cluster.storagePid(id)!);
+    try {
+      // Node 1 starts with a commit that is not archived, and without a peer that could repair it.
+      await loseWal(1, async () => {
+        await cluster.sql('insert into item values (0)');
+        const committed = await end();
+        await eventually('node 1 knows of the commit', () =>
+          cluster.withNode('1', async (node) => (await node.status()).commitLsn >= committed),
+        );
+        for (const pid of peers) freeze(pid);
+        server.faults = [{ kind: 'full', on: (method) => method === 'PUT' }];
+      });
+      server.faults = [];
+      await eventually('it has failed', () =>
+        cluster.withNode('1', async (node) => /damaged/.test((await node.status()).backup?.problem ?? '')),
+      );
+    } finally {
+      for (const pid of peers) process.kill(pid, 'SIGCONT');
+    }
+    await archived('the commit is archived', await end());
+    await eventually('the first one makes them again', async () => {
+      const { node, problem } = await backup();
+      return node === '1' && problem === null;
+    });
   });
 
   thorough('such a node records no gap, although the store refuses all WAL for a while', async () => {

@@ -15,6 +15,7 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import { keepRoomToReplace, replaceFileNow } from '../../../engine/replace-file.js';
 import { orAfter } from '../../../net/time/waiting.js';
+import { lacksOwnLog } from '../members/peer-status.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
 import { isTurnOf, mayRecordGap, queuePosition, STANDSTILL_MS, type Candidate } from './writer-queue.js';
@@ -197,9 +198,12 @@ export class BackupService {
 
   private async work(): Promise<void> {
     const { signal } = this.stopping;
+    let damageProblem: string | null = null;
     while (!signal.aborted && this.settings?.place) {
       const { settings } = this;
       let pause = ROUND_MS;
+      // A node with a problem gets no turn while another one writes, so no success would ever clear this one.
+      if (this.problem === damageProblem && this.parts.log.damages.length === 0) this.problem = null;
       try {
         this.learnPosition();
         if (!this.isOurTurn() || !(this.run?.adopt(settings) ?? true)) await this.leave();
@@ -209,6 +213,7 @@ export class BackupService {
         if (this.settings !== settings) continue; // the run was stopped for the new settings, which is no failure
         if (this.problem !== errorMessage(err)) this.logger.error({ err }, `backup: ${errorMessage(err)}`);
         this.problem = errorMessage(err);
+        if (isDbError(err, 'LOG_DAMAGED')) damageProblem = this.problem;
         if (isRefusal(err)) this.recordOwner(ANOTHER_CLUSTER);
         this.failed++;
         pause = PAUSE_MS;
@@ -317,7 +322,8 @@ export class BackupService {
   }
 
   private get self(): Candidate {
-    return { id: this.parts.nodeId, status: this.parts.status() };
+    const status = this.parts.status();
+    return { id: this.parts.nodeId, status: { ...status, lacksLog: lacksOwnLog(status) } };
   }
 }
 

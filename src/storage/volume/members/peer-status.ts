@@ -100,6 +100,11 @@ export function positionsOf(
   return { scl, commitLsn, appliedLsn, logStart, gcLsn, archivedLsn };
 }
 
+/** A status lists the incomplete WALs of all volumes. This tells whether its own volume is among them. */
+export function lacksOwnLog({ lacksLogIn, volumeId }: NodeStatus): true | undefined {
+  return lacksLogIn?.includes(volumeId) || undefined;
+}
+
 function factsOf(status: NodeStatus): Facts {
   const { membership, rebuild, backup, moves, restoring } = status;
   return {
@@ -113,7 +118,7 @@ function factsOf(status: NodeStatus): Facts {
     promisedWriter: status.promisedWriter,
     history: status.history,
     damaged: status.damaged,
-    lacksLog: status.lacksLogIn?.includes(status.volumeId) || undefined,
+    lacksLog: lacksOwnLog(status),
     ingestError: status.ingestError,
     branches: status.branches,
     holdings: status.holdings,
