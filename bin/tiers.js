@@ -197,12 +197,12 @@ const soak = (names, minutes, fixed) => ({
 /** What runs each night, in four hours. */
 export const NIGHTLY = {
   thorough: [step('thorough', 45)],
-  'long-files': [step('long-files', 36)],
-  'spread-files': [step('spread-files', 16)],
+  'long-files': [step('long-files', 40)],
+  'spread-files': [step('spread-files', 10)],
   'postgres-17': [step('postgres-17', 6)],
-  updates: [step('update', 1), step('rolling|rolling-update', 3)],
+  updates: [step('update', 2), step('rolling|rolling-update', 3)],
   replay: [step('redo|redo-17', 4), step('wal-coverage', 5)],
-  simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 1)],
+  simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 2)],
   faults: [soak('chaos|chaos-spread', 7, 1), soak('mishaps', 3, 1), soak('hostile', 1, 0.5)],
   'several-hosts': [soak('hosts', 3, 1), soak('forming', 1.5, 0.5), step('regions|jobs', 4)],
   walks: [soak('walk', 6, 1), soak('states', 3, 0.5), soak('answers|policies', 4, 1)],
