@@ -126,6 +126,9 @@ describe('e2e: lost WAL files', function () {
   });
 
   it('come back when a running node loses their whole directory', async () => {
+    // The node stops itself, and only one that a command has started is restarted, as users' nodes are.
+    await ok('storage', 'stop', '3');
+    await ok('storage', 'start', '3');
     const log = path.join(cluster.storageNodes[2]!.dir, 'log');
     rmSync(log, { recursive: true });
     await eventually('the node has its WAL and its vote again', async () => {
