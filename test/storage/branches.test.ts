@@ -196,14 +196,17 @@ describe('storage: branches', function () {
     const mine = new MiniWriter(left, 1, 'left', volume.configuration);
     for (const { id } of volume.nodes) await mine.join(id);
     await mine.lead();
-    const { pages } = volume.node('n2').daemon!.home;
+    const { pages, rebuild } = volume.node('n2').daemon!.home;
     const aside = path.join(volume.node('n2').dir, 'aside');
+    // Otherwise the node copies the parent's pages from a peer, which can take less time than the early wait.
+    rebuild.wake = () => undefined;
     await pages.openAgain(aside);
     mine.write(at(0.8));
     await mine.committed(at(0.8));
     const early = there.waitApplied({ lsn: at(0.8), timeoutMs: 500 });
     await early.catch(() => undefined);
     await pages.takeBack(aside);
+    Reflect.deleteProperty(rebuild, 'wake');
     await assert.rejects(early, code('NODE_BEHIND'));
     await there.waitApplied({ lsn: at(0.8), timeoutMs: 30_000 });
     mine.close();
