@@ -7,7 +7,7 @@ import path from 'node:path';
 import type pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import { walFileName } from '../../src/engine/control/names.js';
-import { lsn } from '../../src/engine/lsn.js';
+import { lsn, parseLsn } from '../../src/engine/lsn.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
@@ -153,8 +153,16 @@ describe('aurora export', function () {
     const [row] = await cluster.sql('select pg_current_wal_insert_lsn()::text as target');
     const { target } = row as { target: string };
     await cluster.sql(`drop table later`);
+    const [dropped] = await cluster.sql('select pg_current_wal_flush_lsn()::text as lsn');
     const archive = path.join(directory.dir, 'archive');
-    await cluster.withNode('1', (node) => archiveLog(node, replayFrom, archive));
+    await cluster.withNode('1', async (node) => {
+      // Recovery stops only at a record after its target, and a node learns of a commit after the client.
+      await eventually(
+        'the node knows of the drop',
+        async () => (await node.status()).commitLsn >= parseLsn(dropped!['lsn'] as string),
+      );
+      await archiveLog(node, replayFrom, archive);
+    });
 
     const recovered = await startPlainPostgres({
       copyOf: path.join(directory.dir, 'base'),

@@ -115,12 +115,14 @@ describe(`a page store with ${RELATIONS} relations`, function () {
     return size;
   }
 
-  /** Ingests a record as IngestLoop does. */
+  /**
+   * Ingests a record as IngestLoop does, but with one step in each turn. IngestLoop takes steps for 2 ms, in
+   * which a fast machine reads more rows than a slow one.
+   */
   async function ingest(ingester: Ingester, rec: WalRecord): Promise<void> {
     const long = ingester.copyAhead(rec)!;
     while (!long.done) {
-      const begun = performance.now();
-      long.step(() => performance.now() - begun >= 2);
+      long.step(() => true);
       await turn();
     }
     ingester.put([rec]);
