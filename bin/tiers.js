@@ -69,6 +69,7 @@ const LONG = [
   'storage/database-copy', // engine/pages/database-copy, e2e/create-database
   'storage/failed-writes', // backup/failed-writes, e2e/disk-full
   'storage/moves', // e2e/spread, sim/placement
+  'unlogged/segments', // unlogged/unlogged
   'walk/walk', // e2e/restore-in-place, e2e/upgrade
 ].map((name) => `test/${name}.test.ts`);
 

@@ -14,7 +14,7 @@ export default class Export extends AuroraCommand {
     'Export a cluster, even a running one, as a data directory for a plain PostgreSQL.';
   static override description = `The directory contains all databases, roles and settings, as after a clean shutdown at one point in time, and nothing specific to OpenAurora. The pages come from the storage nodes, so no primary needs to run. The cluster is not changed.
 
-Prepared transactions are exported, and are still prepared. Unlogged tables are empty, as after a crash. Replication slots are not exported. A sequence may skip up to 32 values. Settings that have no effect in a cluster, such as archive_mode, are commented out in the new configuration files. The cluster's port is left out too; to run next to the cluster, choose a port with -o "-p 5433".
+Prepared transactions are exported, and are still prepared. Unlogged tables have their rows if the primary is stopped or asleep; otherwise they are empty, as in a base backup, and are named. Replication slots are not exported. A sequence may skip up to 32 values. Settings that have no effect in a cluster, such as archive_mode, are commented out in the new configuration files. The cluster's port is left out too; to run next to the cluster, choose a port with -o "-p 5433".
 
 An export as of an earlier time also has the passwords and pg_hba.conf of that time.
 

@@ -25,7 +25,7 @@ export default class Import extends ClusterCommand {
   static override summary = `Create a cluster from the data directory of a stopped PostgreSQL ${MAJORS_TEXT}.`;
   static override description = `PGDATA must have been stopped cleanly (pg_ctl stop). It is only read, and can be
 started again as before; the two are independent from then on. The new cluster has its databases, roles, passwords and settings: postgresql.conf,
-postgresql.auto.conf, pg_hba.conf and pg_ident.conf. Replication slots and the contents of unlogged tables and sequences do not come along; they are named. Data checksums are verified
+postgresql.auto.conf, pg_hba.conf and pg_ident.conf. Replication slots do not come along; they are named. Data checksums are verified
 while pages are read, and are off in the new cluster: storage nodes have their own. Tablespaces outside PGDATA move into the volume.
 
 --check imports nothing: it says what would come along, while the server still runs, and exits with status 1 at an obstacle.`;
@@ -71,14 +71,6 @@ while pages are read, and are off in the new cluster: storage nodes have their o
     const created = await this.cluster(root).createFromDataDirectory(options);
     if (created.slots.length > 0)
       this.printNotice(`replication slots that were left behind: ${created.slots.join(', ')}`);
-    if (created.unlogged?.length) {
-      this.printNotice(
-        `warning: unlogged tables and sequences whose contents were left behind: ${created.unlogged.join(', ')}`,
-      );
-      this.printNotice(
-        'hint: Every start resets them. To keep one, run ALTER TABLE ... SET LOGGED in the original and import again.',
-      );
-    }
     for (const line of await importNotice(options.pgdata)) this.printNotice(line);
     this.log(
       `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,

@@ -20,6 +20,7 @@ export default class ComputeStop extends ClusterCommand {
     await this.cluster(flags.pgdata).computes.stop(args.name, {
       mode: flags.mode,
       timeoutMs: flags.timeout * 1000,
+      progress: (line) => this.log(line),
       warn: this.printWarning,
     });
     if (!flags.silent) this.log(`compute "${args.name}" stopped`);

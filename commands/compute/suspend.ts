@@ -5,7 +5,7 @@ import { computeNameArg, silentFlag, timeoutFlag } from '../../src/cli/flags/fla
 export default class ComputeSuspend extends ClusterCommand {
   static override summary = 'Put a primary and its replicas to sleep now; the next client wakes them.';
   static override description =
-    'Idle sessions are closed. A compute with an open transaction, a subscription, a replication connection, or anything that a restart would destroy (an advisory lock, LISTEN, rows of a temporary or unlogged table) stays awake, and the command fails.';
+    'Idle sessions are closed. A compute with an open transaction, a subscription, a replication connection, or anything that a restart would destroy (an advisory lock, LISTEN, rows of a temporary table) stays awake, and the command fails.';
   static override examples = ['<%= config.bin %> compute suspend primary --branch dev'];
   static override args = computeNameArg;
   static override flags = {

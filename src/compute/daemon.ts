@@ -173,9 +173,6 @@ export class ComputeDaemon {
           leave: () => daemon.dispatch({ type: 'leave' }),
           checkMain: () => daemon.checkMain(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
-          unlogged: async (limit, ms) => ({
-            found: (await daemon.present.primary?.unloggedData(limit, ms)) ?? [],
-          }),
           traces: async () => new (await import('./trace/trace-service.js')).TraceService(context),
           logSequences: async (ms) => daemon.present.primary?.logSequences(ms),
           hotBlocks: async (ms) => {
@@ -483,13 +480,17 @@ export class ComputeDaemon {
 
   private stopRun(mode: StopMode, withinMs: number | undefined): void {
     const run = this.run!;
-    const { stopMode, nextMode } = this.lifecycle;
+    const { stopMode, nextMode, successor } = this.lifecycle;
     const stop = (how: StopMode, after: AfterStop = {}): Promise<void> =>
       run
         .stop(how, after)
         .catch((err: unknown) => this.context.log.error({ err: errorMessage(err) }, 'stop failed'));
     const late = withinMs === undefined ? undefined : setTimeout(() => void stop('immediate'), withinMs);
-    const after = { hasNextRun: stopMode === null, isDemotion: nextMode === 'following' };
+    const after = {
+      hasNextRun: stopMode === null,
+      hasSuccessor: successor !== '',
+      isDemotion: nextMode === 'following',
+    };
     void stop(mode, after).then(() => clearTimeout(late));
   }
 

@@ -8,8 +8,8 @@ import { once } from 'node:events';
 import { promisify } from 'node:util';
 
 /**
- * The directories and sockets of one compute. All of them may be deleted while it is stopped, because a
- * compute has no state of its own.
+ * The directories and sockets of one compute. All of them may be deleted while it is stopped, because the
+ * database is in storage.
  */
 export interface ComputeDirs {
   readonly root: string;
@@ -51,6 +51,21 @@ export function activatorSocketPath(socketDir: string, computeName: string): str
 export function certificateCopyPath(socketDir: string, computeName: string): string {
   return path.join(socketDir, `ssl-${computeName}.pem`);
 }
+
+/** The file in which a compute tells the command that stops it what the stop could not keep. */
+export function stopFailurePath(socketDir: string, computeName: string): string {
+  return path.join(socketDir, `stop-failure-${computeName}`);
+}
+
+/** Directories of an empty data directory (initdb.c subdirs). */
+export const SUBDIRS = [
+  'global', 'base', 'pg_wal', 'pg_wal/archive_status', 'pg_wal/summaries', 'pg_commit_ts', 'pg_dynshmem', 'pg_notify', 'pg_serial',
+  'pg_snapshots', 'pg_subtrans', 'pg_twophase', 'pg_multixact', 'pg_multixact/members', 'pg_multixact/offsets', 'pg_replslot',
+  'pg_tblspc', 'pg_stat', 'pg_stat_tmp', 'pg_xact', 'pg_logical', 'pg_logical/snapshots', 'pg_logical/mappings',
+]; // prettier-ignore
+
+/** In a replica's last data directory, this file says that the next run wants its slots (replica/own-slots.ts). */
+export const SLOTS_CONTROL_FILE = 'pg_replslot/pg_control';
 
 const RUN_DIRECTORY_PREFIX = 'term-';
 /** Next to a run's data directory; see settings/edits.ts. */
@@ -168,18 +183,21 @@ export async function dataDirs(root: string): Promise<string[]> {
 
 /**
  * Removes the directories of all other runs, which are no longer in use. The run with the data directory
- * `edited` keeps its settings files, and loses everything large. The one with `cached` loses only its WAL.
+ * `spared` keeps the files that are no cache, and loses everything else. The one with `cached` loses only its WAL.
+ * A replica's slots are no cache, and neither is their WAL.
  */
-export async function removeOtherRuns(dirs: RunDirs, edited?: string, cached?: string): Promise<void> {
-  const spared = [dirs.data, edited ?? dirs.data, cached ?? dirs.data].map((data) =>
+export async function removeOtherRuns(dirs: RunDirs, spared?: string, cached?: string): Promise<void> {
+  const hasSlots = spared !== undefined && existsSync(path.join(spared, SLOTS_CONTROL_FILE));
+  const runs = [dirs.data, spared ?? dirs.data, cached ?? dirs.data].map((data) =>
     path.basename(path.dirname(data)),
   );
-  await removeEntries(dirs.root, (name) => name.startsWith(RUN_DIRECTORY_PREFIX) && !spared.includes(name));
-  const run = path.join(dirs.root, spared[1]!);
-  if (cached !== undefined) await removeDirectory(path.join(cached, 'pg_wal'));
-  if (edited === undefined || edited === cached || !existsSync(path.join(run, 'data'))) return;
+  await removeEntries(dirs.root, (name) => name.startsWith(RUN_DIRECTORY_PREFIX) && !runs.includes(name));
+  const run = path.join(dirs.root, runs[1]!);
+  if (cached !== undefined && !hasSlots) await removeDirectory(path.join(cached, 'pg_wal'));
+  if (spared === undefined || spared === cached || !existsSync(path.join(run, 'data'))) return;
   await removeEntries(run, (name) => name !== 'data' && name !== BASELINE_FILE);
-  await removeEntries(path.join(run, 'data'), (name) => /^(base|global|pg_[a-z_]+)$/.test(name));
+  const forSlots = hasSlots ? ['pg_logical', 'pg_replslot', 'pg_wal'] : [];
+  await removeEntries(path.join(run, 'data'), (name) => SUBDIRS.includes(name) && !forSlots.includes(name));
 }
 
 async function removeEntries(directory: string, goes: (name: string) => boolean): Promise<void> {

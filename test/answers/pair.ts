@@ -96,7 +96,6 @@ export class Pair {
         await Promise.all(cluster.storageNodes.map(({ id }) => cluster.startStorage(id)));
         return this.start(primary);
       case 'sleep':
-        await this.twins.setBallast(0); // an unlogged table with rows keeps a compute awake
         await suspendCompute(common.root, primary, SLOW_MS);
         // A replica that cannot follow wakes the primary.
         await eventually(

@@ -156,9 +156,7 @@ describe('aurora import', function () {
     const made = await aurora(['import', dataDir, '-D', root, '-p', String(port), '--json']);
     assert.equal(made.status, 0, made.stderr);
     assert.equal((JSON.parse(made.stdout) as { superuser: string }).superuser, 'boss');
-    const { unlogged } = JSON.parse(made.stdout) as { unlogged: string[] };
-    assert.deepEqual(unlogged, ['postgres.public."Next"', 'postgres.public.scratch']);
-    assert.match(made.stderr, /warning: unlogged tables .* left behind: .*public\.scratch/);
+    assert.doesNotMatch(made.stderr, /unlogged/);
     assert.match(made.stderr, /wal_log_hints = 'on' has no effect/);
     const started = await aurora(['start', '-D', root]);
     assert.equal(started.status, 0, started.stderr);
@@ -176,7 +174,7 @@ describe('aurora import', function () {
       'boss',
       'insert into item (name) values (1) returning id; select count(*) from scratch',
     );
-    assert.equal(written, '5001\n0\n', 'it continues where it was; an unlogged table begins empty');
+    assert.equal(written, '5001\n1\n', 'it continues where it was, and so does an unlogged table');
     assert.equal(
       await psql(
         status.socketDir,

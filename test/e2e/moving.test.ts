@@ -195,16 +195,15 @@ describe('the recipes for moving in and out', function () {
   });
 
   // In CI: commands/import.
-  thorough('"From a data directory" moves everything but what it names first', async () => {
-    const butUnlogged = ['--exclude-table-data=carts*'];
-    const expected = await contentsOf(old, ...butUnlogged);
+  thorough('"From a data directory" moves everything', async () => {
+    const expected = await contentsOf(old);
     await old.stop();
     const [home, port] = [path.join(work.dir, 'aurora-data'), await freePort()];
     try {
       const env = { OLD_DATA: old.dataDir, PGPORT: String(port) };
       const { stdout } = (await shell(blocksUnder('From a data directory')[0]!, env)) as { stdout: string };
-      assert.match(stdout, /stays behind: .*app\.public\.carts[\s\S]*Success/);
-      assert.deepEqual(await contentsOf({ socketDir: '127.0.0.1', port }, ...butUnlogged), expected);
+      assert.match(stdout, /comes along .*app\.public\.carts[\s\S]*Success/);
+      assert.deepEqual(await contentsOf({ socketDir: '127.0.0.1', port }), expected);
     } finally {
       await aurora(['stop', '-m', 'immediate', '-D', home]);
       await fs.rm(home, { recursive: true, force: true });

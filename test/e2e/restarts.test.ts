@@ -1,6 +1,5 @@
 /**
- * What a restart keeps of a replica: the rows that it has shown, its statistics, its delay and its cache. And what
- * the commands say before they empty unlogged relations.
+ * What a restart keeps of a replica: the rows that it has shown, its statistics, its delay and its cache.
  */
 import assert from 'node:assert/strict';
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -133,18 +132,16 @@ describe('restarts', function () {
       assert.equal(await ask('r1', STATE), 'mistake');
     });
 
-    it('say which unlogged relations they empty, and leave no statistics of their rows', async () => {
+    it('keep unlogged relations with their statistics, and say nothing about them', async () => {
       const live = `select pg_stat_get_live_tuples('cart'::regclass)::int`;
       await cluster.sql(`create unlogged table cart as select generate_series(1, 10) id;
         create unlogged sequence ticket; alter sequence ticket restart with 70; select nextval('ticket')`);
       await shows('primary', live, 10);
-      assert.match(
-        await run('restart'),
-        /^warning: compute "primary" loses .*: table public\.cart in database "postgres", sequence public\.ticket in/,
+      assert.equal(await run('restart'), '');
+      assert.deepEqual(
+        [await ask('primary', live), await ask('primary', `select nextval('ticket')`)],
+        [10, '71'],
       );
-      assert.deepEqual([await ask('primary', live), await ask('primary', 'table ticket')], [0, '70']);
-      assert.equal(await run('compute', 'stop', 'primary'), '');
-      await computes.start('primary');
     });
 
     thorough('of the whole cluster leave the replica warm', async () => {
@@ -159,11 +156,14 @@ describe('restarts', function () {
       await run('config', 'set', `${DELAY}=1h`);
       await pay('last');
       await cluster.sql('insert into cart values (1)');
-      assert.match(await run('promote', 'r1'), /^warning: compute "primary" loses .*public\.cart/);
+      assert.match(
+        await run('promote', 'r1'),
+        /^note: .* empty on a promoted replica: postgres\.public\.cart/,
+      );
       await computes.is('primary', 'replica');
       assert.equal(await ask('primary', STATE), 'last');
       await ask('r1', `update invoice set state = 'later'; insert into cart values (2)`);
-      assert.match(await run('promote', 'primary'), /^warning: compute "r1" loses/);
+      assert.match(await run('promote', 'primary'), /^note: .* empty on a promoted replica/);
       await computes.is('r1', 'replica');
       assert.equal(await ask('r1', STATE), 'later');
       await stop('r1');

@@ -343,7 +343,10 @@ describe('e2e: across sessions and restarts,', function () {
     assert.deepEqual(await cluster.sql('show work_mem'), [{ work_mem: '4MB' }]);
     await limitedIsRejected();
     await useSequences();
-    await unloggedIsEmpty();
+    assert.deepEqual(
+      await cluster.sql(`select count(*)::int as n, nextval('scratch_seq')::int as next from scratch`),
+      [{ n: 2000, next: 2 }],
+    );
     await sharedIsRight();
     assert.deepEqual(await cluster.sql('select count(*)::int as n from counted'), [{ n: 100 }]);
     await cluster.amcheck();

@@ -444,8 +444,6 @@ describe('e2e: on stop and start,', function () {
       local_preload_libraries: 'not_there',
     });
     const me = `"${cluster.superuser}"`;
-    // An unlogged relation in a database that allows no connections may keep the compute awake.
-    await cluster.sql('drop sequence if exists loose');
     await cluster.sql('create database last');
     const session = await cluster.client('last');
     await assert.rejects(session.query(`alter role ${me} nologin`), /must keep LOGIN/);

@@ -18,7 +18,7 @@ alter role all set app.motto = E'ça, it''s\n\\';
 select pg_replication_origin_create(name) from unnest('{gone,feed,unused}'::text[]) name;
 select pg_replication_origin_drop('gone'), pg_replication_origin_advance('feed', '1/1234');
 grant pg_signal_backend to pg_monitor;
-create unlogged table emptied (id serial);
+create unlogged table cart (id serial); insert into cart default values;
 create table twice as select 1 as a, 1 as b from generate_series(1, 2);
 create statistics lost_data on a, b from twice;
 analyze twice;
@@ -81,7 +81,6 @@ const FOUND = `set enable_seqscan = off; select (select count(*) from city where
 const CAUTIONS = {
   'predefined-role': ['pg_signal_backend to pg_monitor'],
   'system-change': ['database template0'],
-  'postgres unlogged': ['public.emptied', 'public.emptied_id_seq'],
   'postgres invalid-index': ['public.lost_index'],
   'postgres disabled-trigger': ['lost_state on public.many'],
   'postgres extended-statistics': ['public.twice'],

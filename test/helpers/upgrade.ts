@@ -37,7 +37,7 @@ export async function loadSteps(cluster: TestCluster, steps: readonly SqlStep[])
 
 /** The lines of pg_dumpall, without its comments, which name the server's version. */
 export async function dumpOf(server: Server): Promise<string[]> {
-  const dump = await client('pg_dumpall', server, '--restrict-key=x', '--no-unlogged-table-data');
+  const dump = await client('pg_dumpall', server, '--restrict-key=x');
   return dump.split('\n').filter((line) => !line.startsWith('--'));
 }
 

@@ -1,11 +1,10 @@
 /**
- * What a compute asks before it sleeps: whether a VACUUM is due, and whether data would be lost. The oracles are
- * autovacuum and crash recovery.
+ * What a compute asks before it sleeps: whether a VACUUM is due, and whether data would be lost. The oracle is
+ * autovacuum.
  */
 import assert from 'node:assert/strict';
 import pg from 'pg';
 import { VolumeSessions } from '../../src/compute/postgres/sessions.js';
-import { UnloggedRelations, type UnloggedData } from '../../src/compute/postgres/unlogged.js';
 import { DatabaseProbe } from '../../src/compute/sleep/databases.js';
 import { silent } from '../compute/fake-storage.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
@@ -41,7 +40,7 @@ describe('the wait for autovacuum before a sleep', function () {
   };
 
   before(async () => {
-    server = await startPlainPostgres({ settings: { max_prepared_transactions: '1' } });
+    server = await startPlainPostgres();
     await server.sql('select pg_stat_reset()', 'template1'); // initdb leaves work there
     await setNap('1d');
     await server.stop();
@@ -88,16 +87,8 @@ describe('the search for what a restart would destroy', function () {
   this.timeout(2 * PATIENCE_MS);
   let server: PlainPostgres;
   let sessions: VolumeSessions;
-  let asked: (string | undefined)[];
-
-  const run = (sql: string, database?: string): Promise<unknown[]> => {
-    asked.push(database);
-    return sessions.run(sql, database);
-  };
-  const find = (ms = PATIENCE_MS): Promise<UnloggedData[]> =>
-    new UnloggedRelations({ run }, server.dataDir, AbortSignal.timeout(ms)).find(10);
   const wouldBeLost = (): Promise<string | null> =>
-    new DatabaseProbe({ run }, server.dataDir, TEST_MAJOR).wouldBeLost();
+    new DatabaseProbe(sessions, server.dataDir, TEST_MAJOR).wouldBeLost();
 
   before(async () => {
     server = await startPlainPostgres({ settings: { max_prepared_transactions: '1' } });
@@ -105,16 +96,9 @@ describe('the search for what a restart would destroy', function () {
     const { socketDir, port } = server;
     sessions = new VolumeSessions({ socketDir, port, superuser: 'postgres', log: silent });
   });
-  beforeEach(() => void (asked = []));
   after(async () => {
     await sessions?.close();
     await server?.destroy();
-  });
-
-  it('opens no session while no unlogged table has pages and there is no unlogged sequence', async () => {
-    await server.sql('create unlogged table idle (id int primary key, note text)', 'staging');
-    assert.deepEqual(await find(), []);
-    assert.deepEqual(asked, []);
   });
 
   it('does not pass over a database that allows no connections', async () => {
@@ -124,57 +108,10 @@ describe('the search for what a restart would destroy', function () {
     try {
       await server.sql('alter database staging allow_connections false');
       assert.match((await wouldBeLost()) ?? '', /may have temporary objects in database "staging"/);
-      await session.query('insert into idle values (1)');
-      assert.match((await wouldBeLost()) ?? '', /unlogged relations of database "staging"/);
-      await session.query('truncate idle');
-      assert.deepEqual(await find(), []);
-      await session.query('create unlogged sequence ticket');
-      assert.deepEqual(await find(), [{ database: 'staging', kind: 'unchecked' }]);
     } finally {
       await session.end();
       await server.sql('alter database staging allow_connections true');
     }
     assert.equal(await wouldBeLost(), null);
-  });
-
-  it('finds the relations that a crash of PostgreSQL changes, in any tablespace', async () => {
-    await server.sql('alter system set allow_in_place_tablespaces = on');
-    await server.sql('select pg_reload_conf()');
-    await eventually('the setting is on', async () => {
-      const [row] = await server.sql('show allow_in_place_tablespaces');
-      return row!['allow_in_place_tablespaces'] === 'on';
-    });
-    await server.sql(`create tablespace far location ''`);
-    await server.sql(`create unlogged table filled tablespace far as select 1 n;
-      create unlogged sequence unused; create unlogged sequence used; select nextval('used');
-      create unlogged sequence placed; select setval('placed', 5000, false);
-      create unlogged sequence restarted; alter sequence restarted restart with 70;
-      create unlogged sequence rewound; alter sequence rewound restart with 70; select setval('rewound', 1, false);
-      create sequence converted; select nextval('converted'); alter sequence converted set unlogged`);
-    const names = ['filled', 'unused', 'used', 'placed', 'restarted', 'rewound', 'converted'];
-    const contents = async (): Promise<string[]> => {
-      const all: string[] = [];
-      for (const name of names)
-        all.push(JSON.stringify(await server.sql(`select to_jsonb(r) - 'log_cnt' from (table ${name}) r`)));
-      return all;
-    };
-    const found = (await find()).map((one) => ('name' in one ? one.name : ''));
-    const before = await contents();
-    await server.stop('immediate');
-    await server.start();
-    const after = await contents();
-    const changed = names.filter((_, i) => before[i] !== after[i]).map((name) => `public.${name}`);
-    assert.equal(changed.length, 4);
-    assert.deepEqual(found, changed);
-    assert.deepEqual(await find(), []);
-  });
-
-  it('ends in time when a lock is in its way', async () => {
-    await server.sql(`insert into filled values (1)`);
-    await server.sql(`begin; lock filled; drop sequence used; prepare transaction 'locks'`);
-    assert.deepEqual(await find(3000), [
-      { database: 'postgres', kind: 'table', name: 'public.filled' },
-      { database: 'postgres', kind: 'unchecked' },
-    ]);
   });
 });

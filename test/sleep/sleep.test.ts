@@ -121,7 +121,7 @@ describe('a compute that sleeps', function () {
     assert.notEqual((await ask<Activity>('/activity')).mark, mark);
   });
 
-  it('stays awake for all that a session or an unlogged table would lose, and no longer', async () => {
+  it('stays awake for all that a session would lose, and no longer', async () => {
     const session = await cluster.client();
     const cases: [string, RegExp, string][] = [
       ['select pg_advisory_lock(1)', /advisory lock/, 'select pg_advisory_unlock(1)'],
@@ -129,13 +129,6 @@ describe('a compute that sleeps', function () {
       ['listen a; commit; begin; unlisten *; rollback', /listens/, 'discard all'],
       ['declare c cursor with hold for select 1', /cursor WITH HOLD/, 'close c'],
       ['create temporary table t ()', /temporary objects in database "postgres"/, 'drop table t'],
-      ['create unlogged table u as select 1', /unlogged table public\.u is not empty/, 'truncate u'],
-      [
-        `create unlogged sequence q; select nextval('q')`,
-        /unlogged sequence public\.q/,
-        'alter sequence q restart with 50',
-      ],
-      [`select setval('q', 1, false)`, /unlogged sequence public\.q/, `select setval('q', 50, false)`],
     ];
     for (const [make, message, undo] of cases) {
       await session.query(make);

@@ -156,12 +156,10 @@ export const KINDS: Record<string, Kind> = {
   },
   'unlogged table': {
     change: ({ site, server }) => sql(server, 'delete from cart', `insert into cart values (${site.next()})`),
-    remove: ({ server }) => sql(server, 'truncate cart'),
     read: ({ server }) => unloggedValue(server, 'table cart', EMPTY),
   },
   'unlogged sequence': {
     change: ({ site, server }) => sql(server, `select setval('ticket', ${2 + site.next()}, false)`),
-    remove: ({ server }) => sql(server, 'alter sequence ticket restart'),
     read: ({ server }) => unloggedValue(server, 'select last_value from ticket where last_value > 1', RESET),
   },
   'settings files, ALTER SYSTEM': {

@@ -101,7 +101,7 @@ describe('the import of a data directory', function () {
       await pages.close();
     });
 
-    it('keeps every block of every permanent relation, and no other', async () => {
+    it('keeps every block of every relation that is not temporary, and no other', async () => {
       const expected = new Map<string, string>();
       const initForks = new Set<string>();
       const walk = async (relDir: string, spcOid: number, dbOid: number): Promise<void> => {
@@ -119,8 +119,6 @@ describe('the import of a data directory', function () {
       for (const spc of await fs.readdir(path.join(server.dataDir, 'pg_tblspc')))
         for (const db of await fs.readdir(path.join(server.dataDir, 'pg_tblspc', spc, 'PG_18_202506291')))
           await walk(`pg_tblspc/${spc}/PG_18_202506291/${db}`, Number(spc), Number(db));
-      for (const key of [...expected.keys()])
-        if (initForks.has(key.slice(0, key.lastIndexOf('/'))) && !key.endsWith('/3')) expected.delete(key);
       assert.equal(initForks.size, 2);
 
       const manifest = pages.manifest(result.lsn);

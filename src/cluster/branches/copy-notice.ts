@@ -7,17 +7,26 @@ import type { ReadRouter } from '../../compute/nodes/read-router.js';
 import type { ControlState } from '../../engine/control/index.js';
 import { inheritedNotice, type Copy } from '../../engine/copies/inherited.js';
 import { errorMessage } from '../../engine/errors.js';
-import type { Lsn } from '../../engine/lsn.js';
-import { withNodes, type NodeClients } from '../status/node-clients.js';
+import { lsn as lsnOf, type Lsn } from '../../engine/lsn.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { storedUnlogged } from '../../engine/control/unlogged.js';
+import { emptiedNames, emptiedNotice } from '../../engine/copies/unlogged.js';
+import { ForkCursor } from '../../engine/pages/rows/packed-forks.js';
+import type { RelationFork } from '../../engine/pages/types.js';
+import { ForkNumber } from '../../engine/wal/types.js';
+import { currentStatus } from '../../net/current-status.js';
 
 const APPLIED_MS = 60_000;
 
-/** Reads a volume's files and shared catalogs as of `lsn`, from the first node that can serve them. */
+/**
+ * Reads a volume's files and catalogs as of `lsn`, from the first node that can serve them. `volumeId` names the volume
+ * if it will run as itself from there, and so keeps the unlogged relations that a clean stop has stored.
+ */
 export async function readCopy(
   nodes: NodeClients,
   lsn: Lsn,
-  timeoutMs = APPLIED_MS,
-): Promise<Copy & { state: ControlState }> {
+  { timeoutMs = APPLIED_MS, volumeId = '' } = {},
+): Promise<Required<Copy> & { state: ControlState }> {
   const reader: Pick<ReadRouter, 'read' | 'getPages'> = {
     read: (_, question) => nodes.askOne(question, () => true),
     // One page at a time, because no node need hold two consecutive ones. These catalogs are small.
@@ -32,7 +41,21 @@ export async function readCopy(
     await node.waitApplied({ lsn, timeoutMs });
     return Promise.all([node.dataDirFrame({ lsn }), node.controlState({ lsn })]);
   });
-  return { catalogs: catalogsAt(reader, frame), files: frame.files, state };
+  const catalogs = catalogsAt(reader, frame);
+  const emptied = async (): Promise<string[]> => {
+    const { relations } = await reader.read('the list of relations', (node) => node.packedManifest({ lsn }));
+    const inits: RelationFork[] = [];
+    for (const fork = new ForkCursor(relations); fork.next();)
+      if (fork.fork === ForkNumber.init) inits.push(fork.copy());
+    return emptiedNames(catalogs, inits, storedUnlogged(frame.files, volumeId, state), state);
+  };
+  return { catalogs, files: frame.files, state, emptied };
+}
+
+/** The highest of the nodes' positions. */
+export async function newest(nodes: NodeClients, position: 'appliedLsn' | 'commitLsn'): Promise<Lsn> {
+  const answers = await nodes.ask((node) => currentStatus(node, ASK_TIMEOUT_MS));
+  return lsnOf(Math.max(...answers.map(({ value }) => value?.[position] ?? 0)));
 }
 
 /**
@@ -44,5 +67,20 @@ export async function copyNotice(root: string, lsn: Lsn): Promise<string[]> {
     return await withNodes(root, 'copy', async (nodes) => inheritedNotice(await readCopy(nodes, lsn)));
   } catch (err) {
     return [`warning: any subscriptions are disabled here, but could not be listed: ${errorMessage(err)}`];
+  }
+}
+
+/**
+ * The line about the unlogged relations that `root` has now, for a copy that lacks their contents and is `where`. Never
+ * throws, because the command goes ahead in any case.
+ */
+export async function unloggedNotice(root: string, where: string): Promise<string[]> {
+  try {
+    return await withNodes(root, 'copy', async (nodes) => {
+      const copy = await readCopy(nodes, await newest(nodes, 'commitLsn'), { timeoutMs: ASK_TIMEOUT_MS });
+      return emptiedNotice(await copy.emptied(), where);
+    });
+  } catch (err) {
+    return [`warning: any unlogged tables are empty ${where}, but could not be listed: ${errorMessage(err)}`];
   }
 }

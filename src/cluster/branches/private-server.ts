@@ -1,4 +1,5 @@
 /** Runs the primary of a stopped branch for a command alone, to change the branch before clients see it. */
+import { DbError } from '../../engine/errors.js';
 import { unlessAborted } from '../../net/time/waiting.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import { startCompute } from '../daemons/start.js';
@@ -36,7 +37,14 @@ export function withPrivateServer<T>(
       mode = 'fast';
       return result;
     } finally {
-      await stopCompute(layout, volume, compute, { mode, timeoutMs, wait: true });
+      await stopCompute(layout, volume, compute, { mode, timeoutMs, wait: true, warn: refuseLoss });
     }
+  });
+}
+
+/** The command must not go on with a volume whose stop has lost something. */
+function refuseLoss(warning: string): never {
+  throw new DbError('COMPUTE_STORE_FILE', warning.replace(/^warning: /, ''), {
+    hint: 'Run the command again.',
   });
 }

@@ -13,8 +13,8 @@ import { portIsFree } from '../ports.js';
 import { startCompute } from '../daemons/start.js';
 import { withNodes } from '../status/node-clients.js';
 import { assertHere, computeNamed, withComputes } from '../status/all-computes.js';
-import { stopCompute, warnOfLoss } from '../daemons/stop.js';
-import { warnOfUnlogged, type WarningOptions } from '../daemons/unlogged-warning.js';
+import { stopCompute, type StopOptions } from '../daemons/stop.js';
+import { waitForStop, type StopPatience } from '../daemons/stop-progress.js';
 import { computeDaemonName, forgetDaemon, computePid } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
 import { computesDirectory } from '../directory/compute-directories.js';
@@ -24,6 +24,7 @@ import { removeFromRoster } from '../../compute/failover/roster.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 import { wakeComputes, wakeHere } from './sleep.js';
 import type { StopMode } from '../../compute/postgres/process.js';
+import type { ComputeStatus } from '../../compute/control/status.js';
 
 const ASK_MS = 10_000;
 const POLL_MS = 100;
@@ -229,7 +230,8 @@ export async function stopComputeNamed(options: {
   name: string;
   mode: StopMode;
   timeoutMs: number;
-  warn?: WarningOptions['warn'];
+  warn?: StopOptions['warn'];
+  progress?: StopOptions['progress'];
 }): Promise<void> {
   await Cluster.use(options.root, async ({ layout, manifest }) => {
     const past = pointInTimeComputes(layout).find(({ name }) => name === options.name);
@@ -240,7 +242,6 @@ export async function stopComputeNamed(options: {
     if (manifest.volume.network && !manifest.computes.some(({ name }) => name === options.name))
       return stopElsewhere({ layout, manifest }, options);
     const compute = computeNamed(manifest.computes, options.name);
-    await warnOfLoss({ layout, manifest }, options, compute.name);
     if (manifest.computes.every(({ name }) => name === compute.name || computePid(layout, name) === null))
       manifest.setAutostart(undefined);
     if (!(await stopCompute(layout, manifest.volume, compute, { ...options, wait: true })))
@@ -254,19 +255,19 @@ export async function stopComputeNamed(options: {
  */
 function stopElsewhere(
   cluster: Pick<Cluster, 'layout' | 'manifest'>,
-  options: WarningOptions & { name: string; mode: StopMode },
+  options: StopPatience & { name: string; mode: StopMode },
 ): Promise<void> {
-  const { name, mode, timeoutMs } = options;
+  const { name, mode } = options;
   return withComputes(cluster, async (computes, all) => {
     const compute = computeNamed([...all, ...computes.lost(all)], name);
     // Only a running daemon accepts requests from another host.
     if (!compute.isRunning && !(await wakeComputes(cluster, computes, [compute])))
       throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`);
-    await warnOfUnlogged(compute.name, (route, ms) => computes.ask(compute, 'GET', route, ms), options);
     await computes.ask(compute, 'POST', `/stop?mode=${mode}`, ASK_MS);
     const isDown = async (): Promise<boolean> =>
       !(await computes.list()).some((one) => one.name === compute.name && one.isRunning);
-    if (await pollUntil(isDown, timeoutMs, POLL_MS)) return;
+    const status = (ms: number): Promise<ComputeStatus> => computes.ask(compute, 'GET', '/status', ms);
+    if (await waitForStop((ms) => pollUntil(isDown, ms, POLL_MS), status, options)) return;
     throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" does not shut down`, {
       hint: 'Try again with "-m immediate".',
     });

@@ -4,7 +4,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { warnOfUnlogged, type WarningOptions } from '../daemons/unlogged-warning.js';
 import { wakeComputes } from './sleep.js';
 import type { Manifest } from '../directory/manifest.js';
 import { computeNamed, withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
@@ -22,7 +21,8 @@ export interface PromoteOptions {
   force: boolean;
   timeoutMs: number;
   progress?: (line: string) => void;
-  warn?: WarningOptions['warn'];
+  /** Is called if the primary runs, whose unlogged relations the replica will then lack. */
+  onSwitchover?: () => void;
 }
 
 /**
@@ -61,8 +61,7 @@ async function promoteOneOf(
   if ((await ask(target.name, 'GET', '/status')).role === 'primary')
     throw new DbError('USAGE_ROLE', `compute "${target.name}" is the primary already`);
   const primary = all.find((compute) => compute.role === 'primary' && compute.name !== target.name);
-  if (primary?.isRunning)
-    await warnOfUnlogged(primary.name, (route, ms) => computes.ask(primary, 'GET', route, ms), options);
+  if (primary?.isRunning) options.onSwitchover?.();
   let asked = false;
   if (!options.force && primary?.isRunning) {
     try {

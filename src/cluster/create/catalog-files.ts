@@ -5,11 +5,16 @@
 import { createReadStream, existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseRelmap } from '../../engine/control/index.js';
-import { isCurrent, nameAt } from '../../engine/copies/catalog.js';
+import { isCurrent, nameAt, splitPages, type CatalogSource } from '../../engine/copies/catalog.js';
 import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { heapItems } from '../../engine/page/heap.js';
-import { readOptional } from '../../storage/import/import-source.js';
+import { slruSegmentPath } from '../../compute/pagein/page-path.js';
+import { SLRU_PAGES_PER_SEGMENT } from '../../engine/page/slru.js';
+import type { RelmapEntry } from '../../engine/pages/types.js';
+import { relationPath } from '../../engine/wal/relation-path.js';
+import { ForkNumber } from '../../engine/wal/types.js';
+import { readOptional, type SourceCluster } from '../../storage/import/import-source.js';
 
 export const RELMAP_FILE = 'pg_filenode.map';
 const NAME_BYTES = 64;
@@ -23,6 +28,27 @@ export interface NamedRow {
   readonly oid: number;
   readonly name: string;
   readonly data: Buffer;
+}
+
+/** The catalogs of a stopped data directory, as copies of a volume read them. */
+export async function catalogsIn({
+  dataDir,
+  directories,
+  control,
+}: Pick<SourceCluster, 'dataDir' | 'directories' | 'control'>): Promise<CatalogSource> {
+  const read = async (file: string): Promise<Buffer[]> =>
+    splitPages(await fs.readFile(path.join(dataDir, file)));
+  const relmaps: RelmapEntry[] = [];
+  for (const { dir, spcOid, dbOid } of directories) {
+    const data = await readOptional(path.join(dataDir, dir, RELMAP_FILE));
+    if (data) relmaps.push({ spcOid, dbOid, data });
+  }
+  return {
+    relmaps,
+    pages: (rel) => read(relationPath(rel, ForkNumber.main, control)),
+    xactPage: async (pageno) =>
+      (await read(slruSegmentPath('xact', pageno)))[pageno % SLRU_PAGES_PER_SEGMENT]!,
+  };
 }
 
 export class CatalogFiles {

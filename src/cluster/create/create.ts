@@ -48,7 +48,6 @@ import { importNotice } from './import-notice.js';
 import { assertImportable } from './import-survey.js';
 import { initdbWarnings } from './initdb-warnings.js';
 import { templateFor } from './templates.js';
-import { unloggedRelations } from './source-catalogs.js';
 
 /** The history window of a new cluster. Few mistakes are noticed within minutes. */
 const HISTORY_MS = 86_400_000;
@@ -140,8 +139,6 @@ export interface CreatedCluster {
   pages: number;
   /** Replication slots that did not become part of the volume. */
   slots: readonly string[];
-  /** After an import: unlogged tables and sequences whose contents were left behind. */
-  unlogged?: readonly string[];
 }
 
 /** The source of a new cluster's data. */
@@ -200,9 +197,6 @@ async function checkInitialized(
   const source = await openSourceCluster(pgdata);
   await checkAdoptedSettings(install, pgdata, scratch);
   for (const text of await assertImportable(install, source, superuser)) warn?.(`warning: ${text}`);
-  const unlogged = await unloggedRelations(source);
-  if (unlogged.length > 0)
-    warn?.(`warning: unlogged tables and sequences begin empty: ${unlogged.join(', ')}`);
   if (source.slots.length > 0)
     warn?.(`warning: these replication slots must be created again: ${source.slots.join(', ')}`);
   for (const line of await importNotice(pgdata)) warn?.(line);
@@ -214,20 +208,17 @@ async function checkInitialized(
  */
 export async function adoptCluster(options: AdoptOptions): Promise<CreatedCluster> {
   const pgdata = path.resolve(options.pgdata);
-  let unlogged: string[] = [];
   assertEmpty(clusterLayout(options.root).root);
   const major = await majorOfDirectory(pgdata);
-  const created = await buildCluster({ ...options, major }, async (install, scratch) => {
+  return buildCluster({ ...options, major }, async (install, scratch) => {
     options.progress?.(`checking ${pgdata}`);
     const source = await openSourceCluster(pgdata); // reports problems in the source before anything is created
     await checkAdoptedSettings(install, pgdata, scratch);
     await warnOfFixedSettings(pgdata, options);
-    unlogged = await unloggedRelations(source);
     const superuser = options.superuser ?? (await superuserOf(pgdata));
     for (const text of await assertImportable(install, source, superuser)) options.warn?.(`warning: ${text}`);
     return adopting(pgdata, superuser);
   });
-  return { ...created, unlogged };
 }
 
 async function warnOfFixedSettings(pgdata: string, { port, warn }: ClusterOptions): Promise<void> {

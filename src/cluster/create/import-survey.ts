@@ -310,13 +310,13 @@ export function surveyLines(survey: ImportSurvey): string[] {
     `comes along: databases, roles, passwords and settings of PostgreSQL ${survey.version}`,
     ...named('comes along: extensions', extensions(true)),
     ...named('comes along, if they are installed here: extensions', extensions(null)),
+    ...named('comes along from a stopped data directory: contents of unlogged relations', survey.unlogged),
     ...named('changes: tablespaces move into the volume', survey.tablespaces),
     ...(survey.checksums
       ? ['changes: data checksums are verified, then off; storage nodes have their own']
       : []),
     ...survey.settingsWithoutEffect.map((text) => `changes: ${text}`),
     ...named('stays behind: replication slots, whose consumers must start again', survey.slots),
-    ...named('stays behind: contents of unlogged relations (SET LOGGED keeps them)', survey.unlogged),
     ...survey.notes.map((text) => `note: ${text}`),
     ...survey.obstacles.map((text) => `obstacle: ${text}`),
     ...(survey.obstacles.length === 0 ? ['no obstacle was found'] : []),

@@ -1,14 +1,12 @@
-/**
- * Reads the extensions, unlogged relations and composite columns of a data directory from its catalog files. An import leaves
- * the contents of unlogged relations behind: PostgreSQL keeps them over a clean stop, but every start of a
- * compute resets them.
- */
+/** Reads the extensions, unlogged relations and composite columns of a data directory from its catalog files. */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { firstWithVersions, VERSION_OPTION, versionObstacles } from '../../compute/postgres/type-versions.js';
 import { majorOf, type Major } from '../../engine/majors.js';
 import { list, type SourceCluster } from '../../storage/import/import-source.js';
-import { CatalogFiles, RELMAP_FILE } from './catalog-files.js';
+import { CLASS_AT as AT, quoted, unloggedNames } from '../../engine/copies/unlogged.js';
+import type { RelFileLocator } from '../../engine/wal/types.js';
+import { CatalogFiles, catalogsIn, RELMAP_FILE } from './catalog-files.js';
 
 const PG_TYPE = 1247;
 const PG_ATTRIBUTE = 1249;
@@ -18,12 +16,8 @@ const PG_NAMESPACE = 2615;
 const PG_EXTENSION = 3079;
 const PG_RANGE = 3541;
 const FIRST_NORMAL_OID = 16384;
-/** The offsets of columns in a row of pg_class. */
-const AT = { relnamespace: 68, reltype: 72, relfilenode: 88 };
-/** Likewise for pg_attribute, pg_type and pg_range. */
+/** The offsets of columns in rows of pg_attribute, pg_type and pg_range. */
 const TYPE_AT = { atttypid: 68, typelem: 92, typbasetype: 132, rngsubtype: 4, rngmultitypid: 8 };
-/** The adjacent columns relpersistence and relkind, for unlogged tables and sequences. */
-const UNLOGGED_KINDS = ['ur', 'uS'];
 
 type Source = Pick<SourceCluster, 'dataDir' | 'directories'>;
 
@@ -42,28 +36,15 @@ export async function extensionsIn({ dataDir, directories }: Source): Promise<st
 
 /** Lists unlogged sequences, and unlogged tables that have pages, as database.schema.name. */
 export async function unloggedRelations(source: Source & Pick<SourceCluster, 'control'>): Promise<string[]> {
-  const { relpersistenceAt } = majorOf(source.control);
-  const { dataDir, directories } = source;
-  const catalogs = new CatalogFiles(dataDir);
-  const found = new Set<string>();
-  for (const database of await catalogs.mappedRows('global', PG_DATABASE)) {
-    const dirs = directories.filter(({ dbOid }) => dbOid === database.oid).map(({ dir }) => dir);
-    const filled = await filledFiles(dirs.map((dir) => path.join(dataDir, dir)));
-    const home = dirs.find((dir) => existsSync(path.join(dataDir, dir, RELMAP_FILE)));
-    if (filled.size === 0 || home === undefined) continue;
-    const relations = await catalogs.mappedRows(home, PG_CLASS);
-    const schemasFile = relations.find(({ oid }) => oid === PG_NAMESPACE)?.data.readUInt32LE(AT.relfilenode);
-    const schemas = new Map(
-      (await catalogs.rows(home, schemasFile ?? PG_NAMESPACE)).map(({ oid, name }) => [oid, name]),
-    );
-    for (const { name, data } of relations) {
-      const kind = data.toString('latin1', relpersistenceAt, relpersistenceAt + 2);
-      if (!UNLOGGED_KINDS.includes(kind) || !filled.has(data.readUInt32LE(AT.relfilenode))) continue;
-      const schema = data.readUInt32LE(AT.relnamespace);
-      found.add([database.name, schemas.get(schema) ?? String(schema), name].map(quoted).join('.'));
-    }
+  const filled: RelFileLocator[] = [];
+  for (const { dir, spcOid, dbOid } of source.directories) {
+    const directory = path.join(source.dataDir, dir);
+    const names = new Set((await list(directory)).map(({ name }) => name));
+    for (const name of names)
+      if (names.has(`${name}_init`) && (await fs.stat(path.join(directory, name))).size > 0)
+        filled.push({ spcOid, dbOid, relNumber: Number(name) });
   }
-  return [...found].sort();
+  return unloggedNames(await catalogsIn(source), filled, source.control);
 }
 
 /** Says why PostgreSQL of this version must not run the data. */
@@ -125,20 +106,4 @@ async function versionedIn(
     if (!/^[pu][rpm]$/.test(kind) || !versioned.has(data.readUInt32LE(TYPE_AT.atttypid))) return [];
     return [[schemas.get(ofRelation(oid, AT.relnamespace)) ?? '', table!.name, name]];
   });
-}
-
-/** Finds the numbers of relations that have an init fork, and pages in their main fork. */
-async function filledFiles(directories: readonly string[]): Promise<Set<number>> {
-  const numbers = new Set<number>();
-  for (const directory of directories) {
-    const names = new Set((await list(directory)).map(({ name }) => name));
-    for (const name of names)
-      if (names.has(`${name}_init`) && (await fs.stat(path.join(directory, name))).size > 0)
-        numbers.add(Number(name));
-  }
-  return numbers;
-}
-
-function quoted(name: string): string {
-  return /^[a-z_][a-z0-9_]*$/.test(name) ? name : `"${name.replaceAll('"', '""')}"`;
 }

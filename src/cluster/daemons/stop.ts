@@ -2,12 +2,15 @@
  * Stops a cluster's daemons on this host, in one of PostgreSQL's three modes: computes first, then storage
  * nodes.
  */
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
 import { DbError, hasErrno, isDbError, withHint } from '../../engine/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
+import { stopFailurePath } from '../../compute/dirs.js';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { recordAutostart } from './autostart.js';
 import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
@@ -36,7 +39,7 @@ import {
 import { Cluster } from '../directory/cluster.js';
 import { stopUnlisted } from './unlisted.js';
 import { FULL_BYTES, hasLessFree, useSpareSpace } from '../directory/spare-space.js';
-import { warnOfUnlogged, type WarningOptions } from './unlogged-warning.js';
+import { untilComputeGone } from './stop-progress.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
 const ASK_MS = 10_000;
@@ -48,12 +51,13 @@ const NO_QUORUM_MS = 2000;
 /** The longest that replicas wait for the primary's stop. It is less than they would need to take over. */
 const PRIMARY_FIRST_MS = 3000;
 
-export interface StopOptions extends Pick<WarningOptions, 'warn'> {
+export interface StopOptions {
   root: string;
   mode: StopMode;
   timeoutMs: number;
   wait: boolean;
-  progress?: (line: string) => void;
+  progress?: ((line: string) => void) | undefined;
+  warn?: ((line: string) => void) | undefined;
   /** Returns the name of the branch in a directory, for its messages. */
   nameOfBranch?: (root: string) => string;
 }
@@ -120,7 +124,6 @@ async function stopDaemons(
       options.progress?.(
         `stopping ${running.length > 1 ? `the computes ${running.map((c) => c.name).join(', ')}` : 'the compute'} (${options.mode})`,
       );
-    await warnOfLoss({ layout, manifest }, options);
     const full = manifest.cluster.storageNodes.flatMap(({ id, dir }) =>
       dir !== '' && hasLessFree(dir, FULL_BYTES) ? id : [],
     );
@@ -173,23 +176,6 @@ async function endReader({ run }: ClusterLayout, name: string): Promise<void> {
   await forgetReader(run, name);
 }
 
-/** Warns if a running compute of this directory, or the `only` one, has unlogged data, which its stop destroys. */
-export async function warnOfLoss(
-  { layout, manifest }: Pick<Cluster, 'layout' | 'manifest'>,
-  options: WarningOptions,
-  only?: string,
-): Promise<void> {
-  const asked = manifest.computes.filter(
-    ({ name }) => name === (only ?? name) && computePid(layout, name) !== null,
-  );
-  await Promise.all(
-    asked.map(({ name }) => {
-      const socket = controlSocketPath(manifest.volume.socketDir, name);
-      return warnOfUnlogged(name, (route, ms) => controlRequest(socket, 'GET', route, ms), options);
-    }),
-  );
-}
-
 /**
  * In a fast stop the replicas come last: one that has replayed the primary's shutdown checkpoint writes all its
  * buffers, and starts warm. A primary that is asked to stop causes no failover.
@@ -214,7 +200,7 @@ export async function stopInOrder(
 /**
  * Turns the fast stop of a primary into an immediate one if the other hosts have already stopped, or the nodes' disks are
  * `full`, because its shutdown checkpoint would wait for the storage nodes forever. Nothing is lost: every acknowledged commit
- * is already on a write quorum.
+ * is already on a write quorum. A primary with unlogged relations to store is left to wait.
  */
 async function hurryWithoutQuorum(
   { socketDir, writeQuorum }: VolumeInfo,
@@ -231,7 +217,7 @@ async function hurryWithoutQuorum(
     });
     if (stopped.aborted) return;
     try {
-      const { role, storage, commitLsn } = await controlRequest<ComputeStatus>(
+      const { role, storage, commitLsn, unlogged } = await controlRequest<ComputeStatus>(
         socket,
         'GET',
         '/status',
@@ -243,7 +229,7 @@ async function hurryWithoutQuorum(
       const up = storage.filter(
         ({ id, connected }) => connected && voters.includes(id) && !refusing.includes(id),
       ).length;
-      const lacks = role === 'primary' && up < writeQuorum;
+      const lacks = role === 'primary' && up < writeQuorum && !unlogged;
       if (lacks && lacked) {
         progress?.(
           `${up} of ${voters.length} storage nodes ${full.length > 0 ? 'accept WAL' : 'are left'}: the primary stops without a last checkpoint`,
@@ -284,13 +270,15 @@ export async function stopCompute(
   layout: ClusterLayout,
   volume: VolumeInfo,
   compute: { readonly name: string; readonly role: string },
-  options: Pick<StopOptions, 'mode' | 'timeoutMs' | 'wait'>,
+  options: Pick<StopOptions, 'mode' | 'timeoutMs' | 'wait' | 'progress' | 'warn'>,
 ): Promise<boolean> {
   const name = computeDaemonName(compute.name);
   recordUnwanted(layout.run, name);
   const pid = runningPid(layout.run, name);
   if (pid === null) return false;
   const immediate = options.mode === 'immediate';
+  const failureFile = stopFailurePath(volume.socketDir, compute.name);
+  unlessAbsentNow(() => rmSync(failureFile), undefined, 'EACCES', 'EROFS', 'ENOTDIR');
   await controlRequest(
     controlSocketPath(volume.socketDir, compute.name),
     'POST',
@@ -306,7 +294,7 @@ export async function stopCompute(
   // A daemon that does not react is killed, and its PostgreSQL with it. All acknowledged data is on the
   // storage nodes.
   if (immediate && !(await gone(pid, Math.min(IMMEDIATE_MS, options.timeoutMs)))) signalTo(pid, 'SIGKILL');
-  if (!(await gone(pid, options.timeoutMs))) {
+  if (!(await untilComputeGone(pid, controlSocketPath(volume.socketDir, compute.name), options))) {
     const kind = compute.role === 'replica' ? 'replica' : 'compute';
     const who = compute.role === 'primary' ? 'server' : `${kind} "${compute.name}"`;
     throw new DbError('CLUSTER_TIMEOUT', `${who} does not shut down`, {
@@ -317,5 +305,6 @@ export async function stopCompute(
     });
   }
   await endDaemon(layout.run, name, 'SIGTERM', 0);
+  if (existsSync(failureFile)) options.warn?.(`warning: ${readFileSync(failureFile, 'utf8')}`);
   return true;
 }

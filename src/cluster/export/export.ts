@@ -8,6 +8,9 @@ import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
 import { resumeInDirectory } from '../../compute/logical/copies.js';
 import { catalogsAt } from '../../compute/nodes/catalogs.js';
+import { withFakeLsn } from '../../engine/control/index.js';
+import { storedUnlogged } from '../../engine/control/unlogged.js';
+import { emptiedNames } from '../../engine/copies/unlogged.js';
 import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
 import { logicalStateOf } from '../../engine/copies/logical-state.js';
 import { subscriptionCatalog } from '../../engine/copies/subscriptions.js';
@@ -62,7 +65,7 @@ export interface Exported {
   readonly replayFrom: string | null;
   readonly files: number;
   readonly bytes: number;
-  /** Messages about the subscriptions and jobs that were disabled in it. */
+  /** Messages about the subscriptions and jobs that were disabled in it, and the unlogged relations that are empty. */
   readonly notice: readonly string[];
 }
 
@@ -110,7 +113,11 @@ async function fill(
   const point = await makePoint(source, options.moment, options.checksums);
   const { lsn: at, state } = point;
   const manifest = await source.read('the list of relations', (node) => node.manifest({ lsn: at }));
-  const copy = { catalogs: catalogsAt(source, manifest), files: manifest.files, state };
+  const catalogs = catalogsAt(source, manifest);
+  // PostgreSQL's recovery would empty them anyway.
+  const unlogged = options.forRecovery ? null : storedUnlogged(manifest.files, source.volume.volumeId, state);
+  const emptied = (): Promise<string[]> => emptiedNames(catalogs, manifest.relations, unlogged, state);
+  const copy = { catalogs, files: manifest.files, state, emptied };
   const relations = manifest.relations.map((fork) =>
     options.leavesEmpty?.(fork) ? { ...fork, nblocks: 0 } : fork,
   );
@@ -125,7 +132,7 @@ async function fill(
   // The WAL that it replays may enable a subscription again, or bring a new one.
   const mayEnable = point.wanted !== null && (await hasSubscriptions(source, [at, point.wanted]));
 
-  const files = [...pageFiles(source, frame, at)];
+  const files = [...pageFiles(source, frame, at, unlogged)];
   const total = files.reduce((sum, { pages }) => sum + pages, 0);
   await requireSpace(dir, total * BLCKSZ + state.segmentSize);
   const writer = new DataDirFiles(dir, owner);
@@ -165,7 +172,10 @@ async function fill(
   });
   await sync(dir, false);
   stop.throwIfAborted();
-  await directory.complete(point.controlFile, owner);
+  await directory.complete(
+    unlogged ? withFakeLsn(point.controlFile, unlogged.fakeLsn) : point.controlFile,
+    owner,
+  );
   if (!options.forRecovery && logical?.isReleased === false)
     notice.push(...(await resumeInDirectory(install, dir, logical)));
   if (owner && !(await reachableBy(owner, path.join(dir, 'PG_VERSION'))))

@@ -17,6 +17,7 @@ import type { OfMajorVersion } from '../../engine/majors.js';
 import { relationPath, segmentPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { ExportSource } from './source.js';
+import { hasContents, type StoredUnlogged } from '../../engine/control/unlogged.js';
 
 /** Pages of one request: a node builds this many before it serves other clients. */
 const RUN_PAGES = 32;
@@ -33,26 +34,29 @@ export interface PageFile {
 }
 
 /**
- * The files of relations and SLRUs as of `at`. An unlogged relation is as after a crash: its init fork, and a
- * main fork that is a copy of it.
+ * The files of relations and SLRUs as of `at`. An unlogged relation that is not `stored` is as after a crash: its
+ * init fork, and a main fork that is a copy of it.
  */
 export function* pageFiles(
   source: ExportSource,
   input: Pick<FrameInput, 'state'> & { manifest: DataDirManifest },
   at: Lsn,
+  stored: StoredUnlogged | null,
 ): Generator<PageFile> {
   const { relations } = input.manifest;
-  const isUnlogged = unloggedAmong(relations.filter((fork) => fork.fork === ForkNumber.init));
+  const isEmptied = unloggedAmong(
+    relations.filter((fork) => fork.fork === ForkNumber.init && !hasContents(stored, fork)),
+  );
   const subscriptions = relationPath(
     subscriptionCatalog(input.manifest.relmaps),
     ForkNumber.main,
     input.state,
   );
   for (const fork of relations) {
-    if (isUnlogged(fork) && fork.fork !== ForkNumber.init) continue;
+    if (isEmptied(fork) && fork.fork !== ForkNumber.init) continue;
     for (const file of segments(source, fork, fork.fork, at, input.state))
       yield file.path === subscriptions ? disabled(file) : file;
-    if (fork.fork === ForkNumber.init) yield* segments(source, fork, ForkNumber.main, at, input.state);
+    if (isEmptied(fork)) yield* segments(source, fork, ForkNumber.main, at, input.state);
   }
   for (const { path: file, slru, firstPage, pages } of slruFiles(input))
     yield {

@@ -131,10 +131,17 @@ export class Computes {
 
   /** Stopping the primary causes no failover. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */
   async stop(name: string, options: StopComputeOptions = {}): Promise<void> {
-    const { root, timeoutMs } = begin(this.scope, options);
+    const { root, timeoutMs, progress } = begin(this.scope, options);
     const { stopComputeNamed } = await import('../computes/computes.js');
     await findRunning(root);
-    await stopComputeNamed({ root, name, mode: options.mode ?? 'fast', timeoutMs, warn: options.warn });
+    await stopComputeNamed({
+      root,
+      name,
+      mode: options.mode ?? 'fast',
+      timeoutMs,
+      progress,
+      warn: options.warn,
+    });
     await announceBranch(root, options.warn);
   }
 
@@ -160,9 +167,21 @@ export class Computes {
     name: string,
     options: OperationOptions & { readonly force?: boolean } = {},
   ): Promise<{ port: number; tookMs: number }> {
-    const { root, timeoutMs, progress } = begin(this.scope, options);
+    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
     const { promote } = await import('../computes/promote.js');
-    return promote({ root, name, force: options.force ?? false, timeoutMs, progress, warn: options.warn });
+    const { unloggedNotice } = await import('../branches/copy-notice.js');
+    let notice = Promise.resolve<string[]>([]);
+    const onSwitchover = (): void => void (notice = unloggedNotice(root, 'on a promoted replica'));
+    const promoted = await promote({
+      root,
+      name,
+      force: options.force ?? false,
+      timeoutMs,
+      progress,
+      onSwitchover,
+    });
+    for (const line of await notice) warn(line);
+    return promoted;
   }
 
   /** Stops a replica and removes it from the cluster. Throws CLUSTER_PRIMARY, CLUSTER_ELSEWHERE. */

@@ -19,7 +19,7 @@ import { periodBegin } from '../branches/registry/main-times.js';
 import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
-import { stopCompute, warnOfLoss } from '../daemons/stop.js';
+import { stopCompute } from '../daemons/stop.js';
 import type { Cluster } from '../directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
@@ -295,9 +295,8 @@ async function stop(
   { timeoutMs, progress }: Patience,
 ): Promise<void> {
   const { layout, manifest } = cluster;
-  await warnOfLoss(cluster, { warn: progress, timeoutMs });
   if (running.length > 0) progress('stopping the server');
-  const mode = { mode: 'fast', timeoutMs, wait: true } as const;
+  const mode = { mode: 'fast', timeoutMs, wait: true, progress, warn: progress } as const;
   await Promise.all(running.map((compute) => stopCompute(layout, manifest.volume, compute, mode)));
 }
 

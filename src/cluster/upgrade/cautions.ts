@@ -12,7 +12,6 @@ export interface UpgradeCaution {
     | 'reindex'
     | 'text-search-values'
     | 'unicode'
-    | 'unlogged'
     | 'invalid-index'
     | 'disabled-trigger'
     | 'extended-statistics'
@@ -36,7 +35,6 @@ const MESSAGES: Readonly<Record<Kind, string>> = {
     'the new version may split and fold words in another way, so compute the values of these columns again afterwards',
   unicode:
     'the new version has newer Unicode data, which affects functions such as lower(). If they hold characters that are new in it, REINDEX, refresh or check',
-  unlogged: 'the contents of these unlogged tables and sequences are lost (SET LOGGED keeps them)',
   'invalid-index': 'these invalid indexes are dropped (a REINDEX before the upgrade keeps them)',
   'disabled-trigger': 'the disabled triggers of these constraints are enabled again',
   'extended-statistics': 'the extended statistics of these tables are empty until you ANALYZE them',
@@ -111,10 +109,6 @@ const SYSTEM_CHANGES = `with written(classid, objid, xid) as (
     select max(xmin::text::bigint) from pg_depend where objid < 16384 and classid = 'pg_language'::regclass)`;
 
 const OF_DATABASE: readonly (readonly [Kind, string])[] = [
-  [
-    'unlogged',
-    `select oid::regclass::text from pg_class where relpersistence = 'u' and relkind in ('r', 'S')`,
-  ],
   [
     'invalid-index',
     `select oid::regclass::text from pg_index join pg_class on oid = indexrelid

@@ -1,7 +1,7 @@
 /** Writes the WAL that takes a volume to another major version. */
 import type { BegunEpoch } from '../../compute/primary/epoch.js';
 import { appendRecord, pageIdentity, passRecords, type NewRecord } from '../../engine/control/append.js';
-import type { ControlFile } from '../../engine/control/index.js';
+import type { ControlFile, ControlState } from '../../engine/control/index.js';
 import { majorChangeRecord } from '../../engine/control/major-change.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_SWITCH } from '../../engine/wal/format.js';
@@ -15,11 +15,12 @@ const ZEROS = Buffer.alloc(1024 * 1024);
 
 /**
  * Appends `records`, which are of the old version, and begins a segment of the new one. A branch of this volume copies
- * no earlier segment, so all of its WAL has one version. Returns the committed end. Throws as VolumeWriter.committed().
+ * no earlier segment, so all of its WAL has one version.  The state that `records` gets follows each
+ * record. Returns the committed end. Throws as VolumeWriter.committed().
  */
 export async function changeMajor(
   epoch: BegunEpoch,
-  records: AsyncIterable<NewRecord>,
+  records: (state: ControlState) => AsyncIterable<NewRecord>,
   control: ControlFile,
   { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal: AbortSignal },
 ): Promise<Lsn> {
@@ -31,7 +32,7 @@ export async function changeMajor(
     signal.throwIfAborted();
     await unlessAborted(writer.committed(writer.endLsn, timeoutMs), signal);
   };
-  for await (const record of records) {
+  for await (const record of records(state)) {
     signal.throwIfAborted();
     send(appendRecord(state, writer.endLsn, record).bytes);
     if (writer.uncommittedBytes > AHEAD_BYTES) await commit();

@@ -12,7 +12,8 @@ import { isProgram } from '../../compute/postgres/machine.js';
 import { readSettings } from '../../compute/settings/check.js';
 import { trySettings } from '../../compute/settings/trial.js';
 import type { NewRecord } from '../../engine/control/append.js';
-import { parseControlFile } from '../../engine/control/index.js';
+import { parseControlFile, type ControlState } from '../../engine/control/index.js';
+import { storedUnlogged, unloggedFile } from '../../engine/control/unlogged.js';
 import { decodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { fileMessageRecord } from '../../engine/copies/inherited.js';
 import { DbError } from '../../engine/errors.js';
@@ -45,6 +46,7 @@ import {
 } from './obstacles.js';
 import { makeDataDirs, newDir, oldDir, runPgUpgrade, type Version, type Workspace } from './pg-upgrade.js';
 import { surveyOf } from './survey.js';
+import { inheritUnlogged } from './unlogged.js';
 
 export interface VolumeUpgradeOptions {
   /** The cluster's directory. */
@@ -62,6 +64,11 @@ export interface VolumeUpgradeOptions {
   readonly warn: (line: string) => void;
 }
 
+export interface MainUpgrade extends VolumeUpgrade {
+  /** The last step for a branch that will be main; `initId` is its init volume. */
+  finish(root: string, initId: string): Promise<void>;
+}
+
 const CLIENT = 'upgrade';
 /** The server of an interrupted pg_upgrade may still be writing. */
 const REMOVAL_RETRIES = 5;
@@ -69,7 +76,7 @@ const REMOVAL_RETRIES = 5;
 const DEFAULT_ORIGINS = 10;
 
 /** Finds the programs, or fetches them. Throws USAGE_PG_VERSION, and as findPostgres(). */
-export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<VolumeUpgrade> {
+export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<MainUpgrade> {
   const { home, pgBindir, progress } = options;
   const major = requestedMajor(options.postgresMajor);
   const { postgresMajor } = major;
@@ -77,20 +84,29 @@ export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<Volu
   const bindir = pgBindir === undefined ? (pgBindirs?.[postgresMajor] ?? null) : path.resolve(pgBindir);
   const install = await postgresOf({ postgresMajor, pgBindir: bindir, runAs }, { progress });
   if (pgBindir !== undefined) Cluster.use(home, ({ manifest }) => manifest.cluster.setBindir(major, bindir));
+  let hasUnlogged = false;
   return {
     postgresMajor,
-    run: ({ root, branch }, signal) =>
-      upgradeVolume(
-        { root, parentId: branch.parentId, lsn: branch.lsn },
-        { ...major, install },
-        options,
-        signal,
-      ),
+    async run({ root, branch }, signal) {
+      const { parentId, lsn } = branch;
+      const copy = await withNodes(root, CLIENT, (nodes) => readCopy(nodes, parseLsn(lsn)));
+      hasUnlogged = options.purpose === 'main' && storedUnlogged(copy.files, parentId, copy.state) !== null;
+      if (hasUnlogged) await inheritUnlogged(root, parentId, options.timeoutMs);
+      await upgradeVolume({ ...copy, root, parentId }, { ...major, install }, options, signal);
+    },
+    async finish(root, initId) {
+      if (hasUnlogged) await inheritUnlogged(root, initId, options.timeoutMs);
+    },
   };
 }
 
 async function upgradeVolume(
-  { root, parentId, lsn }: { root: string; parentId: string; lsn: string },
+  {
+    root,
+    parentId,
+    state,
+    files,
+  }: { root: string; parentId: string; state: ControlState; files: DataDirFrame['files'] },
   to: Version,
   options: VolumeUpgradeOptions,
   signal: AbortSignal,
@@ -101,7 +117,6 @@ async function upgradeVolume(
     computes,
   }));
   const from = { ...majorOf(volume), install: await postgresOf(volume, { progress }) };
-  const { state, files } = await withNodes(root, CLIENT, (nodes) => readCopy(nodes, parseLsn(lsn)));
   progress('reading the catalogs');
   const survey = await withPrivateServer(root, { timeoutMs, signal }, async (server) => {
     if (purpose === 'branch') await rollBackPrepared(server);
@@ -128,7 +143,7 @@ async function upgradeVolume(
     const unicode = await runPgUpgrade(space);
     await addLeftOut(survey.leftOut, to, newDir(space), signal);
     progress('storing the new catalogs');
-    await store(root, space, timeoutMs);
+    await store(root, volume.volumeId, space, timeoutMs);
     for (const caution of [...(programs?.cautions ?? []), ...survey.cautions, ...unicode]) {
       // The rehearsal has named most of them.
       if (cautions.some((one) => isDeepStrictEqual(one, caution))) continue;
@@ -189,7 +204,7 @@ async function settingObstacles(
   return obstacles;
 }
 
-async function store(root: string, space: Workspace, timeoutMs: number): Promise<void> {
+async function store(root: string, volumeId: string, space: Workspace, timeoutMs: number): Promise<void> {
   const control = parseControlFile(await fs.readFile(path.join(newDir(space), 'global', 'pg_control')));
   await withNodes(root, CLIENT, (nodes) =>
     whileWritten(root, timeoutMs, async (epoch) => {
@@ -199,12 +214,16 @@ async function store(root: string, space: Workspace, timeoutMs: number): Promise
         (node) => node.manifest({ lsn: point.lsn }),
         () => true,
       );
-      async function* records(): AsyncGenerator<NewRecord> {
+      const secret = loadFileSecret(nodes.layout.secret);
+      const unlogged = storedUnlogged(manifest.files, volumeId, state);
+      async function* records(now: ControlState): AsyncGenerator<NewRecord> {
         yield* catalogRecords(space, { state, manifest }, control);
         const settings = await withNewSettings(manifest.files, space);
-        if (settings) yield fileMessageRecord(loadFileSecret(nodes.layout.secret), settings);
+        if (settings) yield fileMessageRecord(secret, settings);
+        if (unlogged)
+          yield fileMessageRecord(secret, unloggedFile({ ...unlogged, nextXid: now.checkpoint.nextXid }));
       }
-      await changeMajor(epoch, records(), control, { timeoutMs, signal: space.signal });
+      await changeMajor(epoch, records, control, { timeoutMs, signal: space.signal });
     }),
   );
 }

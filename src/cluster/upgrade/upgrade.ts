@@ -14,7 +14,7 @@ import { beforeUpgrade } from '../branches/registry/main-history.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { createAndSetUp } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
-import { stopInOrder, warnOfLoss } from '../daemons/stop.js';
+import { stopInOrder } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
@@ -89,7 +89,7 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     const makeBranch = async (purpose: 'rehearsal' | 'main'): Promise<Branch> => {
       const step = (line: string): void => progress(`  ${line}`);
       const upgrade = await volumeUpgrade({ ...options, purpose, cautions, progress: step });
-      const { branch } = await whileDisksHaveRoom(home, stop, (cancellation) =>
+      const { branch, root } = await whileDisksHaveRoom(home, stop, (cancellation) =>
         createAndSetUp({
           root: home,
           name,
@@ -103,6 +103,7 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
           progress: warn,
         }),
       );
+      if (purpose === 'main') await upgrade.finish(root, branch.parentId);
       return branch;
     };
     const planned = { identity: MAIN, temporary: name };
@@ -205,12 +206,18 @@ async function exchange(
   const { volume } = manifest;
   const computes = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   const running = computes.map(({ name }) => name);
-  await warnOfLoss(cluster, { warn, timeoutMs });
   stop.throwIfAborted();
   await journal.record({ running });
   const begun = performance.now();
   if (running.length > 0) progress('stopping the server');
-  await stopInOrder(layout, volume, computes, { root: home, mode: 'fast', timeoutMs, wait: true });
+  await stopInOrder(layout, volume, computes, {
+    root: home,
+    mode: 'fast',
+    timeoutMs,
+    wait: true,
+    progress,
+    warn,
+  });
   // The election fences a primary that could not be reached, and decides which of its last commits count.
   const epoch = await whileWritten(home, timeoutMs, async (own) => own?.core.epoch);
   const next = await prepare();

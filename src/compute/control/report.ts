@@ -98,6 +98,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       evictedByDefault: cache?.counters.blocksByDefault ?? 0,
     },
     cache: (parts ?? replica?.parts)?.warmer.status ?? null,
+    ...(primary?.unloggedProgress && { unlogged: primary.unloggedProgress }),
     ...(parts?.borrower && { borrowing: parts.borrower.status }),
     storage: links.endpoints.map(({ id }) => {
       const node = progress.get(id);

@@ -16,7 +16,7 @@ import { isIdleTime } from '../config.js';
 import type { PromotionTerms } from '../follow/mode-change.js';
 import type { Inventory } from '../postgres/inventory.js';
 import type { TraceService } from '../trace/trace-service.js';
-import type { Activity, ComputeStatus, UnloggedReport } from './status.js';
+import type { Activity, ComputeStatus } from './status.js';
 
 export interface Controlled {
   status(): ComputeStatus;
@@ -37,8 +37,6 @@ export interface Controlled {
   checkMain(): Promise<void>;
   /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
   forget?(name: string): void;
-  /** Names at most `limit` relations within `ms`. Absent from point-in-time computes, whose changes are never kept. */
-  unlogged?(limit: number, ms: number): Promise<UnloggedReport>;
   /** Has a primary log the exact values of its sequences within `ms`. Absent from point-in-time computes. */
   logSequences?(ms: number): Promise<void>;
   /** Lists the blocks that a primary has in use, for `ms` at most. Absent from point-in-time computes. */
@@ -91,7 +89,7 @@ const SOCKET_CHECK_MS = 1000;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
- * GET /status, /activity, /source, /unlogged?limit=&ms=, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
+ * GET /status, /activity, /source, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN&prepare, /forget?name=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/compare?ms=&missing, /logical/promote?ms=&force&missing, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
@@ -253,10 +251,6 @@ export class ControlServer {
     if (control && route === 'POST /forget' && this.daemon.forget) {
       this.daemon.forget(new URLSearchParams(query).get('name') ?? '');
       return json(200, { forgotten: true });
-    }
-    if (control && route === 'GET /unlogged' && this.daemon.unlogged) {
-      const [limit, ms] = ['limit', 'ms'].map((name) => Number(new URLSearchParams(query).get(name)));
-      return json(200, await this.daemon.unlogged(limit!, ms!));
     }
     if (control && route === 'POST /sequences' && this.daemon.logSequences) {
       await this.daemon.logSequences(Number(new URLSearchParams(query).get('ms')));

@@ -2,8 +2,8 @@
  * The status of a compute daemon, as types that the daemon and the commands share, and the path of its control
  * socket.
  */
-import type { UnloggedData } from '../postgres/unlogged.js';
 import path from 'node:path';
+import type { UnloggedProgress } from '../primary/unlogged-relations.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import type { SlotStatus } from '../slots/slot-watch.js';
 import type { BorrowingStatus } from '../borrowing/borrower.js';
@@ -56,6 +56,8 @@ export interface ComputeStatus {
   };
   /** Null unless a primary or replica runs. Absent from older releases. */
   cache?: CacheStatus | null;
+  /** Only while a primary stops, and has unlogged relations to store. */
+  unlogged?: UnloggedProgress;
   /** Only for a branch's primary. */
   borrowing?: BorrowingStatus;
   storage: {
@@ -163,9 +165,4 @@ export function controlSocketPath(socketDir: string, computeName: string): strin
 export function fitsSocketPaths(socketDir: string, computeName: string = LONGEST_NAME): boolean {
   // No other socket in the directory has a longer name.
   return Buffer.byteLength(controlSocketPath(socketDir, computeName)) <= ADDRESS_BYTES_MAX;
-}
-
-/** The answer to GET /unlogged: what the end of this run would destroy. */
-export interface UnloggedReport {
-  readonly found: readonly UnloggedData[];
 }

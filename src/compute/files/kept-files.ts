@@ -1,17 +1,22 @@
 /**
  * Files that extensions leave in the data directory at a clean stop and expect at the next start: their own
  * statistics (such as pg_stat_statements) and the list of blocks that pg_prewarm reloads. They are stored in
- * the volume like the cumulative statistics.
+ * the volume like the cumulative statistics, together with the smaller of the other files (other-files.ts).
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { packFiles } from './file-bundle.js';
-import type { NamedFile } from './named-files.js';
+import { namedFiles, type NamedFile } from './named-files.js';
+import { entriesIn, isOther } from './other-files.js';
 import { readInside } from './read-inside.js';
 import { KEPT_FILES, STATISTICS_FILE } from './volume-files.js';
 
 const STATISTICS_DIR = 'pg_stat';
 const ELSEWHERE = ['autoprewarm.blocks'];
+/** What PostgreSQL itself keeps in the directory of shared catalogs. Some extensions put their statistics there. */
+const OWN_SHARED = /^global\/(\d|pg_control$|pg_filenode\.map|pg_internal\.init|config_exec_params)/;
+/** The logs of an imported server. */
+const LOGS = /^(pg_)?log$/;
 /** Size limits of one file, and of the compressed bundle, which every start fetches. */
 const FILE_BYTES_MAX = 256 * 1024 * 1024;
 const PACKED_BYTES_MAX = 8 * 1024 * 1024;
@@ -32,7 +37,12 @@ export async function readKeptFiles(
   const statistics = (await fs.readdir(path.join(dataDir, STATISTICS_DIR))).map(
     (n) => `${STATISTICS_DIR}/${n}`,
   );
-  const names = [...ELSEWHERE, ...statistics.filter((name) => name !== except)];
+  const shared = await entriesIn(dataDir, 'global', (name) => !OWN_SHARED.test(name));
+  const names = [
+    ...ELSEWHERE,
+    ...shared.map(({ name }) => name),
+    ...statistics.filter((name) => name !== except),
+  ];
   const files: (NamedFile & { content: Buffer })[] = [];
   for (const name of names) {
     const size = (await fs.lstat(path.join(dataDir, name)).catch(() => null))?.size ?? 0; // most servers have none
@@ -53,13 +63,35 @@ export async function packKeptFiles(
   before: boolean,
   onLeftOut: (file: string) => void,
 ): Promise<Buffer | null> {
-  const files = await readKeptFiles(dataDir, onLeftOut, STATISTICS_FILE);
-  if (files.length === 0 && !before) return null;
-  files.sort((a, b) => a.content.length - b.content.length);
+  const kept = await readKeptFiles(dataDir, onLeftOut, STATISTICS_FILE);
+  const others = await readOtherFiles(dataDir);
+  if (kept.length + others.length === 0 && !before) return null;
+  const files: NamedFile[] = [...kept.sort((a, b) => a.content.length - b.content.length), ...others];
   for (;;) {
     const packed = await packFiles(secret, KEPT_FILES, files);
-    const largest = packed.length > PACKED_BYTES_MAX ? files.pop() : undefined;
-    if (!largest) return packed;
-    onLeftOut(largest.name);
+    if (packed.length <= PACKED_BYTES_MAX) return packed;
+    // The compute's own directory still has the other files.
+    if (files.length > kept.length) files.length = kept.length;
+    else onLeftOut(files.pop()!.name);
   }
+}
+
+/** Reads the smallest of the other files, up to half of a bundle's size. The volume has those that settings name anyway. */
+async function readOtherFiles(dataDir: string): Promise<NamedFile[]> {
+  const entries = await entriesIn(dataDir, '.', (name) => isOther(name) && !LOGS.test(name));
+  if (entries.length === 0) return [];
+  const named = new Set((await namedFiles(dataDir, {})).files.map(({ name }) => name));
+  const sized: { name: string; isDirectory: boolean; size: number }[] = [];
+  for (const entry of entries.filter(({ name }) => !named.has(name))) {
+    const size = entry.isDirectory ? 0 : (await fs.lstat(path.join(dataDir, entry.name))).size;
+    sized.push({ ...entry, size: size + entry.name.length });
+  }
+  const files: NamedFile[] = [];
+  let left = PACKED_BYTES_MAX / 2;
+  for (const { name, isDirectory, size } of sized.sort((a, b) => a.size - b.size)) {
+    if ((left -= size) < 0) break;
+    const content = isDirectory ? null : await readInside(dataDir, name);
+    if (isDirectory || content !== null) files.push({ name, content });
+  }
+  return files;
 }

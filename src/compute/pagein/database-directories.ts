@@ -10,6 +10,7 @@ import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { sealRelmap } from '../../engine/control/index.js';
+import { hasContents, type StoredUnlogged } from '../../engine/control/unlogged.js';
 import { DbError } from '../../engine/errors.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
@@ -53,6 +54,8 @@ export interface DatabaseDirectoriesOptions extends OfMajorVersion {
   readonly relmaps: readonly RelmapEntry[];
   /** Packed forks of one database in one tablespace. */
   readonly relations: (place: DatabaseEntry) => Promise<Buffer>;
+  /** Absent or null: unlogged relations begin empty. */
+  readonly unlogged?: StoredUnlogged | null | undefined;
   /** Reads whole init forks of unlogged relations (a page or none each). */
   readonly readFork: (fork: RelationFork) => Promise<Buffer>;
 }
@@ -123,7 +126,8 @@ export class DatabaseDirectories {
 
   private async makeNow(directory: string, place: DatabaseEntry, number: number): Promise<void> {
     const { dataDir, mapsDir, owner, relmaps } = this.options;
-    const { late, atOnce } = await firstFiles(await this.options.relations(place));
+    const hasUnlogged = hasContents(this.options.unlogged ?? null, place);
+    const { late, atOnce } = await firstFiles(await this.options.relations(place), hasUnlogged);
     const unfinished = path.join(mapsDir, UNFINISHED);
     // Removes the leftovers of an attempt that a disk error ended.
     for (const left of [UNFINISHED, '', 'late'])
@@ -139,32 +143,38 @@ export class DatabaseDirectories {
       if (directory !== SHARED_DIRECTORY)
         local.write(`${directory}/PG_VERSION`, `${majorOf(this.options).postgresMajor}\n`);
     }
-    await this.makeFiles(atOnce, new RemoteFiles(unfinished, mapsDir, owner));
-    const unlogged = atOnce.filter(({ fork }) => fork === ForkNumber.init);
-    const made = [...atOnce, ...unlogged.map((init) => ({ ...init, fork: ForkNumber.main }))];
+    const made = await this.makeFiles(atOnce, new RemoteFiles(unfinished, mapsDir, owner));
     LateFiles.create(new LocalFiles(mapsDir, owner), directory, late, made);
     renameSync(path.join(unfinished, directory), path.join(dataDir, directory));
     this.markDone(number);
   }
 
   /**
-   * Unlogged relations start empty: their main fork is a copy of the init fork, and they have no other fork.
-   * PostgreSQL looks for them when it starts, so they are there with their directory.
+   * Returns the forks that it has made. An unlogged relation without a main fork starts empty, with a copy of its init
+   * fork. One that has a main fork is read from storage: the WAL does not show whether an earlier run's file is current.
    */
-  private async makeFiles(forks: readonly RelationFork[], remote: RemoteFiles): Promise<void> {
+  private async makeFiles(forks: readonly RelationFork[], remote: RemoteFiles): Promise<RelationFork[]> {
+    const numbersWith = (wanted: number): Set<number> =>
+      new Set(forks.filter(({ fork }) => fork === wanted).map(({ relNumber }) => relNumber));
+    const [unlogged, withMain] = [numbersWith(ForkNumber.init), numbersWith(ForkNumber.main)];
+    const made = [...forks];
     let since = performance.now();
     for (const fork of forks) {
-      if (fork.fork === ForkNumber.main) await this.makeSegments(fork, remote);
+      if (fork.fork === ForkNumber.main && !unlogged.has(fork.relNumber))
+        await this.makeSegments(fork, remote);
       else createRelation(remote, fork, this.options);
-      if (fork.fork === ForkNumber.init)
+      if (fork.fork === ForkNumber.init && !withMain.has(fork.relNumber)) {
         remote.createChanged(
           relationPath(fork, ForkNumber.main, this.options),
           fork.nblocks === 0 ? Buffer.alloc(0) : await this.options.readFork(fork),
         );
+        made.push({ ...fork, fork: ForkNumber.main });
+      }
       if (performance.now() - since < TURN_MS) continue;
       await turn();
       since = performance.now();
     }
+    return made;
   }
 
   /** Adopts or creates each segment of a main fork. */

@@ -302,7 +302,7 @@ export class MapFiles implements RemoteMaps {
 /** See library/cache/marks.h. */
 export const REMOTE = 0;
 export const PRESENT = 2;
-const CHANGED = 3;
+export const CHANGED = 3;
 
 export function isOnDisk(mark: number): boolean {
   return mark !== REMOTE;

@@ -9,7 +9,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
-import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js';
+import { ForkCursor, PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import { ForkNumber } from '../../engine/wal/types.js';
@@ -176,8 +176,7 @@ export interface FirstFiles {
   /** Packed forks in the order of the list: files that are made when they are first used. */
   readonly late: readonly Buffer[];
   /**
-   * Forks whose files are made with the directory. An unlogged relation has its init fork here, and no other
-   * anywhere.
+   * Forks whose files are made with the directory. They include all of unlogged relations.
    */
   readonly atOnce: readonly RelationFork[];
 }
@@ -185,9 +184,10 @@ export interface FirstFiles {
 /**
  * Divides forks into those that a new directory gets immediately and those that are only listed (files.ts).
  * It makes a single pass, because there may be hundreds of thousands and a client is waiting. `packed` holds
- * all forks of one database in one tablespace, sorted. Throws WIRE_BAD_VALUE.
+ * all forks of one database in one tablespace, sorted. Without `hasUnlogged`, only the init fork of an
+ * unlogged relation is used. Throws WIRE_BAD_VALUE.
  */
-export async function firstFiles(packed: Buffer): Promise<FirstFiles> {
+export async function firstFiles(packed: Buffer, hasUnlogged: boolean): Promise<FirstFiles> {
   const late: Buffer[] = [];
   const atOnce: RelationFork[] = [];
   let relNumber = -1;
@@ -216,6 +216,7 @@ export async function firstFiles(packed: Buffer): Promise<FirstFiles> {
     // The init fork is a relation's last one.
     leaveOut(isUnlogged ? Math.max(relFrom, lateFrom) : fork.offset, fork.offset + PACKED_FORK);
     if (isUnlogged) atOnce.length = relAtOnce;
+    if (isUnlogged && hasUnlogged) atOnce.push(...unpackForks(packed.subarray(relFrom, fork.offset)));
     atOnce.push(fork.copy());
   }
   leaveOut(packed.length, packed.length);

@@ -1,5 +1,6 @@
 /** The second part of a primary's start: its data directory, settings and replication slots. */
 import type { ControlParameters } from '../../engine/control/index.js';
+import { storedUnlogged, type StoredUnlogged } from '../../engine/control/unlogged.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { RunDirs } from '../dirs.js';
@@ -11,6 +12,8 @@ import { applyResets, readResets } from '../settings/pending-resets.js';
 import { postgresSettings, writeManagedFiles } from '../postgres/settings.js';
 import { SECRET_CHECK_SETTING, secretCheck } from '../replication/source.js';
 import { outlivesCrash } from '../files/kept-files.js';
+import { isOther } from '../files/other-files.js';
+import { addOtherFiles } from '../run/last-files.js';
 import { writeBareLog } from './write-on.js';
 import { startSegments } from './start-point.js';
 import { settingAtStart } from '../settings/check.js';
@@ -32,6 +35,8 @@ export interface PreparedDataDir {
   readonly dirs: RunDirs;
   readonly directories: DatabaseDirectories;
   readonly warmer: CacheWarmer;
+  /** Null: unlogged relations begin empty. */
+  readonly stored: StoredUnlogged | null;
   /** The settings for PostgreSQL's command line. */
   readonly settings: Record<string, string>;
   readonly files: ConfigFiles;
@@ -76,7 +81,8 @@ export async function prepareDataDir(
   });
   onFailure(() => files.close());
   const warmer = await warmerOfStart(context, local, startingVolume(volumeId, recovery), onFailure, stop);
-  const directories = await makeDataDir(context, dirs, beginning, warmer, stop);
+  const stored = storedUnlogged(frame.files, volumeId, epoch.state);
+  const directories = await makeDataDir(context, dirs, beginning, { warmer, stored }, stop);
   const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
   const resets = config.resetsFile === null ? [] : readResets(config.resetsFile);
   const afterResets = await onDisk(context, () => applyResets(dirs.data, resets, install.runAs));
@@ -88,7 +94,20 @@ export async function prepareDataDir(
   const forSlots = await settingsForSlots(context, dirs.data, settings, keptSlots.slots);
   Object.assign(settings, forSlots.settings);
   const { raised } = forSlots;
-  return { dirs, directories, warmer, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
+  return {
+    dirs,
+    directories,
+    warmer,
+    stored,
+    settings,
+    files,
+    slots,
+    raised,
+    edited,
+    resets,
+    afterResets,
+    madeAtMs,
+  };
 }
 
 export function startingVolume(volumeId: string, { epoch, beginning }: Recovery): StartingVolume {
@@ -109,7 +128,7 @@ async function makeDataDir(
   context: RunContext,
   dirs: RunDirs,
   { point, recoveryLsn, contents, isClean: keepStatistics, earlyLog }: Beginning,
-  warmer: CacheWarmer,
+  { warmer, stored }: Pick<PreparedDataDir, 'warmer' | 'stored'>,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
@@ -127,14 +146,16 @@ async function makeDataDir(
       walSegments,
       keepStatistics,
       kept: warmer.adoption,
+      unlogged: stored,
       readFork: (fork) => readWholeFork(reader, fork, lsn),
     }),
   );
   if (!earlyLog) await onDisk(context, () => writeBareLog(dirs.data, point, recoveryLsn, install.runAs));
   await onDisk(context, () => writeManagedFiles(config, dirs, install));
-  const wanted = keepStatistics ? (): boolean => true : outlivesCrash;
+  const wanted = (name: string): boolean => !isOther(name) && (keepStatistics || outlivesCrash(name));
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, NAMED_FILES));
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, KEPT_FILES, { wanted }));
+  await onDisk(context, () => addOtherFiles(context, dirs, frame.files));
   log.info({ databases: directories.count, lsn: formatLsn(lsn) }, 'data directory made from storage');
   return directories;
 }

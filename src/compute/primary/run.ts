@@ -1,4 +1,5 @@
 /** A run of a primary, as the compute daemon sees it: start, reload, stop, and a sudden end. */
+import { writeFileSync } from 'node:fs';
 import { errorMessage, type DbError } from '../../engine/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
@@ -6,7 +7,8 @@ import type { StopMode } from '../postgres/process.js';
 import { logExactSequences } from './running-sequences.js';
 import { startPrimaryRun, type RunParts } from './start.js';
 import { VolumeSessions } from '../postgres/sessions.js';
-import { UnloggedRelations, type UnloggedData } from '../postgres/unlogged.js';
+import { stopFailurePath } from '../dirs.js';
+import type { UnloggedProgress } from './unlogged-relations.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { Extent } from '../warm/rule.js';
 import type { RunContext } from '../run/context.js';
@@ -16,8 +18,6 @@ const STORE_SETTINGS_MS = 10_000;
 /** A fast stop becomes an immediate one when the write quorum has accepted no WAL for this long. */
 const NO_QUORUM_MS = 15_000;
 const QUORUM_CHECK_MS = 500;
-/** The longest that a stop waits to reset the statistics of unlogged tables. */
-const UNLOGGED_MS = 2000;
 
 /**
  * One run of a primary: an epoch, a data directory built from storage as of the epoch's start, a PostgreSQL
@@ -29,6 +29,10 @@ export class PrimaryRun extends PostgresRun {
   private readonly immediate = new AbortController();
   /** Set for a demotion. No WAL sender delivers what a stop appends, so a follower would lack it. */
   endsAtCheckpoint = false;
+  /** Set for a switchover, which must be quick. As on a promoted standby, unlogged relations are empty afterwards. */
+  hasSuccessor = false;
+  /** The stop is to store unlogged relations, and so waits for a write quorum. */
+  private storesUnlogged = false;
 
   private constructor(
     context: RunContext,
@@ -56,6 +60,11 @@ export class PrimaryRun extends PostgresRun {
     return this.parts.writer.commitLsn;
   }
 
+  /** Null unless a stop is storing unlogged relations, or is about to. */
+  get unloggedProgress(): UnloggedProgress | null {
+    return this.storesUnlogged ? this.parts.unlogged.progress : null;
+  }
+
   override async stop(mode: StopMode): Promise<void> {
     if (mode === 'immediate') this.immediate.abort();
     const quorumCheck = mode === 'fast' ? this.hurryWithoutQuorum() : undefined;
@@ -63,11 +72,13 @@ export class PrimaryRun extends PostgresRun {
   }
 
   /**
-   * Waiting commits and the shutdown checkpoint need a write quorum. Acknowledged commits are already safe.
+   * Waiting commits and the shutdown checkpoint need a write quorum. Acknowledged commits are already safe,
+   * but the rows of unlogged tables are not.
    */
   private hurryWithoutQuorum(): NodeJS.Timeout {
     const sinceMs = performance.now();
     return setInterval(() => {
+      if (this.storesUnlogged) return;
       if (Math.min(this.parts.writer.stalledForMs, performance.now() - sinceMs) >= NO_QUORUM_MS)
         this.hurry('there is no write quorum');
     }, QUORUM_CHECK_MS);
@@ -88,11 +99,6 @@ export class PrimaryRun extends PostgresRun {
     this.parts.postgres.signal('SIGHUP');
   }
 
-  /** Lists what the end of this run would destroy. Throws as UnloggedRelations. */
-  unloggedData(limit: number, ms: number): Promise<UnloggedData[]> {
-    return this.withUnlogged(ms, (relations) => relations.find(limit));
-  }
-
   /** Gives up after `ms`. Throws as logExactSequences. */
   async logSequences(ms: number): Promise<void> {
     const { config, log } = this.context;
@@ -107,35 +113,27 @@ export class PrimaryRun extends PostgresRun {
     }
   }
 
-  private async withUnlogged<T>(ms: number, work: (relations: UnloggedRelations) => Promise<T>): Promise<T> {
-    const { config, log } = this.context;
-    const sessions = new VolumeSessions({ ...config, log });
-    try {
-      return await work(new UnloggedRelations(sessions, this.parts.dirs.data, AbortSignal.timeout(ms)));
-    } finally {
-      await sessions.close();
-    }
-  }
-
   protected async stopNow(mode: StopMode): Promise<void> {
     const { log } = this.context;
-    const { blocks, cache, files, gate, postgres, shipper, slotWatch, warmer } = this.parts;
+    const { blocks, cache, files, gate, postgres, shipper, slotWatch, unlogged, warmer } = this.parts;
     const { signal } = this.immediate;
     const attempt = <T>(work: Promise<T>, failure: string): Promise<T | null> =>
       untilStopped(work, signal).catch((err: unknown) => {
         if (!signal.aborted) log.error({ err: errorMessage(err) }, failure);
         return null;
       });
+    const findUnlogged = async (): Promise<void> => {
+      this.storesUnlogged ||= !this.hasSuccessor && !this.endsAtCheckpoint && (await unlogged.exist());
+    };
     let extent: Extent | null = null;
     const listed = signal.aborted ? Promise.resolve() : warmer.finish();
     gate.lift(); // or a backend that waits there would not see that PostgreSQL is to stop
     try {
       if (!signal.aborted && postgres.running) {
         const soon = untilStopped(files.sync(), AbortSignal.timeout(STORE_SETTINGS_MS));
-        const reset = this.withUnlogged(UNLOGGED_MS, (relations) => relations.resetStatistics());
         await Promise.all([
           attempt(soon, 'settings files could not be stored before the stop'),
-          attempt(reset, 'the statistics of unlogged tables could not be reset'),
+          findUnlogged(),
         ]);
       }
       if (!signal.aborted) {
@@ -144,13 +142,15 @@ export class PrimaryRun extends PostgresRun {
         await slotWatch.close();
         await cache?.close();
         await postgres.stop(mode, () => shipper.senderPid);
+        await findUnlogged(); // a session may have created the first one meanwhile
       } else await postgres.kill();
       // These records are only useful at the end of a complete WAL.
       if (!signal.aborted && !this.endsAtCheckpoint)
         extent = await attempt(
-          handOver(this.parts, this.context.secret, log),
+          handOver(this.parts, this.storesUnlogged ? unlogged : null, this.context),
           'the files that PostgreSQL wrote at its stop were not stored in the volume',
         );
+      if (this.storesUnlogged && !signal.aborted) this.reportUnlogged();
       await attempt(listed, 'the list of hot blocks');
       // A branch may be deleted within seconds, and later branches get its list.
       if (this.context.config.ofBranch) await this.parts.source.savePrefetchList();
@@ -160,6 +160,19 @@ export class PrimaryRun extends PostgresRun {
       if (extent) warmer.keep(extent);
       this.finish(null);
     }
+  }
+
+  /** Tells the command that waits for the stop if unlogged relations were not stored. The daemon will have ended by then. */
+  private reportUnlogged(): void {
+    const { config, log } = this.context;
+    const { unlogged, writer } = this.parts;
+    const isWhole = unlogged.isRead && writer.commitLsn === writer.endLsn;
+    const failures = isWhole ? unlogged.failures : ['PostgreSQL did not shut down cleanly'];
+    if (failures.length === 0) return;
+    const which = isWhole ? "some databases' unlogged tables" : 'unlogged tables';
+    const message = `${which} could not be stored, and will be empty as after a crash: ${failures[0]}`;
+    log.error(message);
+    writeFileSync(stopFailurePath(config.socketDir, config.name), message);
   }
 
   /**

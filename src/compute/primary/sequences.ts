@@ -33,7 +33,7 @@ export async function* exactSequences(
   for (const file of files) {
     const contents = parseDataPath(file);
     const full = path.join(dirs.data, file);
-    // An unlogged sequence has an init fork, and no main fork in storage.
+    // An unlogged sequence is stored whole (unlogged-relations.ts).
     if (contents.kind !== 'relation' || contents.firstBlock !== 0 || existsSync(`${full}_init`)) continue;
     // The sequence may have been dropped, and the name be another relation's by now.
     if ((await unlessAbsent(fs.stat(full), null))?.size !== BLCKSZ) continue;

@@ -21,6 +21,10 @@ import { guardMinorRelease } from './minor-release.js';
 import { markIfFollowing } from './read-only.js';
 import { recover } from './recovery.js';
 import { startPageServices, startServer, type PageServices, type ServerServices } from './services.js';
+import { UnloggedRelations } from './unlogged-relations.js';
+import { UNLOGGED_FILE } from '../../engine/control/unlogged.js';
+import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
+import { VolumeSessions } from '../postgres/sessions.js';
 
 /** The longest that a branch's first clients wait for its loans. Later ones are used too. */
 const LOANS_MS = 1000;
@@ -34,6 +38,7 @@ export interface RunParts extends PageServices, ServerServices {
   files: ConfigFiles;
   slots: SlotKeeper;
   warmer: CacheWarmer;
+  unlogged: UnloggedRelations;
   /** Null unless the volume follows a database by logical replication, or is a new copy of such a volume. */
   logical: LogicalState | null;
 }
@@ -70,6 +75,9 @@ export async function startPrimaryRun(
     const { dirs, directories, files, slots, warmer, resets, afterResets } = dataDir;
     if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
+    // This comes last, so that a start which fails leaves the unlogged relations for the next one.
+    if (dataDir.stored) await outdateUnlogged(context, stop);
+    const unlogged = new UnloggedRelations(dirs, point.state, dataDir.stored);
     const { agent, cache, source } = pages;
     const beforePrewarm = (): Promise<void> => source.savePrefetchList();
     warmer.saw(recoveryLsn, core.history);
@@ -86,6 +94,13 @@ export async function startPrimaryRun(
       },
       'PostgreSQL is ready',
     );
-    return { dirs, lease, writer, point, files, slots, warmer, logical, ...pages, ...server };
+    return { dirs, lease, writer, point, files, slots, warmer, unlogged, logical, ...pages, ...server };
   });
+}
+
+/** From now on, a crash empties the unlogged relations. */
+async function outdateUnlogged({ config, log, secret }: RunContext, stop?: AbortSignal): Promise<void> {
+  const sessions = new VolumeSessions({ ...config, log });
+  const message = encodeFileMessage(secret, UNLOGGED_FILE, Buffer.alloc(0));
+  await untilStopped(sessions.logMessage(FILE_MESSAGE_PREFIX, message), stop).finally(() => sessions.close());
 }

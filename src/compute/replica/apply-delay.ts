@@ -51,12 +51,13 @@ export async function delayOfStart(context: RunContext, dirs: RunDirs, files: Vo
 }
 
 /**
- * Holds the history from a delayed replica's last restartpoint on, where its next start begins. The history
- * window is often shorter than the delay, and the replica's other lease follows replay.
+ * Holds the history from the last restartpoint on, where the next start of a replica with a delay or with slots
+ * begins. The history window is often shorter than the delay, and the replica's other lease follows replay.
  */
 export class RestartLease {
   private lease: LeaseKeeper | null = null;
   private isClosed = false;
+  private reasons = { hasDelay: false, hasSlots: false };
 
   constructor(
     private readonly context: Pick<RunContext, 'config' | 'links' | 'log'>,
@@ -68,19 +69,19 @@ export class RestartLease {
     return this.lease !== null;
   }
 
-  /** Takes or releases the lease, as the delay requires. */
-  async setDelay(delayMs: number): Promise<void> {
+  /** Takes or releases the lease, as the delay and the slots require. */
+  async require(reasons: { readonly hasDelay?: boolean; readonly hasSlots?: boolean }): Promise<void> {
     const { config, links, log } = this.context;
-    if (this.isClosed || this.isHeld === delayMs > 0) return;
+    this.reasons = { ...this.reasons, ...reasons };
+    const isWanted = this.reasons.hasDelay || this.reasons.hasSlots;
+    if (this.isClosed || this.isHeld === isWanted) return;
     this.lease?.close();
-    this.lease =
-      delayMs > 0 ? new LeaseKeeper(`replica ${config.name}, delayed`, links, () => this.redo, log) : null;
+    this.lease = isWanted
+      ? new LeaseKeeper(`replica ${config.name}, delayed`, links, () => this.redo, log)
+      : null;
     await this.lease?.take().catch((err: unknown) => {
       if (!isDbError(err, 'NODE_HISTORY_GONE')) throw err;
-      log.info(
-        { err: errorMessage(err) },
-        'the delay holds over a restart only from the next restartpoint on',
-      );
+      log.info({ err: errorMessage(err) }, 'a restart can resume only from the next restartpoint on');
     });
   }
 

@@ -7,6 +7,7 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { delayIn } from './apply-delay.js';
 import { writePosition } from '../run/replay-position.js';
+import { syncSlots } from './own-slots.js';
 import { LagMeter } from './lag-meter.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import { setEditsAside } from '../settings/take-edits.js';
@@ -144,7 +145,7 @@ export class ReplicaRun extends PostgresRun {
     await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
     await checkSettingsFiles(this.context, dirs.data, settings);
     await this.context.warnings.updateFallback(install, dirs.data);
-    await this.parts.restartLease.setDelay(await delayIn(this.context, dirs.data));
+    await this.parts.restartLease.require({ hasDelay: (await delayIn(this.context, dirs.data)) > 0 });
     // A start after a crash could not tell how far replay had come under a shorter delay.
     if (!this.stopping) await this.notePosition();
     log.info({ changed }, 'updated the settings files from the volume');
@@ -161,6 +162,7 @@ export class ReplicaRun extends PostgresRun {
       else {
         if (this.context.config.keepCache) await this.catchUp();
         await postgres.stop(mode);
+        await syncSlots(this.parts.dirs);
       }
       await listed;
     } finally {
@@ -233,6 +235,11 @@ export class ReplicaRun extends PostgresRun {
       return;
     }
     if (names.length !== this.slotWatch.slots.length) this.slotWatch.changed();
+    this.parts.restartLease
+      .require({ hasSlots: names.length > 0 })
+      .catch((err: unknown) =>
+        this.context.log.warn({ err: errorMessage(err) }, 'could not hold history for the slots'),
+      );
   }
 
   /**

@@ -69,8 +69,17 @@ export interface ReplicaPoint {
   readonly limits: Limits;
 }
 
+/** Where a replica with replication slots has ended. */
+export interface Resumption {
+  readonly replayed: Lsn;
+  readonly systemId: string;
+  readonly timeline: number;
+}
+
 export interface ReplicaPointParts {
   readonly context: RunContext;
+  /** Set if no WAL since the last run may be skipped (own-slots.ts). */
+  readonly resumption?: Resumption | null;
   /** How far this replica had replayed; null for a new one, and for a former primary. */
   readonly replayed: Lsn | null;
   /** The end of the WAL that its kept cache reflects; null if it has none. */
@@ -90,7 +99,7 @@ export interface FoundPoint {
 
 /**
  * Finds a checkpoint and takes a lease on the history from its redo LSN on. That is the newest one, unless a
- * delayed replica resumes. If that history is gone already, or much WAL follows it, the primary is asked
+ * replica with a delay or with slots resumes. If that history is gone already, or much WAL follows it, the primary is asked
  * for a new checkpoint. A server that the volume follows cannot be asked, so storage keeps the history from its
  * last one on. Throws NODE_NONE_READABLE, REPLICA_NO_CHECKPOINT.
  */
@@ -106,6 +115,7 @@ export async function findReplicaPoint(
     walEnd ??= Math.max(commitLsn, parts.cached ?? 0);
     return (
       !isFollowing &&
+      !parts.resumption &&
       walEnd - checkpoint.redo > QUICK_REPLAY_BYTES &&
       performance.now() < begun + NEWER_CHECKPOINT_MS &&
       (replayed === null || (await untilStopped(parts.delayMs(), stop)) === 0)
@@ -197,6 +207,9 @@ async function checkpointAsOf({ reader }: RunContext, at: Lsn): Promise<Checkpoi
 async function choosePoint(parts: ReplicaPointParts, volume: Volume): Promise<Attempt> {
   const { checkpoint, commitLsn, replayed } = volume;
   const delayMs = await parts.delayMs();
+  const resumed =
+    parts.resumption && (await resumeForSlots(parts.context, volume, parts.resumption, delayMs));
+  if (resumed && 'point' in resumed) return resumed;
   if (delayMs > 0 && replayed !== null) return resumeDelayed(parts.context, { ...volume, replayed }, delayMs);
   if (!volume.isFollowing && commitLsn - checkpoint.redo > REPLAY_BYTES_MAX)
     return { why: `there is too much WAL after the last checkpoint, of ${formatLsn(checkpoint.redo)}` };
@@ -205,6 +218,21 @@ async function choosePoint(parts: ReplicaPointParts, volume: Volume): Promise<At
     if (!isDbError(err, 'NODE_NONE_READABLE')) throw err;
     return { why: errorMessage(err) };
   });
+}
+
+/** Null if that position is not in the volume's history. With much WAL to replay, sessions begin at it, as on any standby. */
+async function resumeForSlots(
+  context: RunContext,
+  { checkpoint: newest, commitLsn, replayed: noted }: Volume,
+  { replayed, systemId, timeline }: Resumption,
+  delayMs: number,
+): Promise<Attempt | null> {
+  const { latest } = newest;
+  if (latest.systemIdentifier !== systemId || latest.checkpoint.thisTimeLineId !== timeline) return null;
+  const own = newest.redo <= replayed ? newest : await checkpointBefore(context, replayed);
+  const catchesUp = delayMs === 0 && commitLsn - replayed <= REPLAY_BYTES_MAX;
+  const reach = Math.max(replayed, noted ?? 0, catchesUp ? commitLsn : 0);
+  return own && tryPoint(context, { ...own, latest }, lsn(Math.max(reach, own.lsn)));
 }
 
 /**

@@ -16,6 +16,9 @@ import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
 import { delayOfStart, RestartLease } from './apply-delay.js';
 import { readPosition, writePosition } from '../run/replay-position.js';
 import { newestFiles, checkSettingsFiles, type VolumeFiles } from './settings-files.js';
+import { addSlots, lastSlots } from './own-slots.js';
+import { addOtherFiles } from '../run/last-files.js';
+import { settingsForSlots } from '../slots/slots-at-start.js';
 import { lastStatistics } from './statistics.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
@@ -89,6 +92,7 @@ export async function startReplica(
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
     const statistics = await lastStatistics(context);
+    const resumption = await onDisk(context, () => lastSlots(context));
     const local = await beginLocally(context, onFailure);
     const { dirs } = local;
     const { askCheckpoint } = options;
@@ -102,6 +106,7 @@ export async function startReplica(
     const cached = typeof local.found === 'string' ? null : local.found.kept.endLsn;
     const wanted = {
       context,
+      resumption,
       replayed,
       cached,
       askCheckpoint,
@@ -112,7 +117,7 @@ export async function startReplica(
     const { files, delayMs } = await stored();
     const restartLease = new RestartLease(context, point.redo);
     onFailure(() => restartLease.close());
-    await untilStopped(restartLease.setDelay(delayMs), stop);
+    await untilStopped(restartLease.require({ hasDelay: delayMs > 0, hasSlots: resumption !== null }), stop);
     await onDisk(context, () => writePosition(dirs, { volumeId, lsn: point.minRecoveryPoint }, delayMs > 0));
     const { systemIdentifier, segmentSize, checkpoint, postgresMajor } = point.state;
     const limits = limitsWith(context.standbyLimits.with(point.limits), config.settings);
@@ -134,6 +139,10 @@ export async function startReplica(
     const warmer = await warmerOfStart(context, local, starting, onFailure, stop);
     const directories = await makeStandbyDir(context, dirs, point, files, lease, warmer, stop);
     await onDisk(context, () => writeFiles(dirs.data, statistics(point.state), install.runAs, true));
+    if (resumption) {
+      const slots = await onDisk(context, () => addSlots(context, dirs, resumption, point));
+      Object.assign(settings, (await settingsForSlots(context, dirs.data, settings, slots)).settings);
+    }
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
     const relay = new LogRelay(links, log);
@@ -247,6 +256,7 @@ async function makeStandbyDir(
     await onDisk(context, () => writeFiles(dirs.data, [historyFile(timeline)], install.runAs, true));
   await onDisk(context, () => writeManagedFiles(config, dirs, install));
   await onDisk(context, () => addBundle(context, dirs.data, settings, NAMED_FILES));
+  await onDisk(context, () => addOtherFiles(context, dirs, frame.files));
   log.info(
     { databases: directories.count, lsn: formatLsn(lsn) },
     'data directory of a standby made from storage',

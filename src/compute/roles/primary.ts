@@ -62,9 +62,10 @@ export class PrimaryRole implements RoleRun {
     return this.primary.parts.writer.commitLsn;
   }
 
-  stop(mode: StopMode, { hasNextRun, isDemotion }: AfterStop): Promise<void> {
+  stop(mode: StopMode, { hasNextRun, hasSuccessor, isDemotion }: AfterStop): Promise<void> {
     void this.closeLogical();
     if (hasNextRun) this.primary.parts.warmer.expectNextRun();
+    if (hasSuccessor) this.primary.hasSuccessor = true;
     if (isDemotion) this.primary.endsAtCheckpoint = true;
     return this.primary.stop(mode);
   }

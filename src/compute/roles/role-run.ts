@@ -21,6 +21,8 @@ export interface RunOwner {
 export interface AfterStop {
   /** The same daemon starts PostgreSQL again. */
   readonly hasNextRun?: boolean;
+  /** Another compute becomes the primary. */
+  readonly hasSuccessor?: boolean;
   /** The volume will follow another server. */
   readonly isDemotion?: boolean;
 }

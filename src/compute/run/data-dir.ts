@@ -7,6 +7,7 @@ import {
   encodeTwoPhaseFile,
   sealRelmap,
   twoPhaseFileName,
+  withFakeLsn,
   type ControlState,
 } from '../../engine/control/index.js';
 import { isLaterHistory } from '../../engine/copies/timeline.js';
@@ -18,7 +19,7 @@ import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js
 import type { DatabaseEntry, DataDirFrame, PackedManifest, RelationFork } from '../../engine/pages/types.js';
 import { databaseDir, GLOBAL_TABLESPACE, tablespaceVersionDir } from '../../engine/wal/relation-path.js';
 import { historyFileName } from '../../engine/wal/segments.js';
-import type { RunDirs } from '../dirs.js';
+import { SUBDIRS, type RunDirs } from '../dirs.js';
 import { STATISTICS_FILE } from '../files/volume-files.js';
 import {
   DatabaseDirectories,
@@ -30,13 +31,6 @@ import { slruSegmentPath } from '../pagein/page-path.js';
 import type { PgInstall } from '../postgres/install.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { RunContext } from './context.js';
-
-/** Directories of an empty data directory (initdb.c subdirs). */
-export const SUBDIRS = [
-  'global', 'base', 'pg_wal', 'pg_wal/archive_status', 'pg_wal/summaries', 'pg_commit_ts', 'pg_dynshmem', 'pg_notify', 'pg_serial',
-  'pg_snapshots', 'pg_subtrans', 'pg_twophase', 'pg_multixact', 'pg_multixact/members', 'pg_multixact/offsets', 'pg_replslot',
-  'pg_tblspc', 'pg_stat', 'pg_stat_tmp', 'pg_xact', 'pg_logical', 'pg_logical/snapshots', 'pg_logical/mappings',
-]; // prettier-ignore
 
 /** Bytes of a WAL segment file, from its start; the rest of the file is zeros. */
 export interface WalSegment {
@@ -62,6 +56,7 @@ export interface SynthesisInput extends FrameInput {
   relations: DatabaseDirectoriesOptions['relations'];
   readFork: DatabaseDirectoriesOptions['readFork'];
   kept?: DatabaseDirectoriesOptions['kept'];
+  unlogged?: DatabaseDirectoriesOptions['unlogged'];
 }
 
 /**
@@ -71,7 +66,7 @@ export interface SynthesisInput extends FrameInput {
  * Nothing is synced, because it is all a cache. Throws CLUSTER_WRONG_POSTGRES.
  */
 export async function synthesizeDataDir(input: SynthesisInput): Promise<DatabaseDirectories> {
-  const { dirs, install, manifest, relations, readFork, kept } = input;
+  const { dirs, install, manifest, relations, readFork, kept, unlogged } = input;
   const { postgresMajor } = majorOf(input.state);
   if (Number.parseInt(install.version, 10) !== postgresMajor)
     throw new DbError(
@@ -97,9 +92,11 @@ export async function synthesizeDataDir(input: SynthesisInput): Promise<Database
     relations,
     readFork,
     kept,
+    unlogged,
   });
   await directories.make(SHARED_DIRECTORY);
-  writer.write('global/pg_control', input.controlFile);
+  const { controlFile } = input;
+  writer.write('global/pg_control', unlogged ? withFakeLsn(controlFile, unlogged.fakeLsn) : controlFile);
   return directories;
 }
 

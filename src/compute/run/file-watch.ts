@@ -7,10 +7,9 @@ import { statSync, type Stats } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords } from '../../engine/errors.js';
 import { everyTick, type Cancel } from '../../net/time/clock.js';
-import { activatorSocketPath, relaySocketDir, type RunDirs } from '../dirs.js';
+import { SUBDIRS, activatorSocketPath, relaySocketDir, type RunDirs } from '../dirs.js';
 import { CONFIG_FILES } from '../files/volume-files.js';
 import type { RunContext } from './context.js';
-import { SUBDIRS } from './data-dir.js';
 
 /** The exit status with which the library ends the postmaster (library/base/lost.c). */
 export const EXIT_FILES_LOST = 74;

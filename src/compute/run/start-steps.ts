@@ -1,7 +1,8 @@
 /** The frame of every start of PostgreSQL: new directories, and undoing the steps of a start that fails. */
 import { existsSync } from 'node:fs';
-import { statfs } from 'node:fs/promises';
+import { realpath, statfs } from 'node:fs/promises';
 import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, errnoWords, errorMessage, hasErrno, isDbError } from '../../engine/errors.js';
 import {
   clearing,
@@ -13,7 +14,6 @@ import {
   type RunDirs,
 } from '../dirs.js';
 import { freeSharedMemory } from '../postgres/former.js';
-import { findEdits } from '../settings/edits.js';
 import type { RunContext } from './context.js';
 import { diskShortage } from './disk-shortage.js';
 import { restoreComputeDirectory, restoreSocketDirectory } from './places.js';
@@ -129,10 +129,10 @@ export async function directoriesOfStart(
   return dirs;
 }
 
-/** Removes all runs but `own`, except for edited settings files. `cached`: see removeOtherRuns(). */
-async function removeRuns({ dirs, config }: RunContext, own: RunDirs | null, cached?: string): Promise<void> {
-  const edited = (await findEdits(dirs.current, config.settings))?.dataDir;
-  await removeOtherRuns(own ?? { ...dirs, data: dirs.current, maps: '', walGate: '' }, edited, cached);
+/** Removes all runs but `own`, except for the files that the next run takes from the last. `cached`: see removeOtherRuns(). */
+async function removeRuns({ dirs }: RunContext, own: RunDirs | null, cached?: string): Promise<void> {
+  const last = await unlessAbsent(realpath(dirs.current), undefined, 'EACCES', 'ENOTDIR', 'ELOOP');
+  await removeOtherRuns(own ?? { ...dirs, data: dirs.current, maps: '', walGate: '' }, last, cached);
 }
 
 /**

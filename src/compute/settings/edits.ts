@@ -100,6 +100,13 @@ export async function findEdits(place: string, settings: Settings): Promise<Edit
   return files.length === 0 ? null : { dataDir, baseline, files, directories };
 }
 
+/** The files that the settings of the data directory at this link name, or have named during its run. */
+export async function namesOfSettings(place: string, settings: Settings): Promise<Set<string>> {
+  const dataDir = await fs.realpath(place);
+  const [baseline, { files }] = await Promise.all([readBaseline(dataDir), namedFiles(dataDir, settings)]);
+  return new Set([...(baseline?.known ?? []).map(([name]) => name), ...files.map(({ name }) => name)]);
+}
+
 async function readBaseline(dataDir: string): Promise<Baseline | null> {
   return unlessAbsent(readJson<Baseline>(baselineFile(dataDir)), null, ...UNREACHABLE, 'EISDIR');
 }

@@ -9,7 +9,6 @@ import { printable } from '../../engine/printable.js';
 import { databaseDir } from '../../engine/wal/relation-path.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
-import { UnloggedRelations } from '../postgres/unlogged.js';
 
 const QUERY_MS = 30_000;
 /**
@@ -81,17 +80,8 @@ export class DatabaseProbe {
     private readonly of: OfMajorVersion,
   ) {}
 
-  /** Describes data that sleep would destroy: temporary objects, and the contents of unlogged relations. */
+  /** Describes temporary objects, which sleep would destroy. */
   async wouldBeLost(): Promise<string | null> {
-    const [unlogged] = await new UnloggedRelations(
-      this.sessions,
-      this.dataDir,
-      AbortSignal.timeout(QUERY_MS),
-    ).find(1);
-    if (unlogged?.kind === 'unchecked')
-      return `the unlogged relations of database "${unlogged.database}" cannot be checked: it allows no connections, or they are locked`;
-    if (unlogged)
-      return `unlogged ${unlogged.kind} ${unlogged.name} is not empty in database "${unlogged.database}"`;
     const [closed] = await this.ask<{ pid: number; datname: string }>(IN_CLOSED_DATABASE);
     if (closed)
       return `session ${closed.pid} may have temporary objects in database "${printable(closed.datname)}", which allows no connections`;

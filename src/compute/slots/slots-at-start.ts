@@ -70,7 +70,7 @@ export async function settingsForSlots(
   { install }: Pick<RunContext, 'install'>,
   dataDir: string,
   settings: Readonly<Record<string, string>>,
-  slots: readonly StoredSlot[],
+  slots: readonly Pick<StoredSlot, 'name' | 'isLogical'>[],
 ): Promise<{ settings: Record<string, string>; raised: string[] }> {
   const result = { settings: {} as Record<string, string>, raised: [] as string[] };
   if (slots.length === 0) return result;

@@ -15,6 +15,7 @@ import type { CheckPoint, ControlParameters, ControlState } from './state.js';
 export const CONTROL_FILE_SIZE = 8192;
 const CHECKSUM_VERSION_AT = 252;
 export const CONTROL_DATA_SIZE = 296;
+const FAKE_LSN_AT = 128;
 
 /** DBState: the cluster's state in pg_control. */
 export const DbState = {
@@ -40,6 +41,8 @@ export interface ControlFile {
   /** Start of the last checkpoint record. */
   readonly checkpointLsn: Lsn;
   readonly checkpoint: CheckPoint;
+  /** The counter from which unlogged GiST indexes take their pages' LSNs. */
+  readonly fakeLsn: Lsn;
   readonly minRecoveryPoint: Lsn;
   readonly minRecoveryPointTli: number;
   readonly backupStartPoint: Lsn;
@@ -85,6 +88,7 @@ export function parseControlFile(buf: Buffer): ControlFile {
     time: readU64(buf, 24),
     checkpointLsn: readLsn(buf, 32),
     checkpoint: parseCheckpoint(buf, 40),
+    fakeLsn: readLsn(buf, FAKE_LSN_AT),
     minRecoveryPoint: readLsn(buf, 136),
     minRecoveryPointTli: buf.readUInt32LE(144),
     backupStartPoint: readLsn(buf, 152),
@@ -233,6 +237,15 @@ export function buildControlFile(state: ControlState, options: BuildControlOptio
   buf.writeInt32LE(p.maxLocksPerXact, 196);
   buf[200] = p.trackCommitTimestamp ? 1 : 0;
   const { controlCrcAt } = majorOf(state);
+  buf.writeUInt32LE(crc32c(buf.subarray(0, controlCrcAt)), controlCrcAt);
+  return buf;
+}
+
+/** Returns pg_control with another value of ControlFile.fakeLsn. */
+export function withFakeLsn(file: Buffer, fakeLsn: number): Buffer {
+  const buf = Buffer.from(file);
+  const { controlCrcAt } = majorOf(parseControlFile(file));
+  writeU64(buf, fakeLsn, FAKE_LSN_AT);
   buf.writeUInt32LE(crc32c(buf.subarray(0, controlCrcAt)), controlCrcAt);
   return buf;
 }

@@ -4,6 +4,7 @@ export { CHECKPOINT_SIZE, encodeCheckpoint, parseCheckpoint, shutdownCheckpoint 
 export {
   assertSupportedCluster,
   withChecksums,
+  withFakeLsn,
   withoutChecksums,
   buildControlFile,
   CONTROL_FILE_SIZE,

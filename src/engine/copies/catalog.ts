@@ -1,5 +1,5 @@
 /**
- * Reads shared system catalogs from their pages. A copy of a cluster needs them before PostgreSQL runs on it.
+ * Reads system catalogs from their pages. A copy of a cluster needs them before PostgreSQL runs on it.
  */
 import { parseRelmap } from '../control/relmap.js';
 import { DbError } from '../errors.js';
@@ -17,7 +17,6 @@ import { XACTS_PER_PAGE } from '../page/slru.js';
 import { FIRST_NORMAL_XID } from '../page/xid.js';
 import { XactStatus } from '../pages/effects/slru.js';
 import type { DataDirFrame } from '../pages/types.js';
-import { GLOBAL_TABLESPACE } from '../wal/relation-path.js';
 import type { RelFileLocator } from '../wal/types.js';
 
 const NAME_BYTES = 64;
@@ -33,10 +32,20 @@ export interface CatalogSource {
 
 /** Finds the file of a shared catalog, which VACUUM FULL changes. Throws RELMAP_BAD. */
 export function sharedCatalog(relmaps: DataDirFrame['relmaps'], catalog: number): RelFileLocator {
-  const map = relmaps.find(({ dbOid }) => dbOid === 0);
-  const found = map && parseRelmap(map.data, 'of the shared catalogs').find(({ oid }) => oid === catalog);
-  if (!found) throw new DbError('RELMAP_BAD', `the map of the shared catalogs has no catalog ${catalog}`);
-  return { spcOid: GLOBAL_TABLESPACE, dbOid: 0, relNumber: found.relNumber };
+  return mappedCatalog(relmaps, 0, catalog);
+}
+
+/** Finds the file of a catalog that a database's relation map names. Throws RELMAP_BAD. */
+export function mappedCatalog(
+  relmaps: DataDirFrame['relmaps'],
+  dbOid: number,
+  catalog: number,
+): RelFileLocator {
+  const whose = dbOid === 0 ? 'of the shared catalogs' : `of database ${dbOid}`;
+  const map = relmaps.find((one) => one.dbOid === dbOid);
+  const found = map && parseRelmap(map.data, whose).find(({ oid }) => oid === catalog);
+  if (!found) throw new DbError('RELMAP_BAD', `the map ${whose} has no catalog ${catalog}`);
+  return { spcOid: map.spcOid, dbOid, relNumber: found.relNumber };
 }
 
 /** Splits whole pages into views of each. */
@@ -52,7 +61,12 @@ export function tuplesOf(page: Buffer): HeapTuple[] {
 }
 
 /** The data of the committed rows of a shared catalog, by the oid in their first column. */
-export async function currentRows(source: CatalogSource, catalog: number): Promise<Map<number, Buffer>> {
+export function currentRows(source: CatalogSource, catalog: number): Promise<Map<number, Buffer>> {
+  return rowsOf(source, sharedCatalog(source.relmaps, catalog));
+}
+
+/** As currentRows(), for the catalog in this file. */
+export async function rowsOf(source: CatalogSource, file: RelFileLocator): Promise<Map<number, Buffer>> {
   const xactPages = new Map<number, Buffer>();
   const isCommitted = async (xid: number): Promise<boolean> => {
     if (xid < FIRST_NORMAL_XID) return xid !== 0;
@@ -62,7 +76,7 @@ export async function currentRows(source: CatalogSource, catalog: number): Promi
     return ((page[(xid % XACTS_PER_PAGE) >> 2]! >> (2 * (xid % 4))) & 3) === XactStatus.committed;
   };
   const rows = new Map<number, Buffer>();
-  for (const page of await source.pages(sharedCatalog(source.relmaps, catalog)))
+  for (const page of await source.pages(file))
     for (const tuple of tuplesOf(page))
       if (await isCurrent(tuple, isCommitted)) rows.set(tuple.data.readUInt32LE(0), tuple.data);
   return rows;

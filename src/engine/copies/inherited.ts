@@ -10,6 +10,7 @@ import { encodeLogicalMessage } from '../wal/writer.js';
 import type { CatalogSource } from './catalog.js';
 import { LOGICAL_SUBSCRIPTION, logicalNotice, logicalStateOf } from './logical-state.js';
 import { disablingRecords, listSubscriptions, subscriptionNotice } from './subscriptions.js';
+import { emptiedNotice } from './unlogged.js';
 
 const ALTERED_FILE = 'postgresql.auto.conf';
 const FIRST_NORMAL_OID = 16384;
@@ -24,6 +25,8 @@ export interface Copy {
   readonly catalogs: CatalogSource;
   readonly files: VolumeFiles;
   readonly state: Pick<ControlState, 'checkpoint'>;
+  /** Names the unlogged tables and sequences that are empty in it. Absent: it has their contents. */
+  emptied?(): Promise<string[]>;
 }
 
 /**
@@ -56,7 +59,7 @@ export function withoutCronJobs(copy: Omit<Copy, 'catalogs'>): VolumeFiles {
   return [...files.filter(({ name }) => name !== ALTERED_FILE), { name: ALTERED_FILE, content }];
 }
 
-/** The lines that tell the user what is disabled in a copy, and how to enable it; none for most copies. */
+/** The lines that tell the user what is disabled or empty in a copy, and how to enable it; none for most copies. */
 export async function inheritedNotice(copy: Copy): Promise<string[]> {
   const cron = [
     "warning: pg_cron's jobs are turned off here: each connects to the server in cron.job's nodename and nodeport, which may be the original.",
@@ -71,6 +74,7 @@ export async function inheritedNotice(copy: Copy): Promise<string[]> {
     ...logicalNotice(logical, Date.now()),
     ...subscriptionNotice(subscriptions),
     ...(hasCron(copy) ? cron : []),
+    ...emptiedNotice((await copy.emptied?.()) ?? [], 'here'),
   ];
 }
 

@@ -65,7 +65,7 @@ export async function resolveRelation(
   if (row.relpersistence !== 'p')
     throw new DbError(
       'USAGE_RELATION',
-      `relation "${text}" is ${row.relpersistence === 't' ? 'temporary' : 'unlogged'}: its pages are not in the volume`,
+      `relation "${text}" is ${row.relpersistence === 't' ? 'temporary: its' : 'unlogged: its current'} pages are not in the volume`,
     );
   return {
     rel: { spcOid: row.spc, dbOid: row.db, relNumber: row.filenode },

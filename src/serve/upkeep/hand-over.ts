@@ -5,7 +5,6 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { wakeComputes } from '../../cluster/computes/sleep.js';
-import { warnOfLoss } from '../../cluster/daemons/stop.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { leavingStep } from '../../engine/computes/leaving.js';
@@ -18,7 +17,6 @@ import type { Say } from '../output.js';
 import { HostComputes, servedHere } from './host-computes.js';
 
 const POLL_MS = 100;
-const UNLOGGED_MS = 1000;
 /** Time for computes that were woken to send their first heartbeats. */
 const WAKING_MS = 10_000;
 /** More switchovers at once would only make each one slower. */
@@ -54,10 +52,7 @@ async function handOver(host: HostComputes, enough: AbortSignal, say: Say): Prom
       return;
     }
     if (step.kind !== 'hand-over') continue;
-    if (asked !== step.successor) {
-      say(`handing over to "${step.successor}"`);
-      await warnOfLoss(host.cluster, { warn: say, timeoutMs: UNLOGGED_MS }, step.primary);
-    }
+    if (asked !== step.successor) say(`handing over to "${step.successor}"`);
     asked = step.successor;
     try {
       await leave(host, () => true);

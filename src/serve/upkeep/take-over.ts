@@ -29,7 +29,7 @@ export async function takeOverFromOlder(
   const name = await HostComputes.use(root, (host) => successorOfOlder(host, stop));
   if (name === null || stop.aborted) return;
   say(`${title}: the primary is of an earlier release, so "${name}" takes over now`);
-  await promote({ root, name, force: false, timeoutMs: SWITCHOVER_MS, warn: say });
+  await promote({ root, name, force: false, timeoutMs: SWITCHOVER_MS });
 }
 
 async function successorOfOlder(host: HostComputes, stop: AbortSignal): Promise<string | null> {

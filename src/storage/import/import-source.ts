@@ -260,8 +260,8 @@ export async function readLog(
 }
 
 /**
- * The permanent relations in a directory, without the forks of unlogged ones that start empty from their init
- * fork. Temporary relations, caches and other files are left out. Throws IMPORT_BAD_FILE for sizes that no
+ * The relations in a directory. Of an unlogged one, a backup has only the init fork that counts.
+ * Temporary relations, caches and other files are left out. Throws IMPORT_BAD_FILE for sizes that no
  * relation has, except in a backup, which may have caught a page while it was appended.
  */
 export async function relationsIn(dataDir: string, dir: string, isBackup = false): Promise<RelationFiles[]> {
@@ -279,7 +279,7 @@ export async function relationsIn(dataDir: string, dir: string, isBackup = false
   }
   const relations: RelationFiles[] = [];
   for (const { relNumber, fork, segments } of forks.values()) {
-    if (fork !== ForkNumber.init && unlogged.has(relNumber)) continue;
+    if (isBackup && fork !== ForkNumber.init && unlogged.has(relNumber)) continue;
     relations.push({ relNumber, fork, ...(await measure(segments, isBackup)) });
   }
   return relations.sort((a, b) => a.relNumber - b.relNumber || a.fork - b.fork);

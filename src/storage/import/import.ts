@@ -32,7 +32,8 @@ import {
 import type { BaseImport, PageStoreOptions } from '../../engine/pages/types.js';
 import { shareOf } from '../../engine/placement/placement.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
-import type { RelFileLocator } from '../../engine/wal/types.js';
+import { unloggedFile } from '../../engine/control/unlogged.js';
+import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
 import { replayBackup } from './base-backup.js';
@@ -65,6 +66,8 @@ const ZERO_BLOCK = Buffer.alloc(BLCKSZ);
 /** The receiver of the imported state. */
 export interface ImportTarget {
   readonly pages: BaseImport;
+  /** Without it, unlogged relations begin empty. */
+  readonly volumeId?: string;
   /**
    * Contiguous pieces of the initial WAL, from a WAL segment's start up to the import LSN; each buffer may be
    * kept by the target.
@@ -114,6 +117,17 @@ export async function importCluster(
   const control = cluster.backup
     ? backupControlState(controlFile, lsn, cluster.log.end)
     : initialControlState(controlFile, lsn, run.lastOffsetsPage(controlFile));
+  const { volumeId } = target;
+  if (volumeId !== undefined && !cluster.backup && run.unlogged.length > 0) {
+    const { checkpoint, fakeLsn } = controlFile;
+    const { name, content } = unloggedFile({
+      volumeId,
+      nextXid: checkpoint.nextXid,
+      fakeLsn,
+      places: run.unlogged,
+    });
+    target.pages.file(name, content);
+  }
   target.pages.finish(control, control.lastRecordLsn);
   return { lsn, control, forks: run.forks, pages: run.pagesDone, slots: cluster.slots };
 }
@@ -135,6 +149,8 @@ function backupControlState(file: ControlFile, at: Lsn, end: Lsn): ControlState 
 class ImportRun {
   forks = 0;
   pagesDone = 0;
+  /** The directories with unlogged relations. */
+  readonly unlogged: DatabaseDirectory[] = [];
   private pagesTotal = 0;
   private readonly offsetsPages = new Set<number>();
   private readonly buffer = Buffer.allocUnsafe(READ_BLOCKS * BLCKSZ);
@@ -153,6 +169,7 @@ class ImportRun {
       const relations = await relationsIn(dataDir, directory.dir, this.cluster.backup !== undefined);
       for (const relation of relations) this.pagesTotal += relation.nblocks;
       found.push([directory, relations]);
+      if (relations.some(({ fork }) => fork === ForkNumber.init)) this.unlogged.push(directory);
     }
     for (const [directory, relations] of found) {
       await this.directory(directory);
@@ -326,7 +343,7 @@ export function createNodes(
           ? store.beginImportOf(shareOf(placement, nodeId), cluster.lsn)
           : store.beginImport(cluster.lsn),
       );
-      const result = await importCluster(cluster, { pages: allOf(imports), appendLog }, onProgress);
+      const result = await importCluster(cluster, { pages: allOf(imports), appendLog, volumeId }, onProgress);
       const stores = nodes.map(({ store }) => store);
       if (cluster.backup) await replayBackup(cluster, stores);
       const { end: lsn } = cluster.log;

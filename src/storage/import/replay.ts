@@ -21,6 +21,7 @@ import { fetching } from '../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
+import { emptiedNames } from '../../engine/copies/unlogged.js';
 
 const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
 const RECORDS_AT_ONCE = 500;
@@ -114,10 +115,12 @@ export class Replay {
   /** The lines about what the first start disables; null if these stores lack pages of the catalogs. */
   async notice(): Promise<string[] | null> {
     const at = this.store.appliedLsn;
-    const { files, relmaps } = this.store.manifest(at);
+    const { files, relmaps, relations } = this.store.manifest(at);
     const state = this.ingesters[0]!.controlState;
     try {
-      return await inheritedNotice({ catalogs: this.catalogs(relmaps, at), files, state });
+      const catalogs = this.catalogs(relmaps, at);
+      const emptied = (): Promise<string[]> => emptiedNames(catalogs, relations, null, state);
+      return await inheritedNotice({ catalogs, files, state, emptied });
     } catch (err) {
       if (isDbError(err, 'PAGE_NOT_HERE')) return null;
       throw err;

@@ -30,9 +30,8 @@ import { readNodeSettings, untilAnswered } from '../../hosts/members/node-settin
 import { formerStates } from './former-states.js';
 import { changeBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch } from '../registry/registry.js';
-import { readCopy } from '../copy-notice.js';
+import { newest, readCopy } from '../copy-notice.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
-import { currentStatus } from '../../../net/current-status.js';
 
 const CLIENT = 'restore';
 /** How long a volume that is put aside has to apply its last WAL. */
@@ -70,7 +69,7 @@ export async function takeOver(options: TakeOverOptions): Promise<TakenOver> {
   const replaced = await readState(home, replacedId);
   const former = nearestId === null || nearestId === replacedId ? null : await readState(home, nearestId);
   return withWriter(root, timeoutMs, async (nodes, epoch) => {
-    const copy = await readCopy(nodes, epoch.point.lsn);
+    const copy = await readCopy(nodes, epoch.point.lsn, { volumeId: next.volumeId });
     const { segmentSize } = copy.state;
     const secret = loadFileSecret(nodes.layout.secret);
     const own = timelineOf(copy.state, copy.files);
@@ -161,7 +160,7 @@ export async function putAside(root: string, timeoutMs: number, warn: (line: str
   try {
     const needsWriter = await withNodes(root, CLIENT, (nodes) =>
       untilAnswered(timeoutMs, async () => {
-        const copy = await readCopy(nodes, await newest(nodes, 'commitLsn'), APPLIED_MS);
+        const copy = await readCopy(nodes, await newest(nodes, 'commitLsn'), { timeoutMs: APPLIED_MS });
         return (await isolatingRecords(copy, loadFileSecret(nodes.layout.secret))).length > 0;
       }),
     );
@@ -219,9 +218,4 @@ function withWriter<T>(
       });
     }),
   );
-}
-
-async function newest(nodes: NodeClients, position: 'appliedLsn' | 'commitLsn'): Promise<Lsn> {
-  const answers = await nodes.ask((node) => currentStatus(node, ASK_TIMEOUT_MS));
-  return lsn(Math.max(...answers.map(({ value }) => value?.[position] ?? 0)));
 }

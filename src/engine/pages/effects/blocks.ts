@@ -1,10 +1,12 @@
 /**
  * Blocks that PostgreSQL writes to its files without logging them, but that should survive the loss of a
- * compute: free space maps, and the init forks that some extensions' index types fill. Computes put them into
- * the WAL as LogicalMessage records with the prefix `aurora.blocks`. The payload, little-endian:
+ * compute: free space maps, the init forks that some extensions' index types fill, and at a clean stop all
+ * forks of unlogged relations. Computes put them into the WAL as LogicalMessage records with the prefix
+ * `aurora.blocks`. The payload, little-endian:
  *   HMAC-SHA256(secret, "*blocks\0" + the rest)   32 bytes; no file of the volume has such a name, see files.ts
  *   count u16
  *   count times: tablespace u32, database u32, relation u32, fork u8, block u32
+ *     with 128 added to the fork, the entry has no page, and its block is the length of an unlogged relation's fork
  *   the blocks' pages, one after the other, as raw deflate
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
@@ -14,6 +16,7 @@ import { errorMessage } from '../../errors.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { ForkNumber, type RelFileLocator } from '../../wal/types.js';
 import type { Effect } from './types.js';
+import { unpackForks } from '../rows/packed-forks.js';
 
 export const BLOCKS_MESSAGE_PREFIX = 'aurora.blocks';
 /** Half a megabyte, which takes a few milliseconds to unpack, check and store. */
@@ -22,29 +25,30 @@ export const BLOCKS_PER_MESSAGE = 64;
 const MAC_BYTES = 32;
 const HEAD = MAC_BYTES + 2;
 const ENTRY_BYTES = 17;
+const IS_LENGTH = 128;
 /** The size of the free space map for the largest heap, 2^32 - 1 blocks. */
 const MAP_BLOCKS_MAX = 1_056_000;
 
 export interface UnloggedBlock {
   readonly rel: RelFileLocator;
-  /** A free space map, or an init fork. */
   readonly fork: number;
   readonly blkno: number;
-  readonly page: Buffer;
+  /** Null: the fork of an unlogged relation ends before this block. */
+  readonly page: Buffer | null;
 }
 
 /** The payload of an `aurora.blocks` message, of at most BLOCKS_PER_MESSAGE different blocks. */
 export async function encodeBlocksMessage(secret: Buffer, blocks: readonly UnloggedBlock[]): Promise<Buffer> {
   const head = Buffer.alloc(2 + ENTRY_BYTES * blocks.length);
   let at = head.writeUInt16LE(blocks.length, 0);
-  for (const { rel, fork, blkno } of blocks) {
+  for (const { rel, fork, blkno, page } of blocks) {
     at = head.writeUInt32LE(rel.spcOid, at);
     at = head.writeUInt32LE(rel.dbOid, at);
     at = head.writeUInt32LE(rel.relNumber, at);
-    at = head.writeUInt8(fork, at);
+    at = head.writeUInt8(page ? fork : fork + IS_LENGTH, at);
     at = head.writeUInt32LE(blkno, at);
   }
-  const pages = await promisify(deflateRaw)(Buffer.concat(blocks.map(({ page }) => page)), {
+  const pages = await promisify(deflateRaw)(Buffer.concat(blocks.flatMap(({ page }) => page ?? [])), {
     level: constants.Z_BEST_SPEED,
   });
   const body = Buffer.concat([head, pages]);
@@ -60,24 +64,20 @@ export function openBlocksMessage(payload: Buffer, secret: Buffer): Effect[] | s
   const count = body.readUInt16LE(0);
   const pagesAt = 2 + ENTRY_BYTES * count;
   if (count > BLOCKS_PER_MESSAGE || body.length < pagesAt) return `a list of ${count} blocks`;
-  const pages = unpack(body.subarray(pagesAt), count * BLCKSZ);
+  const entries = unpackForks(body.subarray(2, pagesAt));
+  const pages = unpack(
+    body.subarray(pagesAt),
+    entries.filter(({ fork }) => fork < IS_LENGTH).length * BLCKSZ,
+  );
   if (typeof pages === 'string') return pages;
   const effects: Effect[] = [];
-  for (let i = 0; i < count; i++) {
-    const at = 2 + ENTRY_BYTES * i;
-    const [spcOid, dbOid, relNumber] = [0, 4, 8].map((offset) => body.readUInt32LE(at + offset));
-    const fork = body[at + 12]!;
-    const blkno = body.readUInt32LE(at + 13);
-    if ((fork !== ForkNumber.fsm && fork !== ForkNumber.init) || blkno >= MAP_BLOCKS_MAX)
+  let at = 0;
+  for (const { fork, nblocks: blkno, ...rel } of entries) {
+    if (fork >= IS_LENGTH && fork < IS_LENGTH + ForkNumber.init)
+      effects.push({ kind: 'unloggedLength', rel, fork: fork - IS_LENGTH, nblocks: blkno });
+    else if (fork > ForkNumber.init || (fork !== ForkNumber.main && blkno >= MAP_BLOCKS_MAX))
       return `block ${blkno} of fork ${fork}`;
-    const rel = { spcOid: spcOid!, dbOid: dbOid!, relNumber: relNumber! };
-    effects.push({
-      kind: 'unloggedBlock',
-      rel,
-      fork,
-      blkno,
-      page: pages.subarray(i * BLCKSZ, (i + 1) * BLCKSZ),
-    });
+    else effects.push({ kind: 'unloggedBlock', rel, fork, blkno, page: pages.subarray(at, (at += BLCKSZ)) });
   }
   return effects;
 }

@@ -92,8 +92,7 @@ export type Effect =
    */
   | { readonly kind: 'timeline'; readonly id: number; readonly parent: number; readonly end: Lsn }
   /**
-   * A block of a free space map or an init fork as a compute wrote it to its file; ignored if the relation is
-   * gone, see PageWriter.unloggedBlock().
+   * A block that a compute wrote to its file without logging it; ignored if the relation is gone, see PageWriter.unloggedBlock().
    */
   | {
       readonly kind: 'unloggedBlock';
@@ -101,6 +100,13 @@ export type Effect =
       readonly fork: number;
       readonly blkno: number;
       readonly page: Buffer;
+    }
+  /** The length of an unlogged relation's fork at a clean stop; ignored for any other relation. */
+  | {
+      readonly kind: 'unloggedLength';
+      readonly rel: RelFileLocator;
+      readonly fork: number;
+      readonly nblocks: number;
     };
 
 export interface EffectContext {

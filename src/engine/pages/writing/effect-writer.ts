@@ -83,6 +83,8 @@ export class EffectWriter {
         return this.timeline(effect, at);
       case 'unloggedBlock':
         return this.pages.unloggedBlock(effect.rel, effect.fork, effect.blkno, effect.page, at);
+      case 'unloggedLength':
+        return this.pages.unloggedLength(effect.rel, effect.fork, effect.nblocks, at);
       default:
         return unknownEffect(effect);
     }

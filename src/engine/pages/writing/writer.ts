@@ -158,14 +158,21 @@ export class PageWriter {
 
   /**
    * Puts a block that a compute wrote without logging it. It may arrive after the relation was dropped, and
-   * must not recreate it. Unlogged relations, of which storage has no main fork, begin without a map at each
-   * start.
+   * must not recreate it. Only an unlogged relation, which has an init fork, gets such blocks in its main fork
+   * and its visibility map.
    */
   unloggedBlock(rel: RelFileLocator, forkNumber: number, blkno: number, page: Buffer, at: Lsn): void {
-    const owner = forkNumber === ForkNumber.init ? ForkNumber.init : ForkNumber.main;
+    const owner = forkNumber === ForkNumber.fsm ? ForkNumber.main : ForkNumber.init;
     if (!this.fork(rel, owner).exists) return;
     const fork = this.grown(rel, forkNumber, blkno, at);
     if (this.stores(fork, blkno)) this.wholePage(fork, blkno, page, at);
+  }
+
+  /** Gives a fork of an unlogged relation its length. The blocks that this adds follow by unloggedBlock(). */
+  unloggedLength(rel: RelFileLocator, forkNumber: number, nblocks: number, at: Lsn): void {
+    if (!this.fork(rel, ForkNumber.init).exists) return;
+    if (forkNumber === ForkNumber.main) this.relCreate(rel, forkNumber, at);
+    this.relTruncate(rel, forkNumber, nblocks, at);
   }
 
   /** Makes the fork exist from `at` on, with at least `nblocks` blocks. */

@@ -1,0 +1,63 @@
+/** Waits for a compute that is stopping, and shows how far it has come with its unlogged relations. */
+import type { ComputeStatus } from '../../compute/control/status.js';
+import { DbError, hasErrno, isDbError } from '../../engine/errors.js';
+import { gone } from '../../net/daemon/pid-file.js';
+import { shortBytes } from '../../terminal/units.js';
+import { controlRequest } from './control-client.js';
+
+const ASK_EVERY_MS = 2000;
+
+export interface StopPatience {
+  /** The longest wait without any progress. */
+  readonly timeoutMs: number;
+  readonly progress?: ((line: string) => void) | undefined;
+}
+
+/** As waitForStop(), for a daemon of this host. */
+export function untilComputeGone(pid: number, socket: string, patience: StopPatience): Promise<boolean> {
+  return waitForStop(
+    (ms) => gone(pid, ms),
+    (ms) => controlRequest<ComputeStatus>(socket, 'GET', '/status', ms),
+    patience,
+  );
+}
+
+/**
+ * Returns false if the time is over. Throws CLUSTER_TIMEOUT instead if unlogged relations are still to be stored, since
+ * the usual advice would then lose their rows.
+ */
+export async function waitForStop(
+  endsWithin: (ms: number) => Promise<boolean>,
+  status: (ms: number) => Promise<ComputeStatus>,
+  { timeoutMs, progress }: StopPatience,
+): Promise<boolean> {
+  let deadlineMs = performance.now() + timeoutMs;
+  let [shown, storedBytes] = ['', 0];
+  while (!(await endsWithin(Math.min(ASK_EVERY_MS, deadlineMs - performance.now())))) {
+    const answer = await status(ASK_EVERY_MS).catch((err: unknown) => {
+      // The daemon is ending, or hangs.
+      if (!isDbError(err) && !hasErrno(err, 'ECONNRESET', 'EPIPE')) throw err;
+      return null;
+    });
+    const unlogged = answer?.unlogged;
+    if (unlogged) {
+      if (unlogged.storedBytes > storedBytes) deadlineMs = performance.now() + timeoutMs;
+      ({ storedBytes } = unlogged);
+      const line =
+        unlogged.totalBytes === 0
+          ? 'waiting for the last checkpoint, after which unlogged tables are stored'
+          : `storing unlogged tables: ${shortBytes(storedBytes)} of ${shortBytes(unlogged.totalBytes)}`;
+      if (line !== shown) progress?.((shown = line));
+    }
+    if (performance.now() < deadlineMs) continue;
+    if (!unlogged) return endsWithin(0);
+    throw new DbError(
+      'CLUSTER_TIMEOUT',
+      'server does not shut down: its unlogged tables are not stored yet',
+      {
+        hint: 'It continues when its sessions have ended and enough storage nodes accept WAL; see "aurora status". "-m immediate" stops it now, and empties those tables.',
+      },
+    );
+  }
+  return true;
+}
