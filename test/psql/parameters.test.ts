@@ -250,7 +250,7 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
     );
     await refused(/syntax error in service file ".*", line 6/, env, 'service=wrong');
     await refused(/nested service specifications not supported/, env, 'service=nested');
-    await refused(/invalid connection option "requirepeer"/, env, 'service=strict');
+    await refused(/requirepeer value "me" is not supported/, env, 'service=strict');
     await refused(
       /service file "\/nonexistent" not found/,
       { ...named, PGSERVICEFILE: '/nonexistent' },
@@ -332,29 +332,22 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
     await refused(/gssencmode value "require" is not supported/, socket, 'gssencmode=require');
     await refused(/channel binding required, but/, socket, 'channel_binding=require');
     await refused(/invalid channel_binding value/, socket, 'channel_binding=requier');
-    const unread = {
-      PGCHANNELBINDING: 'require',
+    for (const [name, value] of Object.entries({
       PGGSSENCMODE: 'require',
       PGREQUIREPEER: 'nobody',
-      PGKRBSRVNAME: 'x',
-      PGREQUIREAUTH: 'none',
-    };
-    await answers('1', { ...socket, ...unread }, null, 'select 1');
-    assert.deepEqual(parametersFromEnv(unread), {});
-    for (const name of [
-      'requirepeer',
-      'krbsrvname',
-      'gsslib',
-      'require_auth',
-      'sslcertmode',
-      'sslnegotiation',
-      'ssl_min_protocol_version',
-    ])
+      PGSSLCERTMODE: 'require',
+      PGMINPROTOCOLVERSION: '3.2',
+    }))
+      await refused(new RegExp(`value "${value}" is not supported`), { ...socket, [name]: value }, null);
+    await answers('1', { ...tcp, PGPASSWORD: PASSWORD, PGREQUIREPEER: 'nobody' }, null, 'select 1');
+    await refused(/SSL was required/, { ...tcp, PGPASSWORD: PASSWORD, PGREQUIRESSL: '1' }, null);
+    assert.deepEqual(parametersFromEnv({ PGKRBSRVNAME: 'x' }), {});
+    for (const name of ['krbsrvname', 'gsslib', 'sslkeylogfile'])
       assert.throws(
         () => parseConnectionString(`${name}=x`),
         new RegExp(`invalid connection option "${name}"`),
       );
-    await refused(/invalid connection option "requirepeer"/, socket, 'requirepeer=postgres');
+    await refused(/requirepeer value "postgres" is not supported/, socket, 'requirepeer=postgres');
   });
 
   it('the variables of psql that need no terminal', async () => {

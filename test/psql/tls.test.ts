@@ -37,7 +37,8 @@ describe('sslmode', function () {
     const hba = path.join(directory, 'hba.conf');
     await fs.writeFile(
       hba,
-      'hostssl all certified all trust clientcert=verify-ca\nhost all certified all reject\nhost all all all trust\nlocal all all trust\n',
+      'host all clear all password\nhost all scram all scram-sha-256\n' +
+        'hostssl all certified all trust clientcert=verify-ca\nhost all certified all reject\nhost all all all trust\nlocal all all trust\n',
     );
     await giveTo(install, hba);
     const port = String(await freePort());
@@ -46,12 +47,16 @@ describe('sslmode', function () {
       ssl_cert_file: certFile,
       ssl_key_file: certFile,
       ssl_ca_file: root,
+      ssl_max_protocol_version: 'TLSv1.2',
       hba_file: hba,
       listen_addresses: '127.0.0.1',
     };
     server = await startPlainPostgres({ settings: { ...settings, port } });
     env = { ...baseEnv(server), PGHOST: 'localhost', PGHOSTADDR: '127.0.0.1', PGPORT: port };
-    const made = await runOurs({ args: ['-X', '-q', '-c', 'create role certified login'] }, env);
+    const roles = ['certified', 'clear', 'scram'].map(
+      (name) => `create role ${name} login password 'secret';`,
+    );
+    const made = await runOurs({ args: ['-X', '-q', '-c', roles.join('')] }, env);
     assert.equal(made.status, 0, made.stderr);
   });
   after(async () => {
@@ -133,6 +138,41 @@ describe('sslmode', function () {
     await certified(`sslcert=${cert} sslkey=${locked} sslpassword='pass word'`, {}, { stdout: 't\n' });
     await certified('', home, { stdout: 't\n' });
     await certified('sslmode=verify-full', home, { stdout: 't\n' });
+  });
+
+  it('the variables that demand security admit and refuse what they do in libpq', async () => {
+    const home = path.join(directory, 'home');
+    const cases: [string, Record<string, string>, string | RegExp][] = [
+      [
+        'clear',
+        { PGREQUIREAUTH: 'scram-sha-256' },
+        /"scram-sha-256" failed: server requested a cleartext password/,
+      ],
+      ['clear', { PGREQUIREAUTH: '!password' }, /server requested a cleartext password/],
+      ['clear', { PGREQUIREAUTH: 'md5,password' }, 't'],
+      ['scram', { PGREQUIREAUTH: 'scram-sha-256' }, 't'],
+      ['scram', { PGREQUIREAUTH: 'none' }, /server requested SASL authentication/],
+      ['postgres', { PGREQUIREAUTH: 'scram-sha-256' }, /server did not complete authentication/],
+      ['postgres', { PGREQUIREAUTH: '!none' }, /server did not complete authentication/],
+      ['postgres', { PGREQUIREAUTH: '!password' }, 't'],
+      ['postgres', { PGREQUIREAUTH: 'none,!md5' }, /cannot be mixed with non-negative methods/],
+      ['postgres', { PGREQUIREAUTH: 'scram' }, /invalid require_auth value: "scram"/],
+      ['clear', { PGCHANNELBINDING: 'require' }, /channel binding required/],
+      ['scram', { PGCHANNELBINDING: 'require' }, 't'],
+      ['postgres', { PGSSLMODE: 'require', PGSSLMINPROTOCOLVERSION: 'TLSv1.3' }, /protocol version/],
+      ['postgres', { PGSSLMAXPROTOCOLVERSION: 'TLSv1.1' }, /invalid SSL protocol version range/],
+      ['postgres', { PGSSLNEGOTIATION: 'direct' }, /weak sslmode "prefer"/],
+      ['postgres', { PGSSLSNI: '0', PGSSLMODE: 'verify-full', HOME: home }, 't'],
+      ['postgres', { PGSSLSNI: '0', PGSSLMODE: 'verify-full', HOME: home, PGHOST: 'elsewhere' }, /match/],
+      ['postgres', { PGSSLMODE: 'require', PGHOST: '/socket/directory' }, 't'],
+      ['certified', { PGSSLCERTMODE: 'disable', HOME: home }, /requires a valid client certificate/],
+    ];
+    for (const [PGUSER, more, expected] of cases)
+      await certified(
+        '',
+        { PGUSER, PGPASSWORD: 'secret', ...more },
+        typeof expected === 'string' ? { stdout: `${expected}\n` } : { stdout: '', says: expected },
+      );
   });
 
   it('root.crl, sslcrl, sslcrldir: a revoked certificate is refused', async () => {

@@ -15,6 +15,17 @@ import { revocationFile } from '../../pgwire/client/tls-options.js';
 import type { ClusterLayout } from '../directory/layout.js';
 
 const UNDEFINED_OBJECT = '42704';
+/** Parameters with which a user demands security, besides sslmode and its files. */
+const DEMANDS = [
+  'channel_binding',
+  'require_auth',
+  'requirepeer',
+  'sslcertmode',
+  'sslnegotiation',
+  'sslsni',
+  'ssl_min_protocol_version',
+  'ssl_max_protocol_version',
+] as const;
 
 export interface SourceOptions {
   /** The environment in which to look for PGPASSWORD and libpq's other variables. Default: none. */
@@ -55,7 +66,7 @@ export async function resolveSource(
     dbname,
     connect_timeout: given.connect_timeout,
     sslmode: target.ssl,
-    channel_binding: given.channel_binding ?? (env['PGCHANNELBINDING'] || undefined),
+    ...Object.fromEntries(DEMANDS.map((name) => [name, given[name]])),
     sslrootcert: given.sslrootcert === 'system' ? 'system' : absolute(given.sslrootcert),
     sslcrl: absolute(given.sslcrl ?? (revoked && existsSync(revoked) ? revoked : undefined)),
     sslcrldir: absolute(given.sslcrldir),

@@ -627,7 +627,7 @@ async function whyNoReaders(at: { host: string; port: number; user: string }): P
   const client = new pg.Client({
     ...at,
     database: 'postgres',
-    ssl: false,
+    ...{ ssl: false, sslnegotiation: 'postgres' },
     connectionTimeoutMillis: ASK_MS,
   });
   client.on('error', () => undefined); // connect() throws the error

@@ -3,14 +3,14 @@ import type pg from 'pg';
 
 const BOUND = 'SCRAM-SHA-256-PLUS';
 
-export interface BindingChecks {
+export interface LoginChecks {
   /** Both throw in libpq's words. Without the first, a server in the middle could simply ask for the password. */
   beforePassword(): void;
   afterLogin(): void;
 }
 
 /** Must be called before the client connects. */
-export function requireChannelBinding({ connection }: pg.Client, isEncrypted: boolean): BindingChecks {
+export function requireChannelBinding({ connection }: pg.Client, isEncrypted: boolean): LoginChecks {
   let [isOffered, isProven] = [false, false];
   connection.on('authenticationSASL', ({ mechanisms }: { mechanisms: string[] }) => {
     isOffered = mechanisms.includes(BOUND);

@@ -2,11 +2,13 @@
 import pg from 'pg';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { requireChannelBinding } from './channel-binding.js';
+import { unsupported } from './connection-string.js';
 import type { ConnectionOptions, ResolvedConnection, ServerAddress, SessionWish } from './options.js';
 import { passwordFromFile } from './passfile.js';
+import { requireAuthentication } from './required-authentication.js';
 import { BEFORE_SESSION, formatServerMessage } from './server-message.js';
 import { ServerConnection } from './server-connection.js';
-import { tlsAttempts, tlsOptions } from './tls-options.js';
+import { keepServerName, tlsAttempts, tlsOptions } from './tls-options.js';
 
 /**
  * Asks for a password when the server wants one and asking is allowed. The server that answered becomes the
@@ -85,7 +87,11 @@ class Round {
   }
 
   private async tryServer(server: ServerAddress, wish: SessionWish): Promise<pg.Client | null> {
-    const attempts = tlsAttempts(this.target.ssl, server.host);
+    const { ssl, parameters: given } = this.target;
+    const address = server.hostaddr ?? server.host;
+    // Node.js cannot ask for the account at the other end of a socket. Over TCP, libpq ignores the parameter too.
+    if (given.requirepeer && address.startsWith('/')) throw unsupported(given, 'requirepeer');
+    const attempts = tlsAttempts(ssl, address);
     for (const [i, tls] of attempts.entries()) {
       const attempt = await this.tryOnce(server, tls);
       if ('error' in attempt) {
@@ -122,6 +128,8 @@ class Round {
       ...extra,
       // The server's scram_iterations has no limit, and libpq sets none.
       ...{ scramMaxIterations: 0 },
+      // The package would read PGSSLNEGOTIATION by itself.
+      ...{ sslnegotiation: 'postgres' },
       // Declared nowhere, but read: a connection to use instead of pg's own.
       ...(clientEncoding === undefined
         ? {}
@@ -131,14 +139,18 @@ class Round {
       user,
       database,
       password: async () => {
-        binding?.beforePassword();
+        for (const check of checks) check.beforePassword();
         const password = await this.passwordFor(server);
         if (/\P{ASCII}/u.test(password)) (await import('./password.js')).proveAsLibpq(client, password);
         return password;
       },
       ssl: encrypted,
     });
-    const binding = extra.enableChannelBinding ? requireChannelBinding(client, tls) : null;
+    keepServerName(client);
+    const checks = [
+      ...(given.require_auth ? [requireAuthentication(client, given.require_auth)] : []),
+      ...(extra.enableChannelBinding ? [requireChannelBinding(client, tls)] : []),
+    ];
     const parameters = new Map<string, string>();
     client.connection.on('parameterStatus', (message: { parameterName: string; parameterValue: string }) =>
       parameters.set(message.parameterName, message.parameterValue),
@@ -146,7 +158,7 @@ class Round {
     this.options.onClient?.(client);
     try {
       await client.connect();
-      binding?.afterLogin();
+      for (const check of checks) check.afterLogin();
       return { client, parameters };
     } catch (err) {
       await client.end().catch(() => undefined); // the failure to report is the one before

@@ -26,7 +26,16 @@ const ENVIRONMENT = {
   sslcert: 'PGSSLCERT',
   sslkey: 'PGSSLKEY',
   sslpassword: '',
-  channel_binding: '',
+  sslcertmode: 'PGSSLCERTMODE',
+  sslnegotiation: 'PGSSLNEGOTIATION',
+  sslsni: 'PGSSLSNI',
+  ssl_min_protocol_version: 'PGSSLMINPROTOCOLVERSION',
+  ssl_max_protocol_version: 'PGSSLMAXPROTOCOLVERSION',
+  channel_binding: 'PGCHANNELBINDING',
+  require_auth: 'PGREQUIREAUTH',
+  requirepeer: 'PGREQUIREPEER',
+  gssencmode: 'PGGSSENCMODE',
+  min_protocol_version: 'PGMINPROTOCOLVERSION',
 } as const;
 
 export type Keyword = keyof typeof ENVIRONMENT;
@@ -34,13 +43,11 @@ export type ConnectionParameters = Partial<Record<Keyword, string>>;
 
 /** Options of libpq that are accepted and ignored: they hold here anyway, or Node.js tunes them itself. */
 const HARMLESS = new Set([
-  'gssencmode',
   'keepalives',
   'keepalives_count',
   'keepalives_idle',
   'keepalives_interval',
   'sslcompression',
-  'sslsni',
   'tcp_user_timeout',
 ]);
 
@@ -64,15 +71,32 @@ export function parametersFromEnv(env: NodeJS.ProcessEnv): ConnectionParameters 
     const value = variable === '' ? undefined : env[variable];
     if (value) given[keyword] = value;
   }
+  if (env['PGREQUIRESSL']?.startsWith('1')) given.sslmode ??= 'require';
   return given;
 }
 
-/** Throws USAGE_CONNECTION for a parameter that is not known, or asks for more than we can do. */
+/** Throws USAGE_CONNECTION for a parameter that is not known. */
 export function setParameter(given: ConnectionParameters, keyword: string, value: string): void {
   if (Object.hasOwn(ENVIRONMENT, keyword)) given[keyword as Keyword] = value;
   else if (!HARMLESS.has(keyword)) throw refuse(`invalid connection option "${keyword}"`);
-  else if (keyword === 'gssencmode' && value === 'require')
-    throw refuse(`${keyword} value "require" is not supported`);
+}
+
+/** The value of a parameter, or else the first of its choices. Throws USAGE_CONNECTION. */
+export function choose<T extends string>(
+  given: ConnectionParameters,
+  keyword: Keyword,
+  choices: readonly T[],
+): T {
+  const chosen = choices.find((choice) => choice === (given[keyword] || choices[0]));
+  if (chosen === undefined) throw refuse(`invalid ${keyword} value: "${given[keyword]}"`);
+  return chosen;
+}
+
+/** For a demand of libpq's that this client cannot meet. Connecting without it would be less safe. */
+export function unsupported(given: ConnectionParameters, keyword: Keyword): DbError {
+  return new DbError('USAGE_CONNECTION', `${keyword} value "${given[keyword]}" is not supported`, {
+    hint: `Use PostgreSQL's own client, or do without this parameter and ${ENVIRONMENT[keyword]}.`,
+  });
 }
 
 function refuse(message: string): DbError {

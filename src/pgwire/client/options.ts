@@ -6,7 +6,14 @@ import os from 'node:os';
 import type pg from 'pg';
 import { DbError } from '../../engine/errors.js';
 import { timerMs } from '../../engine/timers.js';
-import { parametersFromEnv, parseConnectionString, type ConnectionParameters } from './connection-string.js';
+import {
+  choose,
+  parametersFromEnv,
+  parseConnectionString,
+  unsupported,
+  type ConnectionParameters,
+} from './connection-string.js';
+import { allowedMethods } from './required-authentication.js';
 import { serviceParameters } from './service-file.js';
 import { sslMode, type SslMode } from './tls-options.js';
 
@@ -88,6 +95,7 @@ export function resolveConnection(
     service === undefined ? {} : serviceParameters(service, env),
     parametersFromEnv(env),
   );
+  checkDemands(given);
   const hostText = options.host || given.host; // an empty flag says nothing
   const usesFallback = hostText === undefined && given.hostaddr === undefined;
   const server = usesFallback ? fallback : null;
@@ -107,8 +115,8 @@ export function resolveConnection(
     password: given.password,
     servers,
     isGuess: usesFallback && server === null && portText === undefined,
-    wish: choose('target_session_attrs', given.target_session_attrs, SESSION_WISHES),
-    balance: choose('load_balance_hosts', given.load_balance_hosts, ['disable', 'random']) === 'random',
+    wish: choose(given, 'target_session_attrs', SESSION_WISHES),
+    balance: choose(given, 'load_balance_hosts', ['disable', 'random']) === 'random',
     ssl: sslMode(given),
     parameters: given,
     env,
@@ -124,10 +132,16 @@ function firstOf(...sources: ConnectionParameters[]): ConnectionParameters {
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== ''));
 }
 
-function choose<T extends string>(keyword: string, value: string | undefined, choices: readonly T[]): T {
-  const chosen = choices.find((choice) => choice === (value ?? choices[0]));
-  if (chosen === undefined) throw new DbError('USAGE_CONNECTION', `invalid ${keyword} value: "${value}"`);
-  return chosen;
+/** Throws USAGE_CONNECTION. Those that depend on the kind of connection are checked when it is made. */
+function checkDemands(given: ConnectionParameters): void {
+  if (choose(given, 'gssencmode', ['prefer', 'disable', 'require']) === 'require')
+    throw unsupported(given, 'gssencmode');
+  if (choose(given, 'sslcertmode', ['allow', 'disable', 'require']) === 'require')
+    throw unsupported(given, 'sslcertmode');
+  // Version 3.2 has longer keys for cancel requests.
+  if (choose(given, 'min_protocol_version', ['3.0', '3.2', 'latest']) !== '3.0')
+    throw unsupported(given, 'min_protocol_version');
+  if (given.require_auth !== undefined) allowedMethods(given.require_auth);
 }
 
 function clientOptions(
@@ -136,7 +150,7 @@ function clientOptions(
   { applicationName, sessionOptions = '' }: ConnectionOptions,
 ): pg.ClientConfig {
   const extra: pg.ClientConfig & { replication?: string } = {};
-  if (choose('channel_binding', given.channel_binding, ['prefer', 'disable', 'require']) === 'require')
+  if (choose(given, 'channel_binding', ['prefer', 'disable', 'require']) === 'require')
     extra.enableChannelBinding = true;
   if (given.replication !== undefined) extra.replication = given.replication;
   const optionsText = [sessionOptions, given.options ?? '', ...settingsFromEnv(env)].join(' ').trim();

@@ -1,20 +1,24 @@
 /** sslmode and its certificates as options of Node's TLS. */
 import fs from 'node:fs';
 import os from 'node:os';
-import type { ConnectionOptions as TlsOptions } from 'node:tls';
+import type { ConnectionOptions as TlsOptions, SecureVersion } from 'node:tls';
+import type pg from 'pg';
 import { DbError } from '../../engine/errors.js';
-import type { ConnectionParameters } from './connection-string.js';
+import { choose, unsupported, type ConnectionParameters } from './connection-string.js';
 import { readUserFile } from '../../engine/user-file.js';
 
 const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full'] as const;
 export type SslMode = (typeof MODES)[number];
 
+const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const;
+
 const LIST = /-----BEGIN X509 CRL-----[^]*?-----END X509 CRL-----/g;
 /** The names that "openssl rehash" gives. */
 const HASHED_LIST = /^[0-9a-f]{8}\.r\d+$/;
 
-/** Parses sslmode. Throws USAGE_CONNECTION for an unknown mode, and for a weak one with sslrootcert=system. */
-export function sslMode({ sslmode, sslrootcert }: ConnectionParameters): SslMode {
+/** Parses sslmode. Throws USAGE_CONNECTION for an unknown mode, and for one that is too weak for another parameter. */
+export function sslMode(given: ConnectionParameters): SslMode {
+  const { sslmode, sslrootcert } = given;
   const isSystem = sslrootcert === 'system';
   const mode = MODES.find((name) => name === (sslmode ?? (isSystem ? 'verify-full' : 'prefer')));
   if (!mode) throw new DbError('USAGE_CONNECTION', `invalid sslmode value: "${sslmode}"`);
@@ -23,7 +27,27 @@ export function sslMode({ sslmode, sslrootcert }: ConnectionParameters): SslMode
       'USAGE_CONNECTION',
       `weak sslmode "${mode}" may not be used with sslrootcert=system (use "verify-full")`,
     );
+  const isWeak = MODES.indexOf(mode) < MODES.indexOf('require');
+  if (choose(given, 'sslnegotiation', ['postgres', 'direct']) === 'direct' && isWeak)
+    throw new DbError(
+      'USAGE_CONNECTION',
+      `weak sslmode "${mode}" may not be used with sslnegotiation=direct (use "require", "verify-ca", or "verify-full")`,
+    );
+  versions(given); // A mistake must be reported even if no TLS is tried.
   return mode;
+}
+
+/** Throws USAGE_CONNECTION. */
+function versions(given: ConnectionParameters): Pick<TlsOptions, 'minVersion' | 'maxVersion'> {
+  const limit = (keyword: `ssl_${'min' | 'max'}_protocol_version`, usual: SecureVersion): SecureVersion => {
+    const version = VERSIONS.find((name) => name.toLowerCase() === (given[keyword] || usual).toLowerCase());
+    if (version) return version;
+    throw new DbError('USAGE_CONNECTION', `invalid "${keyword}" value: "${given[keyword]}"`);
+  };
+  const minVersion = limit('ssl_min_protocol_version', 'TLSv1.2');
+  const maxVersion = limit('ssl_max_protocol_version', 'TLSv1.3');
+  if (minVersion > maxVersion) throw new DbError('USAGE_CONNECTION', 'invalid SSL protocol version range');
+  return { minVersion, maxVersion };
 }
 
 /** Whether to try TLS, and then whether to try the other way; over a socket file there is no TLS. */
@@ -33,15 +57,17 @@ export function tlsAttempts(mode: SslMode, host: string): boolean[] {
   return mode === 'prefer' ? [true, false] : [true];
 }
 
-/** Throws USAGE_CONNECTION when a certificate that must be there is not. */
+/** Throws USAGE_CONNECTION when a certificate that must be there is not, and for sslnegotiation=direct. */
 export function tlsOptions(
   mode: SslMode,
   host: string,
   given: ConnectionParameters,
   env: NodeJS.ProcessEnv,
 ): TlsOptions {
+  if (given.sslnegotiation === 'direct') throw unsupported(given, 'sslnegotiation');
   const directory = usersDirectory(env);
-  const certificate = read(given.sslcert, `${directory}/postgresql.crt`);
+  const certificate =
+    given.sslcertmode === 'disable' ? null : read(given.sslcert, `${directory}/postgresql.crt`);
   const own: TlsOptions = certificate
     ? {
         cert: certificate,
@@ -49,7 +75,8 @@ export function tlsOptions(
         passphrase: given.sslpassword,
       }
     : {};
-  if (!/^[\d.]+$|:/.test(host)) own.servername = host;
+  Object.assign(own, { host, ...versions(given) });
+  if (!/^[\d.]+$|:/.test(host) && (given.sslsni || '1').startsWith('1')) own.servername = host;
   const verifies = mode === 'verify-ca' || mode === 'verify-full';
   if (given.sslrootcert === 'system') return { ...own, rejectUnauthorized: true }; // by the authorities that Node.js brings
   const rootFile = given.sslrootcert ?? `${directory}/root.crt`;
@@ -64,6 +91,13 @@ export function tlsOptions(
   const checksName = mode === 'verify-full' ? {} : { checkServerIdentity: () => undefined };
   const crl = revocationLists(given, env, root!);
   return { ...own, ca: root!, ...(crl && { crl }), rejectUnauthorized: true, ...checksName };
+}
+
+/** The pg package sends the name that it connects to, unless that is an address. tlsOptions() decides that instead. */
+export function keepServerName({ connection }: pg.Client): void {
+  const inner = connection as unknown as { upgradeToSSL(host: string, onError: unknown): void };
+  const upgrade = inner.upgradeToSSL.bind(inner);
+  inner.upgradeToSSL = (_, onError): void => upgrade('0.0.0.0', onError);
 }
 
 function usersDirectory(env: NodeJS.ProcessEnv): string {
