@@ -115,13 +115,24 @@ describe('a start with edits that the volume does not have', () => {
     assert.equal(context.warnings.text, null);
   });
 
-  it('names the bad line of each file, until the one copy is removed', async () => {
+  it('fails for an error in edits of the access rules or TLS, and names the bad line of each file', async () => {
     await put(former, {
       [CONF]: "jit = on\nwork_mem = 1MB\ntemp_buffers = 'lots'\n",
       [HBA]: '\nhots all all\n',
     });
-    for (const name of [CONF, HBA])
-      await assertCopied(name, /"lots" \(postgresql\.conf, line 3\); pg_hba\.conf, line 2: .*"hots"/);
+    await assert.rejects(
+      takeEdits(context, next, {}),
+      /"lots" \(postgresql\.conf, line 3\); pg_hba\.conf, line 2: .*"hots"/,
+    );
+    await put(former, { [CONF]: 'ssl = on\n', [HBA]: VOLUME[HBA]! });
+    await assert.rejects(takeEdits(context, next, {}), /access rules or TLS.*server\.crt/);
+    await put(former, { [CONF]: VOLUME[CONF]!, [HBA]: 'local all all reject\n' });
+    assert.ok(await takeEdits(context, next, {}));
+  });
+
+  it('names the bad line of another edit, until the one copy is removed', async () => {
+    await put(former, { [CONF]: "jit = on\ntemp_buffers = 'lots'\n", [ALTERED]: 'jit = off\n' });
+    for (const name of [CONF, ALTERED]) await assertCopied(name, /"lots" \(postgresql\.conf, line 2\)/);
     await fs.rm(context.warnings.copies[0]!.directory, { recursive: true });
     assert.equal(context.warnings.text, null);
   });

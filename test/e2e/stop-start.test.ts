@@ -339,6 +339,38 @@ describe('e2e: on stop and start,', function () {
     await audit();
   });
 
+  it('TLS is not weakened for a start: without a key, a revocation list or their settings, the start fails', async () => {
+    const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
+    const good = await fs.readFile(file, 'utf8');
+    const [outside, key] = ['tls.conf', 'outside.key'].map((name) => path.join(cluster.root, name)) as [
+      string,
+      string,
+    ];
+    const { uid, gid } = await fs.stat(file);
+    await fs.copyFile(path.join(path.dirname(file), 'server.key'), key);
+    await fs.chown(key, uid, gid);
+    const lines = `ssl_key_file = '${key}'\nssl_ca_file = 'server.crt'\n`;
+    await fs.writeFile(outside, lines);
+    await fs.writeFile(file, `${good}include '${outside}'\n`);
+    await stopCompute();
+    await cluster.start();
+    await stopCompute();
+    const refused = (): Promise<void> => assert.rejects(cluster.start(), /TLS is not weakened/);
+    await fs.writeFile(outside, `${lines}ssl_crl_file = '${key}.crl'\n`);
+    await refused();
+    await fs.rm(outside);
+    await refused();
+    await fs.writeFile(outside, lines);
+    await fs.rm(key);
+    await refused();
+    await cluster.manager.start({ settings: { ssl: 'off' } });
+    assert.equal(await setting('ssl'), 'off');
+    await fs.writeFile(file, good);
+    await stopCompute();
+    await cluster.manager.start({ settings: {} });
+    assert.equal(await setting('ssl'), 'on');
+  });
+
   it('only the faulty lines of included files are left out, wherever these are, and no file is changed', async () => {
     const data = path.join(cluster.computeDir, 'pgdata');
     const outside = path.join(cluster.root, 'site.conf');

@@ -102,7 +102,8 @@ export async function tryRestore(
     });
     if (made.notice.length > 0) progress('its subscriptions and pg_cron jobs are disabled for this trial');
     progress('starting PostgreSQL on it');
-    await startCluster({ root, timeoutMs: START_MS, wait: true, settings: {} });
+    // Unencrypted backups lack private keys, and the checks use a socket.
+    await startCluster({ root, timeoutMs: START_MS, wait: true, settings: { ssl: 'off' } });
     progress('checking all tables and B-tree indexes');
     return { base: made.base, lsn: made.lsn, ...(await checkAll(root)) };
   } finally {

@@ -181,9 +181,9 @@ class BackupSettings {
     const named = [...why.matchAll(/parameter "([^"]+)"/g)].map(([, name]) => name!.toLowerCase());
     const culprits = [...new Set(named)].filter((name) => values.has(name));
     if (culprits.length > 0) return this.leaveOut(culprits, why);
-    // Not every message names its setting. Going without TLS is the last resort.
+    // Not every message names its setting. TLS stays on, or clients would go on in plain text.
     const unplaced = (text: string | null): string | undefined => text?.replace(/line \d+/g, '');
-    const suspects = [...values.keys()].sort((a, b) => Number(a === 'ssl') - Number(b === 'ssl'));
+    const suspects = [...values.keys()].filter((name) => name !== 'ssl');
     const isOfRules = /^[^;]*, line \d+: /.test(why) && !/^postgresql\./.test(why);
     for (const name of isOfRules ? [] : suspects)
       if (unplaced(await this.failure([name])) !== unplaced(why)) return this.leaveOut([name], why);
@@ -201,5 +201,7 @@ class BackupSettings {
       if (!leftOut.has(name)) leftOut.set(name, values.get(name)!.value);
       values.delete(name);
     }
+    if (names.some((name) => name.startsWith('ssl_crl_')) && values.has('ssl_ca_file'))
+      this.leaveOut(['ssl_ca_file'], 'it would admit revoked certificates');
   }
 }

@@ -2,8 +2,10 @@
  * Finds by trial which stored settings prevent PostgreSQL from starting. A faulty setting is left out, or
  * gets its value from the last good start; everything else stays as the user wrote it. In pg_hba.conf the
  * first faulty rule and all later ones are left out, because we cannot know which connections it was meant to
- * reject, and a later rule must not admit them.
+ * reject, and a later rule must not admit them. A setting of TLS is never left out: clients would go on in plain
+ * text, or revoked certificates would be accepted.
  */
+import { DbError } from '../../engine/errors.js';
 import { confEntries, quotedValue, saysSomething } from '../files/named-files.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
 import { readSettings } from './check.js';
@@ -13,6 +15,7 @@ import { trySettings, type TriedServer } from './trial.js';
 const CONF_FILES = [MAIN_FILE, 'postgresql.auto.conf'] as const;
 const ACCESS_FILE = 'pg_hba.conf';
 const LEFT_OUT = '# left out, PostgreSQL does not start with it: ';
+const OF_TLS = /^\s*ssl/i;
 /** The repair gives up after this many faults. */
 const FAULTS_MAX = 20;
 
@@ -27,7 +30,7 @@ export interface Repair {
 
 /**
  * `lastGood`: values by name. Null when the settings are not at fault, or not the stored ones. Throws
- * COMPUTE_BAD_SETTINGS.
+ * COMPUTE_BAD_SETTINGS, and COMPUTE_PG_START if TLS is at fault.
  */
 export async function repairSettings(
   server: Omit<TriedServer, 'files'>,
@@ -59,6 +62,8 @@ export async function repairSettings(
     const good = entry && lastGood.get(entry.name);
     const origin = file === MAIN_FILE ? flat[index]! : fault;
     const name = entry ? `"${entry.name}"` : `line ${origin.index + 1}`;
+    if (!isOff(server.settings['ssl']) && mayWeakenTls(texts, fault, lastGood))
+      throw tlsRefusal(`${name} in ${origin.file}`, withOrigins(why, flat));
     let instead = 'it is left out';
     texts.replace(fault, (line) => `${LEFT_OUT}${line}`);
     if (entry && good !== undefined && good !== entry.value) {
@@ -94,6 +99,29 @@ export async function repairSettings(
   const own = [...stored.get(MAIN_FILE)!];
   for (const { line, text } of changed) own[line.index] = text;
   return { files: files.set(MAIN_FILE, Buffer.from(own.join('\n'))), said };
+}
+
+const isOff = (value = ''): boolean => /^(of|f|n|0)/i.test(value);
+
+/** Whether the line is about TLS, or includes a file that cannot be read and seems to have had such lines. */
+function mayWeakenTls(texts: Texts, fault: Place, lastGood: ReadonlyMap<string, string>): boolean {
+  const line = texts.lines.get(fault.file)![fault.index]!;
+  if (!/^\s*include/i.test(line)) return OF_TLS.test(line);
+  const entries = CONF_FILES.flatMap((file) => confEntries(texts.lines.get(file)?.join('\n') ?? ''));
+  const isStillSet = ([name, value]: [string, string]): boolean =>
+    entries.some((entry) => entry.name === name && entry.value === value);
+  return [...lastGood].some((good) => OF_TLS.test(good[0]) && !isStillSet(good));
+}
+
+function tlsRefusal(setting: string, why: string): DbError {
+  return new DbError(
+    'COMPUTE_PG_START',
+    `PostgreSQL does not start with ${setting}, and TLS is not weakened to start it: ${why}`,
+    {
+      reaction: 'retry',
+      hint: 'Put the missing file back, or name others for one start: aurora start -o "-c ssl_cert_file=FILE -c ssl_key_file=FILE". To correct the stored settings, start without TLS (aurora start -o "-c ssl=off"), run "aurora config set", and stop and start again.',
+    },
+  );
 }
 
 /** PostgreSQL has counted the lines of the flattened file. */

@@ -6,9 +6,10 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
+import { settingValues } from '../files/named-files.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf } from '../files/volume-files.js';
 import type { PgInstall } from '../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
@@ -18,6 +19,7 @@ import { digest, findEdits, isInBaseline, readEach, type Edit, type Edits } from
 import type { SettingsWarnings } from './trial.js';
 
 const SECTOR_BYTES = 512;
+const ACCESS_FILES = ['pg_hba.conf', 'pg_ident.conf'];
 const NOT_PRIMARY = "only the primary's files count, and a replica has those of the volume";
 
 interface Context {
@@ -31,7 +33,8 @@ type Settings = Readonly<Record<string, string>>;
 
 /**
  * Applies the edits to a primary's new data directory, all or none, as a reload would store them. Returns the
- * resulting settings, which the volume should get, or null if no edit was applied.
+ * resulting settings, which the volume should get, or null if no edit was applied. Throws COMPUTE_BAD_SETTINGS
+ * if edits with an error concern who gets in, or TLS: the volume's files may admit what the user has meant to forbid.
  */
 export async function takeEdits(
   context: Context,
@@ -127,9 +130,28 @@ async function tryEdits(
     return found;
   } catch (err) {
     if (!isDbError(err) || !['COMPUTE_BAD_SETTINGS', 'COMPUTE_CUSTOM_RMGR'].includes(err.code)) throw err;
+    const wanted = await tlsSettings(dirs.data);
     await putInPlace(install, dirs.data, stored);
-    return err.message.replaceAll(`${dirs.data}/`, '');
+    const why = err.message.replaceAll(`${dirs.data}/`, '');
+    if (!files.some(({ name }) => ACCESS_FILES.includes(name)) && wanted === (await tlsSettings(dirs.data)))
+      return why;
+    throw new DbError(
+      'COMPUTE_BAD_SETTINGS',
+      `the edited settings change access rules or TLS, and have an error: ${why}`,
+      {
+        reaction: 'usage',
+        hint: `Correct the files in "${dirs.current}", and start again.`,
+      },
+    );
   }
+}
+
+async function tlsSettings(dataDir: string): Promise<string> {
+  const values = [...(await settingValues(dataDir))].filter(([name]) => name.startsWith('ssl'));
+  return values
+    .map(([name, { value }]) => `${name}=${value}`)
+    .sort()
+    .join('\n');
 }
 
 async function putInPlace({ runAs }: PgInstall, dataDir: string, files: readonly Edit[]): Promise<void> {
