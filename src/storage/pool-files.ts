@@ -2,6 +2,7 @@
 import fs from 'node:fs';
 import { freemem, totalmem } from 'node:os';
 import path from 'node:path';
+import { statDiskNow } from '../net/disk-space.js';
 
 export const SHARED_MEMORY = '/dev/shm';
 /** In a pool's header: the parent of its nodes' directories. */
@@ -33,7 +34,7 @@ export function roomIn(directory: string | null): {
   reserveBytes: number;
   freeBytes: number;
 } {
-  const { blocks, bavail, bsize } = fs.statfsSync(directory ?? SHARED_MEMORY);
+  const { blocks, bavail, bsize } = statDiskNow(directory ?? SHARED_MEMORY);
   const totalBytes = blocks * bsize;
   const reserve = Math.min(Math.floor(totalBytes / 4), directory === null ? Infinity : RESERVE_BYTES_MAX);
   // A tmpfs without a limit has no blocks.

@@ -22,6 +22,7 @@ import { replaceFileNow } from '../engine/replace-file.js';
 import { LOG_DIRECTORY, WAL_LINK } from './directories.js';
 import { IDENTITY_FILE } from './identity.js';
 import { syncPathNow } from '../engine/sync-path.js';
+import { birthOf, mayBeSameBirth } from '../engine/birth-time.js';
 
 const OWNER_FILE = 'owner.json';
 
@@ -183,8 +184,8 @@ export function writeOwner(node: NodeAt, walDir: string): void {
 }
 
 function ownerFor({ dir, nodeId, volumeId }: NodeAt, walDir: string): Owner {
-  const { dev, ino, birthtimeNs } = statSync(dir, { bigint: true });
-  const [device, inode, born] = [String(dev), String(ino), String(birthtimeNs)];
+  const stats = statSync(dir, { bigint: true });
+  const [device, inode, born] = [String(stats.dev), String(stats.ino), birthOf(stats)];
   return { nodeId, volumeId, dir: realpathSync(dir), device, inode, born, walDir };
 }
 
@@ -226,7 +227,7 @@ function refusalOf(stored: Owner, wanted: Owner): DbError | null {
  * the inode, but changes both.
  */
 function isSameDirectory(a: Owner, b: Owner): boolean {
-  return a.inode === b.inode && a.born === b.born && (a.dir === b.dir || a.device === b.device);
+  return a.inode === b.inode && mayBeSameBirth(a.born, b.born) && (a.dir === b.dir || a.device === b.device);
 }
 
 /**

@@ -39,7 +39,10 @@ const NOTICE_MS = 5000;
 
 export const ENDED_MOVED = 'ended the daemons that were started before the directory was moved';
 
-/** Lists the daemons of this directory and of its branches. Those of other accounts are visible only to root. */
+/**
+ * Lists the daemons of this directory and of its branches. Those of other accounts are visible only to root. Throws
+ * CLUSTER_RUNNING if they run in a container, where the paths, pids and ports in the directory's files have their meaning.
+ */
 export function findDaemons(home: ClusterLayout): FoundDaemon[] {
   const candidates = unlessAbsentNow(() => readdirSync('/proc'), []).flatMap((entry) => {
     const line = /^\d+$/.test(entry) ? readIfThere(`/proc/${entry}/cmdline`) : null;
@@ -54,7 +57,13 @@ export function findDaemons(home: ClusterLayout): FoundDaemon[] {
     const named = ours.get(identityOf(root));
     const held = heldBy(daemon).map(identityOf);
     const layout = held.map((identity) => ours.get(identity)).find(Boolean);
-    if (layout) return { ...daemon, layout, standing: layout === named ? 'here' : 'moved' };
+    if (layout) {
+      const isMountedThere =
+        layout !== named && layout === ours.get(identityOf(`/proc/${daemon.pid}/root${root}`));
+      if (isMountedThere || hasOtherPids(daemon.pid)) throw inContainer(home, daemon, root);
+      return { ...daemon, layout, standing: layout === named ? 'here' : 'moved' };
+    }
+    if (hasOtherPids(daemon.pid)) return [];
     // A daemon of a release before 0.13 holds no directory, but its standard output is a log in it.
     const log = path.dirname(ifAlive(() => readlinkSync(`/proc/${daemon.pid}/fd/1`), '/'));
     const logged = ours.get(identityOf(path.dirname(log)));
@@ -63,6 +72,25 @@ export function findDaemons(home: ClusterLayout): FoundDaemon[] {
       named && !logged && path.basename(log) === 'log' && realPath(log) !== realPath(`${root}/log`);
     return isReplaced ? { ...daemon, layout: named, standing: 'replaced' } : [];
   });
+}
+
+function hasOtherPids(pid: number): boolean {
+  const [theirs, ours] = [pid, 'self'].map((one) => ifAlive(() => readlinkSync(`/proc/${one}/ns/pid`), null));
+  return theirs !== null && theirs !== ours;
+}
+
+function inContainer(
+  home: ClusterLayout,
+  { name, pid }: Pick<FoundDaemon, 'name' | 'pid'>,
+  root: string,
+): DbError {
+  return new DbError(
+    'CLUSTER_RUNNING',
+    `cluster "${home.root}" is running in a container, where ${name} (PID: ${pid}) uses "${root}"`,
+    {
+      hint: 'Run the command in that container, for example with "docker exec", or stop the container first.',
+    },
+  );
 }
 
 /** Only a daemon that has begun has the descriptor; a spare process that waits (spare-process.ts) does not count. */

@@ -7,6 +7,7 @@ import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import type { ClusterLayout } from './layout.js';
+import { birthOf, mayBeSameBirth } from '../../engine/birth-time.js';
 
 export interface Place {
   /** The directory, as it is spelled at the start of the manifest's paths. */
@@ -18,9 +19,7 @@ export interface Place {
    * system.
    */
   readonly inode: string;
-  /**
-   * Birth time of that file, in ns, because inodes are reused. '0' where the file system has no such time.
-   */
+  /** The birth time of that file, because inodes are reused. */
   readonly born: string;
 }
 
@@ -35,7 +34,7 @@ export function placeOf(layout: ClusterLayout): Place {
     root: layout.root,
     path: realPath(layout.root),
     inode: String(manifest?.ino ?? ''),
-    born: String(manifest?.birthtimeNs ?? ''),
+    born: manifest ? birthOf(manifest) : '',
   };
 }
 
@@ -45,7 +44,7 @@ export function placeOf(layout: ClusterLayout): Place {
  */
 export function standingOf(here: Place, noted: Place | undefined, storedRoot: string | null): Standing {
   const before = noted?.path ?? (storedRoot === null ? here.path : realPath(storedRoot));
-  const isSameFile = !noted || (noted.inode === here.inode && noted.born === here.born);
+  const isSameFile = !noted || (noted.inode === here.inode && mayBeSameBirth(noted.born, here.born));
   if (before === here.path) return isSameFile ? 'here' : 'restored';
   // If a link at the former path leads here, the daemons keep running, and all stored paths hold.
   return isSameFile && realPath(before) === here.path ? 'here' : 'elsewhere';

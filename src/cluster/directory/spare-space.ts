@@ -2,12 +2,13 @@
  * A few files that a cluster keeps only to delete them when its disk is full. A command that frees space must first
  * record its intent, which takes a lock file and a journal of cluster.db.
  */
-import { readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { makeSubdirectory, unlessAbsentNow } from '../../engine/absent-files.js';
 import { hasErrno } from '../../engine/errors.js';
 import { homeLayout, type ClusterLayout } from './layout.js';
+import { statDiskNow } from '../../net/disk-space.js';
 
 /** With the default reserve, a storage node whose disk has less free may be refusing WAL. */
 export const FULL_BYTES = 80 * 1024 * 1024;
@@ -25,7 +26,7 @@ function spareDirectory(layout: ClusterLayout): string {
 
 /** The number of such files that would fit on the disk. Some file systems report no size, or no inodes. */
 function roomIn(dir: string): number {
-  const { bavail, blocks, bsize, files, ffree } = statfsSync(dir);
+  const { bavail, blocks, bsize, files, ffree } = statDiskNow(dir);
   return Math.min(blocks > 0 ? (bavail * bsize) / FILE_BYTES : Infinity, files > 0 ? ffree : Infinity);
 }
 

@@ -27,6 +27,7 @@ import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';
 import { plainFiles, settingsForLimits, writeBundles } from './settings.js';
 import { ExportSource } from './source.js';
+import { statDisk } from '../../net/disk-space.js';
 
 /** Disk space left free, so that PostgreSQL can start. */
 const SPARE_BYTES = 64 * 1024 * 1024;
@@ -204,7 +205,7 @@ async function hasSubscriptions(source: ExportSource, lsns: readonly Lsn[]): Pro
 }
 
 async function requireSpace(dir: string, bytes: number): Promise<void> {
-  const { bavail, bsize } = await fs.statfs(dir);
+  const { bavail, bsize } = await statDisk(dir);
   const free = bavail * bsize;
   if (free >= bytes + SPARE_BYTES) return;
   throw new DbError(

@@ -7,6 +7,7 @@ import { BRANCHES_DIRECTORY, LOG_DIRECTORY, WAL_LINK } from '../../storage/direc
 import { Cluster } from '../directory/cluster.js';
 import { branchDirectory, clusterLayout, homeOfBranch } from '../directory/layout.js';
 import { shellWord } from '../shell-word.js';
+import { statDisk } from '../../net/disk-space.js';
 
 export interface FullDisk {
   /** A directory of the cluster on that disk. */
@@ -57,7 +58,7 @@ export async function fullDisks(cluster: Cluster, statuses: readonly NodeStatus[
   ];
   const disks = new Map<number, Omit<FullDisk, 'bytes' | 'hint'> & { usedBytes: number; isFull: boolean }>();
   for (const { dir, status } of watched) {
-    const found = await readable(Promise.all([fs.stat(dir), fs.statfs(dir)]), null);
+    const found = await readable(Promise.all([fs.stat(dir), statDisk(dir)]), null);
     if (!found || found[1].blocks === 0) continue;
     const [{ dev }, { bavail, bfree, blocks, bsize, files, ffree }] = found;
     const disk = disks.get(dev) ?? {

@@ -7,7 +7,7 @@ import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { LOGICAL_SUBSCRIPTION as NAME } from '../../engine/copies/logical-state.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, hasErrno } from '../../engine/errors.js';
 import { INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { within } from '../../net/time/waiting.js';
 import { HEAD_BYTES } from '../../pgwire/frames.js';
@@ -144,7 +144,10 @@ export class WorkerSocket {
     // The directory's own path may be too long for a socket.
     const address = `/proc/self/fd/${socket.directory.fd}/${SOCKET}`;
     await once(socket.server.listen(address), 'listening');
-    await fs.chmod(address, 0o600);
+    await fs.chmod(address, 0o600).catch(async (err: unknown) => {
+      // A Mac's shared folder keeps the mode that the umask gave it. Connecting takes the right to write.
+      if (!hasErrno(err, 'EINVAL') || ((await fs.stat(address)).mode & 0o022) !== 0) throw err;
+    });
     await giveTo(install, address);
     return socket;
   }

@@ -3,7 +3,7 @@
  * includes changed blocks, once storage has applied the WAL that changed them. library/cache/page-rule.h has
  * the rule that makes this safe.
  */
-import { chownSync, promises as fs, statfsSync, writeFileSync } from 'node:fs';
+import { chownSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
@@ -20,6 +20,7 @@ import type { PageSource } from './page-agent.js';
 import { Eviction } from './eviction.js';
 import { Sweeper, type Progress } from './sweeper.js';
 import { parseDataPath } from './page-path.js';
+import { statDisk, statDiskNow } from '../../net/disk-space.js';
 
 /**
  * How often the files are measured: rarely while there is free space, and never so often that it costs much.
@@ -201,7 +202,7 @@ export class DiskCache implements PageSource {
   }
 
   private get free(): number {
-    const { bavail, bsize } = statfsSync(this.options.pagein.dataDir);
+    const { bavail, bsize } = statDiskNow(this.options.pagein.dataDir);
     return bavail * bsize;
   }
 
@@ -338,7 +339,7 @@ export class DiskCache implements PageSource {
     this.passed = 0;
     this.used = await sweeper.measure();
     this.fetched -= before;
-    const { bavail, blocks, bsize } = statfsSync(this.options.pagein.dataDir);
+    const { bavail, blocks, bsize } = statDiskNow(this.options.pagein.dataDir);
     this.freeThen = bavail * bsize;
     const size = blocks * bsize;
     const reserve = Math.min(Math.max(size / 10, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX, size / 3);
@@ -433,6 +434,6 @@ async function storedBlocks(volume: CachedVolume, file: string, lsn: Lsn): Promi
 
 /** Half of what the file system has free: the storage nodes may be on it too. */
 export async function defaultLimit(dir: string): Promise<number> {
-  const { bavail, bsize } = await fs.statfs(dir);
+  const { bavail, bsize } = await statDisk(dir);
   return bavail * bsize * DEFAULT_SHARE;
 }

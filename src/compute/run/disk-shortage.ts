@@ -1,13 +1,14 @@
 /** Whether a compute's disk lacks space or inodes. */
-import { statfsSync, type StatsFs } from 'node:fs';
+import type { StatsFs } from 'node:fs';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { statDiskNow } from '../../net/disk-space.js';
 
 /** One WAL segment, and the files of a few tables. The cache leaves more space than that free. */
 const FULL = { bytes: 16 * 1024 * 1024, inodes: 16 };
 
 function measure(dir: string): StatsFs | null {
   return unlessAbsentNow(
-    () => statfsSync(dir),
+    () => statDiskNow(dir),
     null,
     'ENOTDIR',
     'EACCES',

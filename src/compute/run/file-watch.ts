@@ -112,8 +112,14 @@ function faultOf({ file, first, isRewritten }: Watched): string | null {
   const now = examine(file);
   if (typeof now === 'string') return now;
   if (isRewritten) return now.size === 0 && first.size > 0 && !file.endsWith('/written') ? 'is empty' : null;
-  if (now.ino !== first.ino) return 'has been replaced';
+  if (!isSameFile(first, now)) return 'has been replaced';
   if (now.isFile() && now.size < first.size) return 'has been cut short';
   const needed = first.mode & (now.isDirectory() ? 0o700 : READ_WRITE);
   return (now.mode & needed) === needed ? null : 'has lost its permissions';
+}
+
+/** An overlay gives a directory a new inode number whenever the kernel has dropped it from its cache. */
+function isSameFile(first: Stats, now: Stats): boolean {
+  const isBornThen = first.birthtimeMs !== 0 && now.birthtimeMs === first.birthtimeMs;
+  return now.ino === first.ino || (now.isDirectory() && isBornThen);
 }

@@ -84,7 +84,10 @@ export class HeldDirectory {
 
   /** Options of spawn() for a process that will start this daemon again, and belongs to the same directory. */
   get forSuccessor(): { cwd: string; env: NodeJS.ProcessEnv } {
-    return { cwd: this.path, env: { [DIRECTORY_VARIABLE]: this.name } };
+    // The child changes its directory before the exec, while it still has the descriptor. It may not look at those of
+    // its parent, if Node.js has a capability.
+    const cwd = this.path === this.name ? this.name : `/proc/self/fd/${this.fd}`;
+    return { cwd, env: { [DIRECTORY_VARIABLE]: this.name } };
   }
 }
 

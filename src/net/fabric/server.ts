@@ -5,6 +5,7 @@ import type { Logger } from 'pino';
 import { DbError } from '../../engine/errors.js';
 import { usableFabric } from './build.js';
 import { keepTrying, runFabric, SECRET_BYTES } from './process.js';
+import { statDisk } from '../disk-space.js';
 
 /** All that a reader needs. Whoever has it can read the whole pool, until the server ends. */
 export interface Ticket {
@@ -69,7 +70,7 @@ export class FabricServer {
 }
 
 async function assertRoom(file: string, reserveBytes: number): Promise<void> {
-  const [{ size, blocks }, system] = await Promise.all([fs.stat(file), fs.statfs(file)]);
+  const [{ size, blocks }, system] = await Promise.all([fs.stat(file), statDisk(file)]);
   const holeBytes = size - blocks * 512;
   // A tmpfs without a limit has no blocks.
   if (holeBytes <= 0 || system.blocks === 0 || system.bavail * system.bsize - holeBytes >= reserveBytes)

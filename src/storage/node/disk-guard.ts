@@ -1,13 +1,13 @@
 /**
  * Watches a storage node's free disk space, so that its volumes stop accepting WAL before the disk is full.
  */
-import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
 import { shortBelow } from '../../engine/placement/disk-room.js';
 import type { Pace } from '../../net/time/pace.js';
 import type { DiskConfig } from '../config.js';
 import type { Disk } from '../volume/disk.js';
+import { statDisk } from '../../net/disk-space.js';
 
 /** Pause after the file system has refused a write, however much free space it reports. */
 const REFUSED_MS = 3000;
@@ -186,7 +186,7 @@ export class DiskGuard implements Disk {
 }
 
 async function spaceOf(dir: string): Promise<Space> {
-  const { bavail, blocks, bsize, files, ffree } = await fs.statfs(dir);
+  const { bavail, blocks, bsize, files, ffree } = await statDisk(dir);
   return {
     dir,
     freeBytes: bavail * bsize,

@@ -9,6 +9,7 @@ import { readIfThere, unlessAbsent } from '../../engine/absent-files.js';
 import { openFilesProblem } from '../../net/node-problems.js';
 import type { DiskUse } from '../../net/node-status.js';
 import { PAGES_DIRECTORY } from '../directories.js';
+import { statDisk } from '../../net/disk-space.js';
 
 /** The node's disk, which all of its volumes share. */
 export interface Disk {
@@ -115,8 +116,8 @@ export class VolumeDiskUse {
     const [logBytes, pagesBytes, ...disks] = await Promise.all([
       this.log.bytes(),
       this.pages.bytes(),
-      fs.statfs(this.dir),
-      unlessAbsent(fs.statfs(this.logDir), null),
+      statDisk(this.dir),
+      unlessAbsent(statDisk(this.logDir), null),
     ]);
     const freeBytes = Math.min(...disks.map((disk) => (disk ? disk.bavail * disk.bsize : Infinity)));
     return { logBytes, pagesBytes, freeBytes };

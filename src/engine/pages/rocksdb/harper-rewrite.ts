@@ -8,6 +8,7 @@ import { statfs } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AFTER_LAST_KEY, FIRST_KEY } from './binding.js';
 import type { Family } from './harper-family.js';
+import { availableBytes } from '../../block-units.js';
 
 /** A rewrite waits until the store has no more than this many rows for each deleted one, which bounds its cost. */
 const ROWS_PER_DELETED = 32;
@@ -93,8 +94,7 @@ export class Rewriter {
   };
 
   private async hasSpaceFor(bytes: number): Promise<boolean> {
-    const { bavail, bsize } = await statfs(this.dir);
-    return bavail * bsize >= bytes * SPACE_NEEDED;
+    return availableBytes(await statfs(this.dir)) >= bytes * SPACE_NEEDED;
   }
 
   /** Returns false if the disk lacks the space. */
