@@ -139,7 +139,7 @@ describe('the modules that a command loads', function () {
       args: () => ['controldata', '-D', path.join(dir, 'none')],
       unused: but('manifest', 'network'),
       files: 20, // SQLite has 13 or 15, by its release
-      modules: 255,
+      modules: 256,
       status: 1,
       says: /not an OpenAurora cluster/,
     },

@@ -212,7 +212,9 @@ describe('a cluster that follows PostgreSQL', function () {
       const { stderr } = await aurora(['restore', `file://${cluster.root}/backups`, ...args]);
       assert.ok(existsSync(restored.layout.manifest), stderr);
       restored.poll();
-      await restored.start();
+      // The backups are not encrypted, so they lack the private key.
+      await assert.rejects(restored.start(), /TLS is not weakened/);
+      await restored.manager.start({ settings: { ssl: 'off' } });
       assert.equal(await valueOf(restored, STATE['committed rows']!), rows);
       await restored.sql('insert into t default values');
     } finally {
