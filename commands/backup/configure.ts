@@ -72,6 +72,7 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
       passphrase: passphrase() ?? (flags.encrypt ? await asked() : null),
     });
     for (const note of notes) this.printNotice(`note: ${note}`);
+    for (const line of await backups.unloggedNotice()) this.printNotice(line);
     this.log(
       `backups go to ${url}${settings.key === null ? '' : ', encrypted'}; check them with: aurora status`,
     );

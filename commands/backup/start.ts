@@ -23,11 +23,13 @@ export default class BackupStart extends ClusterCommand {
     const { backups } = this.cluster(flags.pgdata);
     if (!flags.wait) {
       await backups.start();
+      for (const line of await backups.unloggedNotice()) this.printNotice(line);
       this.log('a new base backup has started; see its progress with: aurora status');
       return { base: null };
     }
     const meter = terminalProgress((line) => this.log(line));
     const base = await backups.startAndWait({ timeoutMs: flags.timeout * 1000, meter });
+    for (const line of await backups.unloggedNotice()) this.printNotice(line);
     this.log(`base ${base.id} is complete`);
     return { base };
   }

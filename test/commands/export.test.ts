@@ -197,7 +197,8 @@ describe('aurora export', function () {
     await cluster.stopPrimary();
     const rowsIn = async (name: string, args: string[]): Promise<unknown> => {
       const { status, stderr, stdout } = await exportTo(name, ['--silent', ...args]);
-      assert.deepEqual([status, stdout, stderr], [0, '', '']);
+      assert.deepEqual([status, stdout], [0, '']);
+      assert.match(stderr, args.length === 0 ? /^$/ : /^note: .* unlogged .*public\.scratch.*\n$/);
       const server = await startPlainPostgres({ copyOf: path.join(directory.dir, name) });
       try {
         return (await server.sql('select count(*)::int as rows, max(id) from item'))[0];

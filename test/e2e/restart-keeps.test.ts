@@ -134,7 +134,8 @@ describe('a restart keeps', function () {
 
   it('a logical slot of a replica only as invalidated, if the catalog rows that it needs were removed meanwhile', async () => {
     await stop('r1');
-    await cluster.sql('create table short_lived (); drop table short_lived');
+    await cluster.sql('create table short_lived ()');
+    await cluster.sql('drop table short_lived');
     await eventually('the primary has forgotten the replica', async () => {
       const [row] = await cluster.sql('select count(catalog_xmin)::int as n from pg_replication_slots');
       return row!['n'] === 0;

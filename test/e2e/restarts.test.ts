@@ -175,11 +175,11 @@ describe('restarts', function () {
       await pay('counted');
       await shows('primary', updates, 1);
       await cluster.sql('insert into cart values (3)');
-      assert.match(await run('compute', 'stop', 'primary'), /^warning: .*public\.cart/);
+      assert.equal(await run('compute', 'stop', 'primary'), '');
       for (let i = 0; i < 2; i++)
         await whileWritten(cluster.layout.root, PATIENCE_MS, (epoch) => Promise.resolve(assert.ok(epoch)));
       await computes.start('primary');
-      assert.equal(await ask('primary', updates), 1);
+      assert.deepEqual([await ask('primary', updates), await ask('primary', 'table cart')], [1, 3]);
     });
 
     it('leave no process behind that removes an old data directory', async () => {
@@ -195,7 +195,7 @@ describe('restarts', function () {
         () => existsSync(pidFile) && Number(readFileSync(pidFile, 'utf8')),
       );
       await cluster.sql('insert into cart values (4)');
-      assert.match(await run('stop'), /^warning: .*public\.cart/);
+      assert.equal(await run('stop'), '');
       assert.equal(isAlive(pid), false);
     });
   });

@@ -339,6 +339,23 @@ describe('e2e: on stop and start,', function () {
     await audit();
   });
 
+  it('a start fails without a library that the last one has loaded, and the hint leads on', async () => {
+    const run = (...args: string[]): ReturnType<typeof aurora> =>
+      aurora([...args, '-D', cluster.layout.root]);
+    const library = path.join(cluster.root, 'audit.so');
+    const [row] = await cluster.sql(`select setting from pg_config where name = 'PKGLIBDIR'`);
+    await fs.copyFile(path.join(row!['setting'] as string, 'passwordcheck.so'), library);
+    await cluster.sql(`alter system set shared_preload_libraries = '${library}', 'auto_explain'`);
+    await stopCompute();
+    await cluster.start();
+    await stopCompute();
+    await fs.rm(library);
+    await assert.rejects(cluster.start(), /does not start with "shared_preload_libraries"/);
+    assert.equal((await run('config', 'reset', 'shared_preload_libraries')).status, 0);
+    await cluster.start();
+    assert.equal(await setting('shared_preload_libraries'), '');
+  });
+
   it('TLS is not weakened for a start: without a key, a revocation list or their settings, the start fails', async () => {
     const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
     const good = await fs.readFile(file, 'utf8');

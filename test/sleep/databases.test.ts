@@ -40,7 +40,7 @@ describe('the wait for autovacuum before a sleep', function () {
   };
 
   before(async () => {
-    server = await startPlainPostgres();
+    server = await startPlainPostgres({ settings: { max_prepared_transactions: '1' } });
     await server.sql('select pg_stat_reset()', 'template1'); // initdb leaves work there
     await setNap('1d');
     await server.stop();
@@ -91,7 +91,7 @@ describe('the search for what a restart would destroy', function () {
     new DatabaseProbe(sessions, server.dataDir, TEST_MAJOR).wouldBeLost();
 
   before(async () => {
-    server = await startPlainPostgres({ settings: { max_prepared_transactions: '1' } });
+    server = await startPlainPostgres();
     await server.sql('create database staging');
     const { socketDir, port } = server;
     sessions = new VolumeSessions({ socketDir, port, superuser: 'postgres', log: silent });

@@ -176,8 +176,8 @@ describe('the import of a data directory', function () {
         'postgresql.auto.conf',
         'postgresql.conf',
       ];
-      assert.deepEqual(manifest.files.map((f) => f.name).sort(), files);
-      for (const { name: file, content } of manifest.files)
+      assert.deepEqual(manifest.files.map((f) => f.name).sort(), ['aurora.unlogged', ...files]);
+      for (const { name: file, content } of manifest.files.filter((f) => files.includes(f.name)))
         assert.deepEqual(content, await fs.readFile(path.join(server.dataDir, file)));
     });
 

@@ -12,6 +12,7 @@ import { Cluster } from '../directory/cluster.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const ROUND_MS = 50;
+const COMPUTE_STOP_MS = 3000;
 const END_TIMEOUT_MS = 10_000;
 
 /** What cancels an operation: an AbortSignal, or the signals of this process. */
@@ -124,10 +125,12 @@ export async function endingNewDaemons<T>(
     if (before === null) return;
     const { run } = clusterLayout(root);
     for (const name of runningDaemons(root)) {
-      // A compute is killed: it has no state of its own, and it cannot shut down cleanly if its storage nodes
-      // are already gone.
-      if (!before.has(name))
-        await endDaemon(run, name, name.startsWith('compute') ? 'SIGKILL' : 'SIGTERM', END_TIMEOUT_MS);
+      if (before.has(name)) continue;
+      // A compute that already runs needs a clean stop for its unlogged tables, but cannot finish one if its storage
+      // nodes are gone.
+      const isCompute = name.startsWith('compute');
+      const hasEnded = await endDaemon(run, name, 'SIGTERM', isCompute ? COMPUTE_STOP_MS : END_TIMEOUT_MS);
+      if (isCompute && !hasEnded) await endDaemon(run, name, 'SIGKILL', END_TIMEOUT_MS);
     }
   }
 }

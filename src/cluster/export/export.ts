@@ -9,7 +9,7 @@ import { ALTERED_FILE } from '../../compute/files/volume-files.js';
 import { resumeInDirectory } from '../../compute/logical/copies.js';
 import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import { withFakeLsn } from '../../engine/control/index.js';
-import { storedUnlogged } from '../../engine/control/unlogged.js';
+import { storedUnlogged } from '../../engine/copies/unlogged-file.js';
 import { emptiedNames } from '../../engine/copies/unlogged.js';
 import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
 import { logicalStateOf } from '../../engine/copies/logical-state.js';

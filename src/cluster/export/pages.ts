@@ -17,7 +17,7 @@ import type { OfMajorVersion } from '../../engine/majors.js';
 import { relationPath, segmentPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { ExportSource } from './source.js';
-import { hasContents, type StoredUnlogged } from '../../engine/control/unlogged.js';
+import { hasContents, type StoredUnlogged } from '../../engine/copies/unlogged-file.js';
 
 /** Pages of one request: a node builds this many before it serves other clients. */
 const RUN_PAGES = 32;

@@ -34,6 +34,11 @@ export class Backups {
     return (await import('../backup/configure.js')).shownSettings(this.scope.root);
   }
 
+  /** The line about the unlogged tables and sequences, whose contents no backup has; none without any. */
+  async unloggedNotice(): Promise<string[]> {
+    return (await import('../branches/copy-notice.js')).unloggedNotice(this.scope.root, 'in backups');
+  }
+
   /** Stops making backups. Existing ones are kept. */
   async disable(): Promise<void> {
     await (await import('../backup/configure.js')).endBackups(this.scope.root);

@@ -1,6 +1,6 @@
 /** An upgrade is made of branches, but unlike other branches it keeps the contents of unlogged relations. */
 import { writeOn } from '../../compute/primary/write-on.js';
-import { storedUnlogged, unloggedFile } from '../../engine/control/unlogged.js';
+import { storedUnlogged, unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { fileMessageRecord } from '../../engine/copies/inherited.js';
 import { DbError } from '../../engine/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';

@@ -13,7 +13,7 @@ import { readSettings } from '../../compute/settings/check.js';
 import { trySettings } from '../../compute/settings/trial.js';
 import type { NewRecord } from '../../engine/control/append.js';
 import { parseControlFile, type ControlState } from '../../engine/control/index.js';
-import { storedUnlogged, unloggedFile } from '../../engine/control/unlogged.js';
+import { storedUnlogged, unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { decodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { fileMessageRecord } from '../../engine/copies/inherited.js';
 import { DbError } from '../../engine/errors.js';

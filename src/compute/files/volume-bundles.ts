@@ -1,7 +1,7 @@
 /** Unpacks the volume's file bundles into a data directory, and packs them from one that is imported. */
 import type { Logger } from 'pino';
 import { MAPPINGS_FILE, SLOTS_FILE } from '../../engine/control/slots.js';
-import { UNLOGGED_FILE } from '../../engine/control/unlogged.js';
+import { UNLOGGED_FILE } from '../../engine/copies/unlogged-file.js';
 import { EARLIER_WAL_FILE } from '../../engine/copies/earlier-wal.js';
 import { LOGICAL_STATE_FILE } from '../../engine/copies/logical-state.js';
 import { errorMessage } from '../../engine/errors.js';

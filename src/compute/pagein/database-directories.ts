@@ -10,7 +10,7 @@ import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { sealRelmap } from '../../engine/control/index.js';
-import { hasContents, type StoredUnlogged } from '../../engine/control/unlogged.js';
+import { hasContents, type StoredUnlogged } from '../../engine/copies/unlogged-file.js';
 import { DbError } from '../../engine/errors.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';

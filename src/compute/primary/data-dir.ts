@@ -1,6 +1,6 @@
 /** The second part of a primary's start: its data directory, settings and replication slots. */
 import type { ControlParameters } from '../../engine/control/index.js';
-import { storedUnlogged, type StoredUnlogged } from '../../engine/control/unlogged.js';
+import { storedUnlogged, type StoredUnlogged } from '../../engine/copies/unlogged-file.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { RunDirs } from '../dirs.js';

@@ -6,7 +6,7 @@ import { existsSync, promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { pageIdentity } from '../../engine/control/append.js';
 import { DbState, parseControlFile } from '../../engine/control/index.js';
-import { unloggedFile } from '../../engine/control/unlogged.js';
+import { unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { BLOCKS_MESSAGE_PREFIX } from '../../engine/pages/effects/blocks.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';

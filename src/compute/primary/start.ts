@@ -22,7 +22,7 @@ import { markIfFollowing } from './read-only.js';
 import { recover } from './recovery.js';
 import { startPageServices, startServer, type PageServices, type ServerServices } from './services.js';
 import { UnloggedRelations } from './unlogged-relations.js';
-import { UNLOGGED_FILE } from '../../engine/control/unlogged.js';
+import { UNLOGGED_FILE } from '../../engine/copies/unlogged-file.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 

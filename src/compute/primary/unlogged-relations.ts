@@ -1,12 +1,12 @@
 /**
  * Stores the contents of unlogged relations at a clean stop. Their blocks that differ from storage's are those that the
  * maps mark as changed, because such a block is never evicted. They go into the WAL as messages for storage
- * (engine/pages/effects/blocks.ts), and engine/control/unlogged.ts says when they may be used.
+ * (engine/pages/effects/blocks.ts), and engine/copies/unlogged-file.ts says when they may be used.
  */
 import fs from 'node:fs';
 import path from 'node:path';
 import { unlessAbsent, unlessAbsentNow } from '../../engine/absent-files.js';
-import type { StoredUnlogged } from '../../engine/control/unlogged.js';
+import type { StoredUnlogged } from '../../engine/copies/unlogged-file.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';

@@ -3,7 +3,8 @@
  * gets its value from the last good start; everything else stays as the user wrote it. In pg_hba.conf the
  * first faulty rule and all later ones are left out, because we cannot know which connections it was meant to
  * reject, and a later rule must not admit them. A setting of TLS is never left out: clients would go on in plain
- * text, or revoked certificates would be accepted.
+ * text, or revoked certificates would be accepted. Nor is a preloaded library that may have run before, since it may
+ * enforce rules or keep an audit log.
  */
 import { DbError } from '../../engine/errors.js';
 import { confEntries, quotedValue, saysSomething } from '../files/named-files.js';
@@ -16,6 +17,7 @@ const CONF_FILES = [MAIN_FILE, 'postgresql.auto.conf'] as const;
 const ACCESS_FILE = 'pg_hba.conf';
 const LEFT_OUT = '# left out, PostgreSQL does not start with it: ';
 const OF_TLS = /^\s*ssl/i;
+const LIBRARIES = 'shared_preload_libraries';
 /** The repair gives up after this many faults. */
 const FAULTS_MAX = 20;
 
@@ -30,7 +32,7 @@ export interface Repair {
 
 /**
  * `lastGood`: values by name. Null when the settings are not at fault, or not the stored ones. Throws
- * COMPUTE_BAD_SETTINGS, and COMPUTE_PG_START if TLS is at fault.
+ * COMPUTE_BAD_SETTINGS, and COMPUTE_PG_START if TLS or a library is at fault.
  */
 export async function repairSettings(
   server: Omit<TriedServer, 'files'>,
@@ -65,11 +67,16 @@ export async function repairSettings(
     if (!isOff(server.settings['ssl']) && mayWeakenTls(texts, fault, lastGood))
       throw tlsRefusal(`${name} in ${origin.file}`, withOrigins(why, flat));
     let instead = 'it is left out';
+    const isLibraries = entry?.name === LIBRARIES && !(LIBRARIES in server.settings);
+    if (isLibraries && (lastGood.size === 0 || good === entry.value))
+      throw librariesRefusal(origin.file, withOrigins(why, flat));
     texts.replace(fault, (line) => `${LEFT_OUT}${line}`);
     if (entry && good !== undefined && good !== entry.value) {
       const before = texts.lines;
       texts.replace(fault, () => `${entry.name} = ${quotedValue(good)}`);
-      if ((await failure(noRules(texts.lines))) === null) instead = 'it is as at the last good start';
+      // If the earlier libraries fail too, the next round refuses them.
+      if (isLibraries || (await failure(noRules(texts.lines))) === null)
+        instead = 'it is as at the last good start';
       else texts.lines = before;
     }
     const remedy = file === CONF_FILES[1] && entry ? ` (aurora config reset ${entry.name})` : '';
@@ -122,6 +129,17 @@ function tlsRefusal(setting: string, why: string): DbError {
       hint: 'Put the missing file back, or name others for one start: aurora start -o "-c ssl_cert_file=FILE -c ssl_key_file=FILE". To correct the stored settings, start without TLS (aurora start -o "-c ssl=off"), run "aurora config set", and stop and start again.',
     },
   );
+}
+
+function librariesRefusal(file: string, why: string): DbError {
+  const remedy =
+    file === CONF_FILES[1]
+      ? `run "aurora config reset ${LIBRARIES}", start, and set the other libraries again`
+      : `start with -o "-c ${LIBRARIES}=LIST", correct that file, and run "aurora reload"`;
+  return new DbError('COMPUTE_PG_START', `PostgreSQL does not start with "${LIBRARIES}" in ${file}: ${why}`, {
+    reaction: 'retry',
+    hint: `Install the library on this host. To do without it, ${remedy}.`,
+  });
 }
 
 /** PostgreSQL has counted the lines of the flattened file. */

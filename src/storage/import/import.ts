@@ -32,7 +32,7 @@ import {
 import type { BaseImport, PageStoreOptions } from '../../engine/pages/types.js';
 import { shareOf } from '../../engine/placement/placement.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
-import { unloggedFile } from '../../engine/control/unlogged.js';
+import { unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';

@@ -86,6 +86,29 @@ describe('blocks that PostgreSQL does not log', () => {
     assert.deepEqual(store.getPage({ ...other, fork: init, blkno: 0 }, last), mapPage(1));
   });
 
+  it('change the main fork and its length only for an unlogged relation', async () => {
+    const other = { ...rel, relNumber: rel.relNumber + 1 };
+    const length = (nblocks: number): UnloggedBlock => ({ rel, fork: main, blkno: nblocks, page: null });
+    const ofBoth = (...blocks: UnloggedBlock[]): Promise<Lsn> =>
+      put(...blocks, ...blocks.map((one) => ({ ...one, rel: other })));
+    log.create(rel);
+    log.insert(rel, 0, 1, 'a row');
+    log.create(other, init);
+    const grown = await ofBoth(length(3), ...[0, 1, 2].map((blkno) => block(blkno, 7, main)));
+    const cut = await ofBoth(length(0));
+    log.flush();
+    const sizes = (at: Lsn): unknown[] => [rel, other].map((one) => store.relationSize(one, main, at));
+    assert.deepEqual(
+      [sizes(grown), sizes(cut)],
+      [
+        [1, 3],
+        [1, 0],
+      ],
+    );
+    assert.deepEqual(store.getPage({ ...other, fork: main, blkno: 2 }, grown), mapPage(7));
+    assert.ok(store.getPage({ ...rel, fork: main, blkno: 0 }, cut).includes('a row'));
+  });
+
   it('are read in their later state before the horizon, when a map has changed', async () => {
     log.create(rel);
     log.insert(rel, 0, 1, 'a row');
@@ -123,7 +146,8 @@ describe('blocks that PostgreSQL does not log', () => {
     // The authentication code of a file is not valid for blocks, whatever its name.
     await refused(/authentication/, (payload) => encodeFileMessage(SECRET, 'blocks', payload.subarray(32)));
     for (const [bad, why] of [
-      [[block(0, 7, main)], /fork 0/],
+      [[block(0, 7, init + 1)], /fork 4/],
+      [[{ ...block(0, 7, init), page: null }], /fork 131/],
       [[block(0xffff_fff0, 7)], /block 4294967280/],
       [Array.from({ length: BLOCKS_PER_MESSAGE + 1 }, (_, i) => block(i, 7)), /a list of 65 blocks/],
       [[{ ...block(0, 7), page: Buffer.alloc(100) }], /100 bytes/],

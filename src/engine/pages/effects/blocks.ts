@@ -16,7 +16,6 @@ import { errorMessage } from '../../errors.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { ForkNumber, type RelFileLocator } from '../../wal/types.js';
 import type { Effect } from './types.js';
-import { unpackForks } from '../rows/packed-forks.js';
 
 export const BLOCKS_MESSAGE_PREFIX = 'aurora.blocks';
 /** Half a megabyte, which takes a few milliseconds to unpack, check and store. */
@@ -64,7 +63,11 @@ export function openBlocksMessage(payload: Buffer, secret: Buffer): Effect[] | s
   const count = body.readUInt16LE(0);
   const pagesAt = 2 + ENTRY_BYTES * count;
   if (count > BLOCKS_PER_MESSAGE || body.length < pagesAt) return `a list of ${count} blocks`;
-  const entries = unpackForks(body.subarray(2, pagesAt));
+  const entries = Array.from({ length: count }, (_, i) => {
+    const word = (offset: number): number => body.readUInt32LE(2 + ENTRY_BYTES * i + offset);
+    const rel = { spcOid: word(0), dbOid: word(4), relNumber: word(8) };
+    return { rel, fork: word(12) & 0xff, blkno: word(13) };
+  });
   const pages = unpack(
     body.subarray(pagesAt),
     entries.filter(({ fork }) => fork < IS_LENGTH).length * BLCKSZ,
@@ -72,7 +75,7 @@ export function openBlocksMessage(payload: Buffer, secret: Buffer): Effect[] | s
   if (typeof pages === 'string') return pages;
   const effects: Effect[] = [];
   let at = 0;
-  for (const { fork, nblocks: blkno, ...rel } of entries) {
+  for (const { rel, fork, blkno } of entries) {
     if (fork >= IS_LENGTH && fork < IS_LENGTH + ForkNumber.init)
       effects.push({ kind: 'unloggedLength', rel, fork: fork - IS_LENGTH, nblocks: blkno });
     else if (fork > ForkNumber.init || (fork !== ForkNumber.main && blkno >= MAP_BLOCKS_MAX))

@@ -5,7 +5,7 @@
  * docs/architecture/compute.md explains why outdated pages are never used.
  */
 import type { DatabaseEntry, DataDirFrame } from '../pages/types.js';
-import type { ControlState } from './state.js';
+import type { ControlState } from '../control/state.js';
 
 /** JSON of StoredUnlogged, or empty. */
 export const UNLOGGED_FILE = 'aurora.unlogged';
