@@ -52,7 +52,9 @@ With --instant, the command ends before the pages are copied, and the cluster ca
 
 With --copies, each storage node gets only its share of the pages. If no host has room for all nodes, name the others with --other-host: each restores its own share when it runs "aurora join".
 
-Unencrypted backups do not contain the files that settings refer to, such as keys. Encrypted backups are opened with the passphrase in AURORA_BACKUP_PASSPHRASE.`;
+A restore to a time fails unless the backups prove that they have every commit up to that time.
+
+Unencrypted backups do not contain private keys, such as server.key. Encrypted backups are opened with the passphrase in AURORA_BACKUP_PASSPHRASE.`;
   static override examples = [
     "<%= config.bin %> restore --to '10 minutes ago'",
     '<%= config.bin %> restore s3://bucket/prefix',
@@ -211,7 +213,6 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     this.log(`\nThe cluster is made from base ${made.base}.`);
     const newest = made.committedAt === null ? '' : `; the newest commit is of ${made.committedAt}`;
     if (made.clockWarning !== null) this.printNotice(`warning: ${made.clockWarning}`);
-    if (!made.reached) this.printNotice(`note: the backups end before that time, and so does the cluster`);
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
     this.log(timelineNotice(made.timeline, { hasEarlierWal: false }));
     for (const line of made.notice) this.printNotice(line);

@@ -13,6 +13,7 @@ import {
 } from './base/page-index.js';
 import {
   BASES,
+  COMPLETE,
   FILES,
   GAPS,
   PACKS,
@@ -142,6 +143,7 @@ async function removeFormer(
       await store.delete(manifestName(base));
       removed.bases += 1;
     }
+    if (!isExpired) await store.delete(COMPLETE);
     const isPinned = (await pinnedBases(store, now)).size > 0;
     for (const prefix of [...(isPinned ? [] : [BASES, PACKS]), WALS, TAIL, GAPS, FILES])
       for await (const page of store.list(prefix)) {

@@ -111,7 +111,7 @@ export const ERROR_CODES = {
     BACKUP_SEVERAL: 'The destination has backups of several volumes, and none was chosen.',
     BACKUP_STORE_DENIED: 'The destination of the backups denies access.',
     BACKUP_STORE_REFUSED: 'The destination cannot hold backups, or rejects a request for good.',
-    BACKUP_TOO_NEW: 'The requested point in time is after the end of the archived WAL.',
+    BACKUP_TOO_NEW: 'The backups do not prove that they reach the requested point in time.',
     BACKUP_TOO_OLD: 'The requested point in time is before the earliest that can be restored.',
     CLUSTER_DIR: 'A directory cannot be created or used, or its path is too long.',
     COMPUTE_BAD_SETTINGS: "PostgreSQL's configuration is invalid, or is not supported here.",

@@ -248,6 +248,7 @@ describe('after a failed write', function () {
       peers: () => ({ connected: [] }) as unknown as Peers,
       copies: () => undefined,
       committedLsn: () => pages.appliedLsn,
+      newestLsn: async () => pages.appliedLsn,
       catchUp: () => Promise.resolve(),
       committedAt: async () => 0,
       lease: () => undefined,

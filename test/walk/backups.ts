@@ -1,6 +1,7 @@
 /** Checks that a cluster's backups are being made, and that every one of them restores what the model has. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually } from '../helpers/cluster.js';
@@ -57,6 +58,13 @@ async function basesOf(cluster: Cluster, volume: Volume): Promise<Base[]> {
 
 const covers = (base: Base, { lsn }: Moment): boolean =>
   parseLsn(base.lsn) <= parseLsn(lsn) && parseLsn(lsn) <= parseLsn(base.upTo);
+
+/** The ways to name one of `restorable`. Without a later commit, the proof for its time may still be under way. */
+export function targetsOf(moment: Moment, restorable: readonly Moment[]): string[][] {
+  const later = restorable.slice(restorable.indexOf(moment) + 1);
+  const isProven = later.some(({ state }) => !isDeepStrictEqual(state, moment.state));
+  return [['--target-lsn', moment.lsn], ...(isProven ? [['--target-time', moment.time]] : [])];
+}
 
 /** The moments of a volume that the cluster says its backups can restore. */
 export async function restorableMoments(cluster: Cluster, volume: Volume): Promise<Moment[]> {
@@ -127,9 +135,9 @@ async function checkBase(
   let states: State[];
   if (!toEnd && covered.length > 0) {
     // Later WAL could rewrite the pages that the base backup lacks.
-    const { state, lsn, time } = random.chance(0.6) ? covered[0]! : random.pick(covered);
-    args.push(...(random.chance(0.5) ? ['--target-lsn', lsn] : ['--target-time', time]));
-    states = [state];
+    const moment = random.chance(0.6) ? covered[0]! : random.pick(covered);
+    args.push(...random.pick(targetsOf(moment, covered)));
+    states = [moment.state];
   } else {
     // A full disk can leave a gap in the archive, where a restore without a target fails.
     if (cluster.hadFullDisk) args.push('--target-lsn', base.upTo);

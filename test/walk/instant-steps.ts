@@ -8,7 +8,7 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
 import { eventually } from '../helpers/cluster.js';
-import { awaitBackups, awaitFill, restorableMoments, restoringOf } from './backups.js';
+import { awaitBackups, awaitFill, restorableMoments, restoringOf, targetsOf } from './backups.js';
 import { RECOVERY_MS, type Cluster } from './cluster.js';
 import { restoreTable, takeBackup } from './everyday-steps.js';
 import { during, OF_DAEMONS } from './mishaps.js';
@@ -154,12 +154,7 @@ async function restoreInstantly(world: World, cluster: Cluster): Promise<void> {
   const { volume, state: latest } = cluster.model.main;
   const moments = await restorableMoments(cluster, volume);
   const moment = moments.length > 0 && random.chance(0.5) ? random.pick(moments) : null;
-  const target = moment
-    ? random.pick([
-        ['--target-lsn', moment.lsn],
-        ['--target-time', moment.time],
-      ])
-    : [];
+  const target = moment ? random.pick(targetsOf(moment, moments)) : [];
   const copy = await world.place();
   const { state } = moment ?? { state: latest };
   copy.model = new Model('', state);

@@ -6,6 +6,7 @@
  *   wals/0000000100000000/SEGMENT          ordinary WAL segments, as PostgreSQL names them
  *   tail/SEGMENT/BEGIN-END                 parts of the segment that is not complete yet
  *   gaps/BEGIN-END                         WAL that the archive never received
+ *   complete                               the time up to which the WAL has every commit (complete-mark.ts)
  *   files/END-END                          ends of records that carry settings files (log-archive.ts)
  *   base/ID/manifest, rows, index-N        the state as of one LSN (page-index.ts)
  *   packs/ID/N                             pages; later base backups reuse those of earlier ones
@@ -21,6 +22,7 @@ export const CLAIMS = 'timeline-';
 export const WALS = 'wals/';
 export const TAIL = 'tail/';
 export const GAPS = 'gaps/';
+export const COMPLETE = 'complete';
 export const FILES = 'files/';
 export const BASES = 'base/';
 export const PACKS = 'packs/';

@@ -22,7 +22,7 @@ export const retentionFlag = Flags.custom<number>({
 
 export const maxLagFlag = Flags.custom<number>({
   description:
-    'maximum WAL to keep while the store is unreachable, e.g. 20GB (default: 4GB); at most half of the available disk space',
+    'maximum WAL to keep while the store is unreachable, e.g. 20GB (default: until the disk is nearly full)',
   helpValue: 'SIZE',
   parse: async (input) => {
     const bytes = bytesOf(input);

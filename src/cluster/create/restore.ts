@@ -16,12 +16,12 @@ import {
   type Restorable,
   type Survey,
 } from '../../archive/survey.js';
-import { placeTarget, type PlacedTarget } from '../../archive/target-time.js';
+import { assertReaches, placeTarget, type PlacedTarget } from '../../archive/target-time.js';
 import { claimTimeline } from '../../archive/timelines.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
-import { formatMicros, microsOf } from '../../engine/moment.js';
+import { formatMicros } from '../../engine/moment.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import type { InstantMode } from '../../storage/fetch/source-file.js';
 import { BackupLink } from '../../storage/import/link-pages.js';
@@ -61,7 +61,7 @@ export interface RestoredCluster extends CreatedCluster {
   lsn: string;
   /** The latest commit that it has; null: not known. */
   committedAt: string | null;
-  /** False if the backups end before the requested time; the cluster is then restored to their end. */
+  /** Always true: a restore fails if it cannot reach its target. */
   reached: boolean;
   /** Null unless a wrong clock affects the requested time. */
   clockWarning: string | null;
@@ -93,8 +93,10 @@ export async function restoreCluster(options: RestoreOptions): Promise<RestoredC
     const target = ofNewest(options.target, bases);
     const placed = await placeTarget(catalog, bases, target);
     const chosen = chooseBase(candidates, placed.target, catalog.volume);
-    if ((target.kind === 'latest' || placed.endsBefore || isLogLost) && chosen.end < survey.knownEnd)
-      throw logGone(chosen, survey.knownEnd);
+    const [{ endsAt }, { knownEnd }] = [placed, survey];
+    if (target.kind === 'time' && endsAt !== null && (placed.target.kind === 'lsn' || isLogLost))
+      await assertReaches(catalog, chosen, { micros: target.micros, endsAt, knownEnd });
+    if ((target.kind === 'latest' || isLogLost) && chosen.end < knownEnd) throw logGone(chosen, knownEnd);
     let link: BackupLink | undefined;
     try {
       if (instant === 'fill') await checkForFill(catalog, chosen, warn);
@@ -136,7 +138,7 @@ function ofNewest(target: RestoreOptions['target'], bases: readonly BaseManifest
 
 async function restoreFrom(
   { base, link }: Restorable & Pick<RestoreSource, 'link'>,
-  { target, clockWarning, endsBefore }: PlacedTarget,
+  { target, clockWarning }: PlacedTarget,
   survey: Survey,
   options: RestoreOptions,
 ): Promise<RestoredCluster> {
@@ -172,8 +174,17 @@ async function restoreFrom(
     if (first) return restored;
     first = { dir: node.dir, restored };
     // WAL may have been removed from the backups while the pages were copied.
-    if ((target.kind === 'latest' || endsBefore || !restored.reached) && restored.logEnd < survey.knownEnd)
-      throw logGone({ base, end: restored.logEnd }, survey.knownEnd);
+    const replayed = { base, end: restored.logEnd };
+    if ((target.kind === 'latest' || !restored.reached) && replayed.end < survey.knownEnd)
+      throw logGone(replayed, survey.knownEnd);
+    if (!restored.reached && options.target.kind === 'time') {
+      const { micros } = options.target;
+      await assertReaches(catalog, replayed, {
+        micros,
+        endsAt: restored.committedAt,
+        knownEnd: survey.knownEnd,
+      });
+    }
     const { placement } = wanted;
     if (placement && options.otherHosts?.length) {
       const { lsn, timeline, newWal, lastMarkedLsn } = restored;
@@ -202,28 +213,19 @@ async function restoreFrom(
       }),
     };
   });
-  const { lsn, committedAt, reached, timeline } = first!.restored;
+  const { lsn, committedAt, timeline } = first!.restored;
   return {
     ...created,
     base: base.id,
     broken: survey.broken.filter(({ id }) => newer.includes(id)).map(brokenJson),
     lsn: formatLsn(lsn),
     committedAt: committedAt === 0 ? null : formatMicros(BigInt(committedAt)),
-    reached: (reached && !endsBefore) || isCompleteAt(catalog, options.target),
+    reached: true,
     clockWarning: catalog.clockWarning ?? clockWarning,
     timeline,
     notice: notice ?? UNLISTED_NOTICE,
     instant: link !== undefined,
   };
-}
-
-/** Whether closed backups have every commit up to a time. The restore has checked that their WAL reaches its end. */
-function isCompleteAt(
-  { volume: { closedAt, closedLsn } }: Catalog,
-  target: RestoreOptions['target'],
-): boolean {
-  if (target.kind !== 'time' || closedAt === undefined || closedLsn === undefined) return false;
-  return target.micros <= microsOf(new Date(closedAt));
 }
 
 async function warnOfSize(base: BaseManifest, options: RestoreOptions): Promise<void> {

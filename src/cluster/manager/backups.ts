@@ -16,6 +16,8 @@ import type { BackupReport } from '../status/backup.js';
 import { assertNotCancelled, begin, type OperationOptions, type Scope } from './operation.js';
 
 const POLL_MS = 1000;
+/** How long a failure may last while other nodes have yet to try. One that lacks the WAL never does. */
+const TAKE_OVER_MS = 30_000;
 
 export class Backups {
   constructor(private readonly scope: Scope) {}
@@ -66,16 +68,23 @@ export class Backups {
    */
   async startAndWait(options: OperationOptions = {}): Promise<NonNullable<BackupReport['base']>> {
     const { root, timeoutMs, meter } = begin(this.scope, options);
-    const { clusterStatus } = await import('../status/status.js');
+    const { backupReport, mayBeTakenOver } = await import('../status/backup.js');
+    const { ASK_TIMEOUT_MS, withNodes } = await import('../status/node-clients.js');
     const { answers } = await import('../../archive/settings.js');
     const settings = await this.start();
     const deadlineMs = performance.now() + timeoutMs;
     try {
-      for (;;) {
-        const { backup } = await clusterStatus(root);
+      for (let fineMs = performance.now(); ;) {
+        const asked = await withNodes(root, 'backup', (nodes) =>
+          nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS)),
+        );
+        const statuses = asked.flatMap(({ value }) => value ?? []);
+        const backup = backupReport(statuses);
         const { base = null, making = null, problem = null } = backup ?? {};
         if (base && answers(base, settings)) return base;
-        if (problem !== null && !making) throw new DbError('BACKUP_FAILED', problem);
+        if (problem === null || making) fineMs = performance.now();
+        else if (!mayBeTakenOver(statuses) || performance.now() > Math.min(fineMs + TAKE_OVER_MS, deadlineMs))
+          throw new DbError('BACKUP_FAILED', problem);
         if (making)
           meter.report({ what: 'base', done: making.pagesDone, total: making.pagesTotal, unit: 'pages' });
         if (performance.now() > deadlineMs)

@@ -138,7 +138,7 @@ function isoOf(time: string): string | null {
   return moment.kind === 'time' ? isoOfMicros(moment.micros) : null;
 }
 
-/** Throws BACKUP_TOO_NEW, and what restoreCluster() throws. */
+/** Throws what restoreCluster() throws. */
 async function restore(
   { place, key, volume, moment, pgBindir, runAs }: ReaderConfig,
   dir: string,
@@ -163,9 +163,7 @@ async function restore(
   // The compute runs in the directories of the real cluster. Those of this one may lie outside of `dir`.
   const sockets = Cluster.use(restored.root, ({ manifest }) => path.dirname(manifest.volume.socketDir));
   if (sockets !== restored.root) await fs.rm(sockets, { recursive: true, force: true });
-  if (restored.reached) return restored;
-  const last = restored.committedAt === null ? '' : `, after the transaction of ${restored.committedAt}`;
-  throw new DbError('BACKUP_TOO_NEW', `their WAL ends at ${restored.lsn}${last}`);
+  return restored;
 }
 
 /** The node listens on the loopback interface, and serves only those who have the temporary cluster's secret. */

@@ -28,7 +28,9 @@ export function backupReport(nodes: readonly NodeStatus[]): BackupReport | null 
   const version = Math.max(...reports.map(({ backup }) => backup.version));
   const current = reports.filter(({ backup }) => backup.version === version);
   // A copied cluster has settings, but no active node.
-  const active = current.find(({ backup }) => backup.active);
+  const writers = current.filter(({ backup }) => backup.active);
+  // A node that has failed keeps its turn until it learns that another has taken over.
+  const active = writers.find(({ backup }) => backup.problem === null) ?? writers[0];
   const shown =
     active ??
     current.find(({ backup }) => backup.url !== null) ??
@@ -48,6 +50,12 @@ export function backupReport(nodes: readonly NodeStatus[]): BackupReport | null 
     making: making && { ...making, lsn: formatLsn(making.lsn) },
     problem: problemOf({ ...shown.backup, base }, active !== undefined, current),
   };
+}
+
+/** Whether one node has failed, and another that could take over has not. */
+export function mayBeTakenOver(nodes: readonly NodeStatus[]): boolean {
+  const problems = nodes.flatMap(({ backup }) => (backup?.url ? [backup.problem] : []));
+  return problems.includes(null) && problems.some((problem) => problem !== null);
 }
 
 function problemOf(

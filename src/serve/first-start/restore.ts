@@ -2,6 +2,7 @@
 import { openCatalog } from '../../archive/catalog.js';
 import type { ClusterOptions } from '../../cluster/create/create.js';
 import { restoreCluster } from '../../cluster/create/restore.js';
+import { isDbError, reworded } from '../../engine/errors.js';
 import type { Say } from '../output.js';
 import type { RestoreWish } from '../settings.js';
 
@@ -13,10 +14,13 @@ export async function restoreAtFirstStart(
 ): Promise<void> {
   say(`restoring from ${url}; the roles and passwords are those of the backups`);
   const catalog = await openCatalog(url, passphrase, process.env, target);
-  const made = await restoreCluster({ ...options, catalog, target });
+  const made = await restoreCluster({ ...options, catalog, target }).catch((err: unknown) => {
+    if (!isDbError(err) || !err.hint) throw err;
+    const hint = err.hint.replace(/--target-(time|lsn)/, '--restore-target');
+    throw reworded(err, err.message, { reaction: err.reaction, hint });
+  });
   for (const { problem } of made.broken) say(`warning: ${problem}`);
   if (made.clockWarning !== null) say(`warning: ${made.clockWarning}`);
-  if (!made.reached) say('warning: the backups end before the target, and so does the cluster');
   say(
     `restored up to ${made.lsn}${made.committedAt === null ? '' : `; the newest commit is of ${made.committedAt}`}`,
   );

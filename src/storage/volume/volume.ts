@@ -395,8 +395,9 @@ export class Volume {
         peers,
         status: () => this.status(),
         copies: () => node.placement.current?.copies,
-        freeBytes: () => disk.freeBytes,
+        disk,
         committedLsn: () => acceptor.readableLsn,
+        newestLsn: () => history.newestLsn(),
         catchUp: (at, timeoutMs) =>
           this.ingest.waitApplied(at, timeoutMs).catch((err: unknown) => {
             if (!isDbError(err)) throw err;
@@ -561,7 +562,7 @@ export class Volume {
       this.backup,
     ];
     const stopped = [...usersOfPeers, this.instantRestore].map(async (service) => service?.stop());
-    await this.history.stop();
+    await Promise.all([this.history.stop(), this.backup.prepareStop()]);
     this.gossip.stop();
     await this.peers.close(); // fails the requests that those services wait for
     await Promise.all(stopped);

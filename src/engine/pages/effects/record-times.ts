@@ -19,10 +19,16 @@ const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
 export function otherTimeOf(rec: WalRecord): Micros | null {
   if (rec.rmid === Rmgr.LogicalMessage) return fileTimeOf(rec);
   if (rec.rmid !== Rmgr.XLOG) return prepareTimeOf(rec);
-  // Rounded down to a second. Every start writes one, after the records that make a copy independent.
-  if ((rec.info & 0xf0) === XLOG_CHECKPOINT_SHUTDOWN && rec.mainData.length >= CHECKPOINT_SIZE)
-    return parseCheckpoint(rec.mainData).time * 1_000_000;
-  return isMajorChange(rec) ? 0 : null;
+  return shutdownTimeOf(rec) ?? (isMajorChange(rec) ? 0 : null);
+}
+
+/**
+ * The time of a shutdown checkpoint, rounded down to a second; null for any other record. Every start writes one, after
+ * the records that make a copy independent.
+ */
+export function shutdownTimeOf({ rmid, info, mainData }: WalRecord): Micros | null {
+  const isShutdown = rmid === Rmgr.XLOG && (info & 0xf0) === XLOG_CHECKPOINT_SHUTDOWN;
+  return isShutdown && mainData.length >= CHECKPOINT_SIZE ? parseCheckpoint(mainData).time * 1_000_000 : null;
 }
 
 /** Finds the end of the state at a time, given the records before the first later commit or abort. */

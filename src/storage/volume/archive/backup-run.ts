@@ -1,6 +1,7 @@
 /** One storage node's turn at the backups: it archives the WAL, and takes a base backup when one is due. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
+import { writeCompleteMark, type CompleteMark } from '../../../archive/log/complete-mark.js';
 import { FileMarkers, LogArchive, type CommittedSource } from '../../../archive/log/log-archive.js';
 import { BaseWriter } from '../../../archive/base/base-writer.js';
 import { idsAmong, manifestName, type BaseManifest } from '../../../archive/base/page-index.js';
@@ -22,6 +23,7 @@ import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { fileVersions } from '../../../engine/pages/upkeep/retention.js';
+import { modeOf } from '../../../engine/quorum/index.js';
 import { allGroups } from '../../../engine/placement/group-mask.js';
 import type { BackupStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
@@ -44,6 +46,8 @@ export interface RunParts {
   copies(): number | undefined;
   /** End of the WAL that is committed, and durable here. */
   committedLsn(): Lsn;
+  /** See newestLog(). Throws NODE_BEHIND. */
+  newestLsn(): Promise<Lsn>;
   /** Has the WAL up to there ingested, if that is possible within the time. */
   catchUp(at: Lsn, timeoutMs: number): Promise<void>;
   /** The latest time of a commit up to there, in microseconds since 1970. */
@@ -60,6 +64,9 @@ export interface RunParts {
 
 /** Interval at which new WAL is uploaded. */
 const TAIL_MS = 10_000;
+/** Interval at which the backups are marked as complete, once the WAL has stood still for QUIET_MS. */
+const QUIET_MARK_MS = 60_000;
+const QUIET_MS = 600_000;
 /** How long an upload or a base backup waits until the WAL that has gathered is ingested. Neither depends on that. */
 const CATCH_UP_MS = 1000;
 /** Pause after a base backup has failed. */
@@ -100,6 +107,11 @@ export class BackupRun {
   /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
   private markedLsn: Lsn = INVALID_LSN;
+  /** A mark that waits for its WAL to be archived. */
+  private mark: CompleteMark | null = null;
+  private markedMicros = 0;
+  private askedMs = performance.now();
+  private movedMs = performance.now();
   private readonly archivedWaiters = new LsnWaiters();
 
   private constructor(
@@ -206,12 +218,20 @@ export class BackupRun {
     const { signal } = this.stopping;
     const { place, archive } = this.opened;
     const begunMs = performance.now();
+    const isDue = archive.isDue(begunMs, TAIL_MS);
+    if (isDue) this.movedMs = begunMs;
+    const markMs = begunMs - this.movedMs < QUIET_MS ? TAIL_MS : QUIET_MARK_MS;
+    if (!this.mark && (isDue || begunMs - this.askedMs >= markMs)) {
+      this.askedMs = begunMs;
+      this.mark = await presentMark(this.parts);
+    }
     // Another cluster may have taken the backups over.
-    if (this.hasFailed || archive.isDue(begunMs, TAIL_MS))
+    if (this.hasFailed || isDue || (this.mark && this.mark.lsn <= this.archivedLsn))
       await requireVolume(place, this.parts, this.settings);
     this.hasFailed = true;
     try {
       await this.upload(begunMs, TAIL_MS);
+      if (await this.writeMark(this.mark)) this.mark = null;
     } catch (err) {
       await this.makeRoomAfter(err);
       throw err;
@@ -224,14 +244,15 @@ export class BackupRun {
   }
 
   /**
-   * Archives all committed WAL now. Returns why its end cannot be restored all the same; null if it can. Throws the
-   * same errors as VolumeStore.
+   * Archives all committed WAL now. Returns why its end cannot be restored all the same; null if it can. `mark`: from the
+   * beginning of the stop. Throws the same errors as VolumeStore.
    */
-  async finish(): Promise<string | null> {
+  async finish(mark: CompleteMark | null): Promise<string | null> {
     const { place, store, volume, archive } = this.opened;
     // A gap is for the writer to record: another node may still have that WAL.
     if (archive.lacksNextWal) return 'this node no longer has the WAL that they lack';
     await this.upload(performance.now(), 0);
+    await this.writeMark(mark);
     // A survey of a volume that has run for long could take more time than a stop has.
     const newest = idsAmong(await store.names(BASES)).at(-1);
     if (newest === undefined)
@@ -251,6 +272,15 @@ export class BackupRun {
     while (!this.isStopped && (await archive.step(nowMs, tailMs)))
       this.archivedWaiters.applied(archive.archivedLsn);
     if (archive.isContinued) await this.markFiles();
+  }
+
+  /** Returns false while the archive lacks the mark's WAL: the former mark still proves more. */
+  private async writeMark(mark: CompleteMark | null): Promise<boolean> {
+    if (!mark || !this.isContinued || this.isStopped || mark.lsn > this.archivedLsn) return false;
+    if (mark.micros <= this.markedMicros) return true;
+    await writeCompleteMark(this.opened.store, mark);
+    this.markedMicros = mark.micros;
+    return true;
   }
 
   /**
@@ -348,7 +378,9 @@ export class BackupRun {
     const { destination, logger } = this;
     // A base backup may be complete although its last write, or the review, has reported a failure.
     this.isRetentionDue = true;
+    const mark = await presentMark(this.parts);
     const { id, pages, newPages, newBytes } = await this.writeBase();
+    await this.writeMark(mark);
     await this.review();
     this.inVain = destination.isSound ? 0 : this.inVain + 1;
     if (!destination.isSound)
@@ -447,6 +479,21 @@ async function requireVolume(
   });
   if (!facts) throw volumeGone(place, volumeId);
   return facts;
+}
+
+/**
+ * Asks the other nodes where the WAL ends at present. Null if too few answer, and for a volume that follows a server,
+ * whose commits may not have arrived yet.
+ */
+export async function presentMark(parts: RunParts): Promise<CompleteMark | null> {
+  if (modeOf(parts.log.history) !== 'primary') return null;
+  const micros = Date.now() * 1000;
+  try {
+    return { micros, lsn: await parts.newestLsn() };
+  } catch (err) {
+    if (isDbError(err, 'NODE_BEHIND')) return null;
+    throw err;
+  }
 }
 
 function committedLog({ log, committedLsn }: RunParts): CommittedSource {

@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import type { Owner } from '../../../archive/format/volume.js';
+import type { CompleteMark } from '../../../archive/log/complete-mark.js';
 import { isRefusal } from '../../../archive/ownership.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
@@ -15,8 +16,9 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import { keepRoomToReplace, replaceFileNow } from '../../../engine/replace-file.js';
 import { orAfter } from '../../../net/time/waiting.js';
+import type { Disk } from '../disk.js';
 import { lacksOwnLog } from '../members/peer-status.js';
-import { BackupRun, type RunParts } from './backup-run.js';
+import { BackupRun, presentMark, type RunParts } from './backup-run.js';
 import { forgetLastUpload, saveLastUpload, SETTINGS_FILE } from './last-upload.js';
 import { isTurnOf, mayRecordGap, queuePosition, STANDSTILL_MS, type Candidate } from './writer-queue.js';
 
@@ -24,8 +26,7 @@ export interface BackupParts extends RunParts {
   readonly dir: string;
   readonly log: LogStore;
   status(): NodeStatus;
-  /** Free space on the node's disk; null: not known. */
-  freeBytes(): number | null;
+  readonly disk: Pick<Disk, 'short' | 'freeBytes'>;
 }
 
 const ROUND_MS = 1000;
@@ -37,8 +38,9 @@ const PAUSE_MS = 5000;
 const COMMIT_MS = 1500;
 /** The limit of the last upload. With that of a branch, it fits into the 20 s in which `aurora serve` stops a node. */
 const LAST_UPLOAD_MS = 7000;
+/** How long a stop waits for the other nodes to say where the WAL ends. */
+const MARK_MS = 500;
 const ANOTHER_CLUSTER: Owner = { id: '', secretFile: '' };
-const MAX_LAG = 4 * 1024 ** 3;
 
 export class BackupService {
   settings: BackupSettings | null = null;
@@ -53,6 +55,9 @@ export class BackupService {
   private learning = false;
   /** Those that were connected when the stop began. */
   private lastPeers: readonly string[] = [];
+  private lastMark: CompleteMark | null = null;
+  /** Where the archive ended when the loss of the WAL after it was last logged. */
+  private givenUpAt: number | null = null;
   /** Failures, without the failed base backups of the current run, which counts those itself. */
   private failed = 0;
   private readonly stopping = new AbortController();
@@ -79,6 +84,11 @@ export class BackupService {
     if (this.settings?.place) this.running ??= this.work().finally(() => (this.running = null));
   }
 
+  /** Call it before a stop, while the other nodes can still be asked. */
+  async prepareStop(): Promise<void> {
+    if (this.settings?.place) this.lastMark = await orAfter(presentMark(this.parts), MARK_MS, null);
+  }
+
   /** Call it while the writer is still connected, and finish() once the node accepts no more WAL. */
   async stop(): Promise<void> {
     this.stopping.abort();
@@ -101,7 +111,7 @@ export class BackupService {
     const upload = async (): Promise<string | null> => {
       if (parts.pages.appliedLsn === 0) return 'this node has no pages yet';
       this.run = await BackupRun.begin(parts, settings, logger, giveUp);
-      return this.run.finish();
+      return this.run.finish(this.lastMark);
     };
     const late = this.problem ?? `the upload took more than ${LAST_UPLOAD_MS / 1000} s`;
     const problem = await orAfter(upload().catch(errorMessage), LAST_UPLOAD_MS, late);
@@ -154,11 +164,20 @@ export class BackupService {
     const { durableEnd, startLsn } = parts.log;
     const { segmentSize } = settings.form;
     const needed = this.archived === null ? startLsn : this.archived - (this.archived % segmentSize);
-    // WAL kept for the archive takes space from other uses, so it gets half of the space at most.
-    const spaceBytes = ((parts.freeBytes() ?? 0) + (durableEnd - startLsn)) / 2;
-    return lsn(
-      Math.max(needed, Math.floor(durableEnd - Math.min(settings.maxLagBytes ?? MAX_LAG, spaceBytes)), 0),
+    // A disk that is nearly full gets half of the space back, and commits continue.
+    const { short, freeBytes } = parts.disk;
+    const spaceBytes = short ? ((freeBytes ?? 0) + (durableEnd - startLsn)) / 2 : Infinity;
+    const kept = lsn(
+      Math.max(needed, Math.floor(durableEnd - Math.min(settings.maxLagBytes ?? Infinity, spaceBytes))),
     );
+    if (kept > Math.max(this.archived ?? 0, needed, startLsn) && this.givenUpAt !== needed) {
+      this.givenUpAt = needed;
+      this.logger.error(
+        { code: 'BACKUP_LOG_GONE', from: formatLsn(lsn(needed)), to: formatLsn(kept) },
+        `backup: WAL that is not archived is no longer kept, because ${short ? 'the disk is nearly full' : 'it exceeds --max-lag'}; the backups will have a gap`,
+      );
+    }
+    return kept;
   }
 
   /** Attempts to archive, and base backups, that failed since the node started. */

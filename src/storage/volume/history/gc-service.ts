@@ -82,6 +82,8 @@ const SMALL_FILES_BELOW = 512 * MIB;
 const SMALL_FILE_BYTES = 8 * MIB;
 /** While history is given up for space, a pass begins after this much WAL, and takes this share of the thread. */
 const URGENT = { passBytes: 8 * MIB, dutyPercent: 50 };
+/** Only the disk limits the WAL of slots and backups, so a round must come before the rest of it is filled. */
+const WATCHED = { belowBytes: 4096 * MIB, ms: 500 };
 /** The longest pause between such a pass and its compaction. */
 const RECLAIM_MS_MAX = 2000;
 
@@ -289,7 +291,7 @@ export class GcService {
     const { signal } = this.stopping;
     while (!signal.aborted) {
       await this.nextRound();
-      await this.parts.pace.pause(this.config.intervalMs, this.idleMs, signal);
+      await this.parts.pace.pause(this.activeMs, this.idleMs, signal);
     }
   }
 
@@ -300,6 +302,14 @@ export class GcService {
     return (this.latestRound = this.watched('round', () => this.round()).finally(
       () => (this.isInRound = false),
     ));
+  }
+
+  private get activeMs(): number {
+    const { holder } = this.logRetention;
+    const isWatched =
+      (holder === 'slots' || holder === 'backups') &&
+      (this.parts.freeBytes?.() ?? Infinity) < WATCHED.belowBytes;
+    return Math.min(this.config.intervalMs, isWatched ? WATCHED.ms : Infinity);
   }
 
   private get idleMs(): number {
@@ -466,7 +476,7 @@ export class GcService {
 //   peers    The WAL that a recently connected peer lacks, but no more than the retention and the disk allow.
 //   groups   In a spread cluster, the WAL that two holders of some group do not have yet, without any limit
 //            (engine/placement/wal-need.ts).
-//   archive  The WAL that is not in the volume's backups yet, up to a bound (volume/archive).
+//   archive  The WAL that is not in the volume's backups yet, unless the disk is nearly full (volume/archive).
 //   pages    The WAL whose pages are not flushed yet: they are made from it again after a crash.
 //   slots    The WAL from which replication slots decode, unless the disk is nearly full: then they are lost.
 //

@@ -92,12 +92,17 @@ export class History {
       times: this.times,
       horizon: () => this.gc.firstMoment,
       isShortened: () => this.gc.shortenedAtMs !== null,
-      newestLog: () => newestLog({ ...this.volumeNodes(), durableEnd: log.durableEnd }),
+      newestLog: () => this.newestLsn(),
       committed: () => acceptor.readableLsn,
       waitApplied: (at, timeoutMs) => ingest.waitApplied(at, timeoutMs),
       lease: (lease) => this.gc.lease(lease, false),
       clock: () => Date.now() * 1000,
     });
+  }
+
+  /** See newestLog(). */
+  newestLsn(): Promise<Lsn> {
+    return newestLog({ ...this.volumeNodes(), durableEnd: this.parts.stores.log.durableEnd });
   }
 
   async stop(): Promise<void> {
