@@ -109,6 +109,7 @@ for (const name of storedClusters)
         for (const index of Object.keys(BY_INDEX))
           assert.equal(await find(root, index, compute), `${index === 'item_gin' ? 200 : 1}|true`, index);
       assert.equal(await sql(root, 'show work_mem'), '5MB');
+      assert.equal(await sql(root, 'show max_slot_wal_keep_size'), '-1');
       assert.equal(
         await sql(root, `select count(*) > 0 from pg_statistic where starelid = 'item'::regclass`),
         'true',

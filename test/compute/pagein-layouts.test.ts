@@ -21,7 +21,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   executor/executor common/hmac utils/resowner utils/timestamp
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
-  access/nbtxlog utils/rel`.split(/\s+/);
+  access/nbtxlog utils/rel postmaster/bgwriter`.split(/\s+/);
 
 const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
 
@@ -60,6 +60,13 @@ const CONSTANTS: Record<string, string> = {
   LEVEL_ERROR: 'ERROR',
   LEVEL_FATAL: 'FATAL',
   DEST_NONE: 'DestNone',
+  CHECKPOINT_IMMEDIATE: 'CHECKPOINT_IMMEDIATE',
+  CHECKPOINT_FORCE: 'CHECKPOINT_FORCE',
+  CHECKPOINT_WAIT: 'CHECKPOINT_WAIT',
+  SLOT_WAL_REMOVED: 'RS_INVAL_WAL_REMOVED',
+  SENDER_BACKUP: 'WALSNDSTATE_BACKUP',
+  SENDER_CATCHUP: 'WALSNDSTATE_CATCHUP',
+  SENDER_STREAMING: 'WALSNDSTATE_STREAMING',
   SENDER_STOPPING: 'WALSNDSTATE_STOPPING',
   BLOCK_SIZE: 'BLCKSZ',
   SEGMENT_BLOCKS: 'RELSEG_SIZE',
@@ -168,7 +175,7 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct locator', 'RelFileLocator', 'tablespace:spcOid database:dbOid relation:relNumber'],
   ['struct buffer_descriptor', 'BufferDesc', 'tag id:buf_id state'],
   ['struct resource_manager', 'RmgrData', 'name:rm_name redo:rm_redo'],
-  ['struct sender', 'WalSnd', 'pid state'],
+  ['struct sender', 'WalSnd', 'pid state sent:sentPtr'],
   ['struct setting', 'struct config_int', 'variable boot.integer:boot_val'],
   ['struct setting', 'struct config_bool', 'variable boot.boolean:boot_val'],
   ['struct reset_callback', 'MemoryContextCallback', 'call:func arg next'],

@@ -173,6 +173,7 @@ describe('no index loses a row to a mark on a dead entry', function () {
       await queues.takeTurn(old);
       await old.stop();
       await cluster.manager.follow.promote({ createsSlot: true });
+      assert.deepEqual(await cluster.sql('show full_page_writes'), [{ full_page_writes: 'on' }]);
       await standBy(old, cluster.port);
       await queues.takeTurn(cluster);
       await arrives(cluster, old);

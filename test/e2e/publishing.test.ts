@@ -283,7 +283,7 @@ describe('publishing', function () {
   it('keeps wal_level while there are logical slots', async () => {
     await assert.rejects(cluster.sql('alter system set wal_level = minimal'), /cannot be "minimal" here/);
     await assert.rejects(cluster.sql(`alter system set max_slot_wal_keep_size = '10MB'`), /256MB/);
-    assert.equal(await one('show max_slot_wal_keep_size'), '10GB');
+    assert.equal(await one('show max_slot_wal_keep_size'), '-1');
     await cluster.sql('alter system set wal_level = replica');
     await crash();
     assert.equal(await one('show wal_level'), 'logical');
@@ -327,7 +327,7 @@ describe('publishing', function () {
     await drop('abandoned');
   });
 
-  it('marks a slot lost at a start when its WAL was dropped because disks filled up', async () => {
+  it('invalidates a slot when its WAL was dropped because disks filled up', async () => {
     await create('starved');
     const restart = await restartOf('starved');
     await writeLog(4);
@@ -337,6 +337,8 @@ describe('publishing', function () {
     await withStorageSettings(short, () => cluster.start());
     for (const id of ['1', '2', '3'])
       await eventually(`node ${id} gives the log up`, async () => (await logStart(id)) > restart);
+    await shown('status shows the loss', ({ lost }) => lost === 'wal_removed');
+    assert.match(await cluster.logs(200), /"code":"SLOT_LOST","slot":"starved"/);
     await cluster.stop();
     await start();
     await assert.rejects(

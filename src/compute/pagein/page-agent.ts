@@ -68,12 +68,13 @@ export interface SlotChange {
 }
 
 /**
- * A primary's replication slots. The first two methods return the main data of WAL records, which the library
+ * A primary's replication slots. The first three methods return the main data of WAL records, which the library
  * writes.
  */
 export interface SlotSource {
   change(change: SlotChange): Promise<Buffer[]>;
   unlogged(): Promise<Buffer[]>;
+  checkpoint(content: Buffer): Promise<Buffer[]>;
   /** Puts an absent WAL segment into pg_wal. Throws LOG_GONE. */
   fetchSegment(name: string): Promise<void>;
 }
@@ -150,7 +151,7 @@ export const READ_BUCKETS_SECONDS = [
   Infinity,
 ];
 
-const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
+const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5, checkpoint: 6 } as const;
 /** A reply flag: the pages are only for the reader, and must not be cached. */
 const PASS = 1;
 /** The flag of an error whose message PostgreSQL is to show to the session. */
@@ -437,7 +438,7 @@ export class PageAgent {
 
   private async forSlots({ op, name, first: action, content }: Request): Promise<Buffer[]> {
     const { slots } = this.options;
-    if (!slots || (op === OP.slot && (action < SLOT.save || action > SLOT.dropAtShutdown)))
+    if (!slots || (op === OP.slot && (action < SLOT.save || action > SLOT.checkpoint)))
       throw new DbError('COMPUTE_AGENT_REQUEST', `this compute keeps no replication slot "${name}"`);
     if (op === OP.segment) return slots.fetchSegment(name).then(() => []);
     const change = {
@@ -445,7 +446,11 @@ export class PageAgent {
       state: action === SLOT.drop || action === SLOT.dropAtShutdown ? null : content,
       isShutdown: action === SLOT.saveAtShutdown || action === SLOT.dropAtShutdown,
     };
-    const records = await (action === SLOT.mappings ? slots.unlogged() : slots.change(change));
+    const records = await (action === SLOT.mappings
+      ? slots.unlogged()
+      : action === SLOT.checkpoint
+        ? slots.checkpoint(content)
+        : slots.change(change));
     return records.flatMap((record) => [Buffer.from(Uint32Array.of(record.length).buffer), record]);
   }
 

@@ -65,7 +65,7 @@ export const REFUSED_SETTINGS: readonly RefusedSetting[] = [
   {
     name: 'max_slot_wal_keep_size',
     refuses: (value) => megabytes(value) >= 0 && megabytes(value) < SLOT_MEGABYTES_MIN,
-    instead: '10GB',
+    instead: '-1',
     why: `below ${SLOT_MEGABYTES_MIN}MB it could invalidate the slot through which the WAL goes to storage`,
     hint: `Use ${SLOT_MEGABYTES_MIN}MB or more, or -1 for no limit.`,
   },

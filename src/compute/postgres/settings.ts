@@ -54,8 +54,8 @@ export const STANDBY_VALUES: Readonly<Record<string, string>> = {
 
 /**
  * Returns the settings for PostgreSQL's command line: those that the design depends on, out of reach of
- * postgresql.conf and ALTER SYSTEM. The local disk is a cache, so nothing is synced to it and no full pages
- * are logged. COMMIT waits for the shipper, and so for the write quorum. After a crash a new data directory
+ * postgresql.conf and ALTER SYSTEM. The local disk is a cache, so nothing is synced to it, and full pages
+ * are logged only for ordinary standbys (slots/standbys.ts). COMMIT waits for the shipper, and so for the write quorum. After a crash a new data directory
  * is created, and this one is never recovered. Throws USAGE_CONFIG if the configuration has a refused value.
  * docs/architecture/changes-without-wal.md says what the lack of full pages means for standbys.
  */

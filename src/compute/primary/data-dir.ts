@@ -6,6 +6,7 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { RunDirs } from '../dirs.js';
 import { ConfigFiles } from '../settings/stored-files.js';
 import type { SettingsOnDisk } from '../settings/check.js';
+import { removeFormerLimits } from '../settings/former-limits.js';
 import { takeEdits } from '../settings/take-edits.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { applyResets, readResets } from '../settings/pending-resets.js';
@@ -47,6 +48,7 @@ export interface PreparedDataDir {
   readonly edited: SettingsOnDisk | null;
   readonly resets: string[];
   readonly afterResets: Buffer | null;
+  readonly afterLimits: Buffer | null;
   /** When the files were written, by performance.now(). */
   readonly madeAtMs: number;
 }
@@ -86,6 +88,7 @@ export async function prepareDataDir(
   const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
   const resets = config.resetsFile === null ? [] : readResets(config.resetsFile);
   const afterResets = await onDisk(context, () => applyResets(dirs.data, resets, install.runAs));
+  const afterLimits = await onDisk(context, () => removeFormerLimits(dirs.data, install.runAs));
   const madeAtMs = performance.now();
   if (frame.twoPhase.length > 0)
     Object.assign(settings, await limitForPrepared(context, dirs, settings, frame, parameters));
@@ -106,6 +109,7 @@ export async function prepareDataDir(
     edited,
     resets,
     afterResets,
+    afterLimits,
     madeAtMs,
   };
 }

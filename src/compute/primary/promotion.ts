@@ -15,6 +15,7 @@ import type { RunContext } from '../run/context.js';
 import { readContents } from '../run/data-dir.js';
 import { keptParameters } from '../settings/kept-parameters.js';
 import { readLocalFiles, recordsOfOwnUse, removeLocalFiles } from '../settings/local-files.js';
+import { standbysFile } from '../slots/standbys.js';
 import type { BegunEpoch } from './epoch.js';
 import { writeOn } from './write-on.js';
 
@@ -37,6 +38,10 @@ export async function completePromotion(context: RunContext, epoch: BegunEpoch):
     const files = [
       historyFile(timeline),
       { name: SLOTS_FILE, content: encodeSlots(volumeId, slots, state.segmentSize) },
+      // The source may become an ordinary standby.
+      ...(source?.keepsSlot && !source.isCluster
+        ? [standbysFile(volumeId, { wantsImages: true, standbysFrom: 0 })]
+        : []),
     ];
     const own = { files: frame.files, local: await readLocalFiles(followDir) };
     const { local } = await keptParameters(state.parameters, own, secret);

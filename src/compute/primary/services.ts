@@ -76,7 +76,7 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     earlier: earlierWalOf(contents.frame.files, config.volumeId),
     links,
     writer,
-    writeQuorum: () => knownQuorum(context).writeQuorum,
+    quorum: () => knownQuorum(context),
   });
   const alter: PageSource['putFile'] = (name, content) => files.alter(name, content);
   const [isWoken, isWarm] = [context.hasActivator, start.warmer.adoption !== null];
@@ -139,6 +139,8 @@ export async function startServer(
   const { point, contents } = start.beginning;
   const gate = WalGate.create(dirs.walGate, state.segmentSize, point.lsn);
   onFailure(() => gate.close());
+  gate.setOrders(slots.orders);
+  slots.on('checkpoint', () => gate.setOrders(slots.orders));
   const postgres = await startPostgres(context, dirs, settings, onFailure, {
     walGate: dirs.walGate,
     cache,
@@ -181,6 +183,7 @@ function slotSource(slots: SlotKeeper, oldLog: OldLog): SlotSource {
   return {
     change: (change) => slots.change(change),
     unlogged: () => slots.unlogged(),
+    checkpoint: (content) => slots.checkpoint(content),
     fetchSegment: (name) => oldLog.fetch(name),
   };
 }

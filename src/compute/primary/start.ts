@@ -4,6 +4,7 @@ import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { RunDirs } from '../dirs.js';
 import type { ConfigFiles } from '../settings/stored-files.js';
+import { MAIN_FILE } from '../settings/flattened.js';
 import { forgetResets } from '../settings/pending-resets.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import type { StartPoint } from './start-point.js';
@@ -74,6 +75,7 @@ export async function startPrimaryRun(
     const { point, recoveryLsn } = recovery.beginning;
     const { dirs, directories, files, slots, warmer, resets, afterResets } = dataDir;
     if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
+    if (dataDir.afterLimits) await untilStopped(files.storeBegun(MAIN_FILE, dataDir.afterLimits), stop);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
     // This comes last, so that a start which fails leaves the unlogged relations for the next one.
     if (dataDir.stored) await outdateUnlogged(context, stop);

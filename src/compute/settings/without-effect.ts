@@ -9,7 +9,7 @@ type Settings = Readonly<Record<string, string>>;
 const CACHE = "the compute's disk is only a cache";
 const REASONS: Readonly<Record<string, string>> = {
   fsync: CACHE,
-  full_page_writes: CACHE,
+  full_page_writes: `${CACHE}; it is turned on automatically for ordinary standbys`,
   wal_log_hints: CACHE,
   synchronous_standby_names: 'commits wait for the write quorum',
   listen_addresses: 'change it with "aurora start --listen"',

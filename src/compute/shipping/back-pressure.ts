@@ -172,10 +172,13 @@ const AHEAD_BYTES = 16 * 1024 * 1024;
 /** The limit is written again when it has moved by one part in this many of the allowed distance. */
 const STEPS = 16;
 const NO_LIMIT = 0;
-const BYTES = 48;
+const BYTES = 72;
 const RATE_AT = 16;
 const WINDOW_AT = 24;
 const DURABLE_AT = 32;
+const IMAGES_AT = 48;
+const STANDBYS_AT = 56;
+const SLOTS_AT = 64;
 
 /**
  * The WAL gate: a small file with the LSN up to which PostgreSQL may write WAL, some distance ahead of the
@@ -232,6 +235,14 @@ export class WalGate implements BulkLoadBounds {
     writeLsn(this.field, end, 0);
     writeLsn(this.field, end, 8);
     writeSync(this.fd, this.field, 0, 16, DURABLE_AT);
+  }
+
+  /** See SlotKeeper.orders. */
+  setOrders(orders: { wantsImages: boolean; standbysFrom: number; slotsFrom: number }): void {
+    if (this.closed) return;
+    this.write(Number(orders.wantsImages), IMAGES_AT);
+    this.write(orders.standbysFrom, STANDBYS_AT);
+    this.write(orders.slotsFrom, SLOTS_AT);
   }
 
   setBulkLoadWindow(bytes: number): void {

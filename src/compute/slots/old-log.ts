@@ -8,12 +8,13 @@ import path from 'node:path';
 import type { EarlierWal } from '../../engine/copies/earlier-wal.js';
 import { OTHER_HISTORY, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { parseHistoryFileName, parseSegmentFileName } from '../../engine/wal/segments.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
 import { askVoters, votersFirst, type VoterLinks } from '../nodes/voters.js';
 import type { FileOwner } from '../pagein/files.js';
+import { freeBytes } from '../run/disk-shortage.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 
 const ASK_MS = 5000;
@@ -23,6 +24,8 @@ const PIECE_BYTES = 1024 * 1024;
  * each other closely.
  */
 const FETCHED_MAX = 4;
+/** With less free space, the compute's disk keeps no WAL for slots. It covers the WAL between two checks. */
+const SHORT_BYTES = 512 * 1024 * 1024;
 
 interface WalRange {
   readonly begin: Lsn;
@@ -51,7 +54,7 @@ export interface OldLogOptions {
   readonly segmentSize: number;
   readonly links: VoterLinks & Pick<StorageLinks, 'dialVolume'>;
   readonly writer: Pick<VolumeWriter, 'readLog' | 'commitLsn'>;
-  writeQuorum(): number;
+  quorum(): { readonly voters: readonly unknown[]; readonly writeQuorum: number };
 }
 
 export class OldLog {
@@ -71,18 +74,29 @@ export class OldLog {
   }
 
   /**
-   * Removes the local segments within [from, to) that a write quorum of storage nodes keeps for the slots.
+   * Removes the local segments before `to` that storage keeps for the slots, whose first segments begin at `needed`.
+   * Returns the LSN before which slots cannot be served any more; 0: all can.
    */
-  async giveUp(from: Lsn, to: Lsn): Promise<void> {
+  async giveUp(needed: readonly Lsn[], to: Lsn): Promise<Lsn> {
     const { dataDir, links, segmentSize, writer } = this.options;
+    const from = Math.min(...needed);
     const end = Math.min(to, writer.commitLsn);
-    const names = (await fs.readdir(path.join(dataDir, 'pg_wal'))).filter((name) => {
+    const files = await fs.readdir(path.join(dataDir, 'pg_wal'));
+    const names = files.filter((name) => {
       const begin = this.beginOf(name);
       return begin !== null && begin >= from && begin + segmentSize <= end;
     });
-    if (names.length === 0) return;
-    const keeping = (await nodeLogs(links)).filter((node) => node.logStart <= from);
-    if (keeping.length >= this.options.writeQuorum()) for (const name of names) await this.remove(name);
+    const isLocal = (at: Lsn): boolean => files.some((name) => this.beginOf(name) === at);
+    if (names.length === 0 && needed.every(isLocal)) return INVALID_LSN;
+    const starts = (await nodeLogs(links)).map(({ logStart }) => logStart);
+    const { voters, writeQuorum } = this.options.quorum();
+    const isShort = freeBytes(dataDir) < SHORT_BYTES;
+    if (starts.filter((start) => start <= from).length >= (isShort ? 1 : writeQuorum))
+      for (const name of names) await this.remove(name);
+    // A voter that is away may still have the WAL.
+    if (starts.length < (isShort ? writeQuorum : voters.length)) return INVALID_LSN;
+    const lost = needed.filter((at) => at < Math.min(...starts, end) && (isShort || !isLocal(at)));
+    return lost.length === 0 ? INVALID_LSN : lsn(Math.min(Math.max(...lost) + segmentSize, end));
   }
 
   private async fetchNow(name: string): Promise<void> {
@@ -121,7 +135,10 @@ export class OldLog {
   private async copyOwn(wanted: WalRange, file: FileHandle): Promise<boolean> {
     const { links, writer } = this.options;
     const logs = await nodeLogs(links);
-    if (logs.length >= this.options.writeQuorum() && logs.every(({ logStart }) => logStart > wanted.begin))
+    if (
+      logs.length >= this.options.quorum().writeQuorum &&
+      logs.every(({ logStart }) => logStart > wanted.begin)
+    )
       return false;
     await copy(wanted, file, (begin, end) => writer.readLog(begin, end));
     return true;

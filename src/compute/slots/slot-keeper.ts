@@ -27,6 +27,7 @@ import type { FileOwner } from '../pagein/files.js';
 import type { SlotChange } from '../pagein/page-agent.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';
 import type { SlotsAtStart } from './slots-at-start.js';
+import type { Standbys } from './standbys.js';
 
 const MAPPINGS_DIR = 'pg_logical/mappings';
 /** LOGICAL_REWRITE_FORMAT: database, relation, the LSN at which the rewrite began, two transactions. */
@@ -44,7 +45,10 @@ export interface SlotKeeperOptions {
   readonly secret: Buffer;
 }
 
-export class SlotKeeper extends EventEmitter<{ changed: [] }> {
+export class SlotKeeper extends EventEmitter<{ changed: []; checkpoint: [] }> {
+  /** The next checkpoint invalidates the slots that need WAL from before here. */
+  slotsFrom = INVALID_LSN;
+  private readonly standbys: Standbys;
   private readonly byName: Map<string, StoredSlot>;
   /** The slots as the WAL has them. */
   private logged: readonly StoredSlot[];
@@ -57,9 +61,10 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
 
   constructor(
     private readonly options: SlotKeeperOptions,
-    { slots, mappings, forSize }: SlotsAtStart,
+    { slots, mappings, forSize, standbys }: SlotsAtStart,
   ) {
     super();
+    this.standbys = standbys;
     this.forSize = this.loggedForSize = forSize;
     this.logged = slots;
     this.byName = new Map(slots.map((slot) => [slot.name, slot]));
@@ -68,6 +73,28 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
 
   get slots(): readonly StoredSlot[] {
     return [...this.byName.values()];
+  }
+
+  /** What PostgreSQL starts with, and what a checkpoint puts into effect after the event of that name. */
+  get orders(): { wantsImages: boolean; standbysFrom: number; slotsFrom: number } {
+    return { ...this.standbys.state, slotsFrom: this.slotsFrom };
+  }
+
+  /** Returns the records that a checkpoint must write before it follows the orders. `content`: see PROTOCOL.md. */
+  checkpoint(content: Buffer): Promise<Buffer[]> {
+    return this.inTurn(async () => {
+      const field = (index: number): number => Number(content.readBigUInt64LE(8 * index));
+      const report = {
+        redo: field(0),
+        keepBytes: field(1),
+        timeoutMs: field(2) * 1000,
+        served: field(3),
+        hasImages: field(4) !== 0,
+      };
+      const file = this.standbys.checkpoint(report, this.slots, performance.now());
+      this.emit('checkpoint');
+      return file ? [this.record(file.name, file.content)] : [];
+    });
   }
 
   /** Puts slots, snapshots and mappings into a data directory that is about to start. */

@@ -1,11 +1,10 @@
 /**
  * Polls PostgreSQL for the state of its replication slots, for status and metrics, and removes the WAL that
- * they hold from the local disk.
+ * they hold from the local disk. Invalidates those whose WAL storage has given up.
  */
 import type { Logger } from 'pino';
-import { firstNeeded } from '../../engine/control/slots.js';
 import { errorMessage } from '../../engine/errors.js';
-import { INVALID_LSN, lsn } from '../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, lsn } from '../../engine/lsn.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';
 import type { OldLog } from './old-log.js';
@@ -23,6 +22,8 @@ const WAL_END = `case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_las
 const QUERY = `select
     (select redo_lsn - '0/0' from pg_catalog.pg_control_checkpoint())
       - pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_keep_size')) as spare,
+    array(select (restart_lsn - '0/0')::text from pg_catalog.pg_replication_slots
+      where slot_name <> '${SHIPPER_NAME}' and invalidation_reason is null and restart_lsn is not null) as positions,
     (select pg_catalog.json_agg(one order by name) from (
       select s.slot_name as name, s.slot_type as type, s.plugin, s.database, s.temporary, s.active,
         pg_catalog.concat_ws(' at ', nullif(r.application_name, ''), pg_catalog.host(r.client_addr)) as consumer,
@@ -141,7 +142,9 @@ export class SlotWatch {
 
   private async check(): Promise<void> {
     const { stored, sessions, log } = this.options;
-    const [row] = (await sessions.run(QUERY)) as [{ spare: string; slots: SlotStatus[] | null }];
+    const [row] = (await sessions.run(QUERY)) as [
+      { spare: string; positions: string[]; slots: SlotStatus[] | null },
+    ];
     const known = new Set(this.slots.filter(({ lost }) => lost !== null).map(({ name }) => name));
     this.slots = row.slots ?? [];
     for (const slot of this.slots)
@@ -149,10 +152,21 @@ export class SlotWatch {
         log.warn({ code: 'SLOT_LOST', slot: slot.name, reason: slot.lost }, problemOf(slot)!);
     if (!stored) return;
     const { keeper, oldLog, segmentSize } = stored;
-    const needed = keeper.slots
-      .map((slot) => firstNeeded(slot, segmentSize))
-      .filter((at) => at !== INVALID_LSN);
-    if (needed.length > 0) await oldLog.giveUp(lsn(Math.min(...needed)), lsn(Math.max(0, Number(row.spare))));
+    const needed = row.positions.map(Number).map((at) => lsn(at - (at % segmentSize)));
+    if (needed.length === 0) return;
+    keeper.slotsFrom = await oldLog.giveUp(needed, lsn(Math.max(0, Number(row.spare))));
+    if (keeper.slotsFrom === INVALID_LSN) return;
+    // Until it is invalidated, such a slot would keep all new WAL on this disk, and dead rows too.
+    log.error(
+      { before: formatLsn(keeper.slotsFrom) },
+      'the disks have no room for the WAL of replication slots',
+    );
+    try {
+      await sessions.run('checkpoint');
+    } finally {
+      keeper.slotsFrom = INVALID_LSN;
+    }
+    this.changed();
   }
 }
 

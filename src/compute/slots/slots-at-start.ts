@@ -18,6 +18,7 @@ import type { NamedFile } from '../files/named-files.js';
 import { settingAtStart } from '../settings/check.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
 import { nodeLogs } from './old-log.js';
+import { standbysAtStart, type Standbys } from './standbys.js';
 
 const WAL_LEVEL_LOGICAL = 2;
 
@@ -26,6 +27,7 @@ export interface SlotsAtStart {
   readonly mappings: readonly NamedFile[];
   /** The positions that storage holds for wal_keep_size. */
   readonly forSize: readonly number[];
+  readonly standbys: Standbys;
   /** True when `slots` differs from the volume's file, which must be written before PostgreSQL starts. */
   readonly isChanged: boolean;
 }
@@ -34,12 +36,13 @@ export interface SlotsAtStart {
 export async function slotsAtStart(
   { config, links }: Pick<RunContext, 'config' | 'links'>,
   { files }: DataDirFrame,
-  { parameters, segmentSize }: ControlState,
+  { parameters, segmentSize, lastRecordEnd }: ControlState,
 ): Promise<SlotsAtStart> {
   const file = (wanted: string): Buffer | undefined => files.find(({ name }) => name === wanted)?.content;
   const stored = decodeSlots(file(SLOTS_FILE), config.volumeId);
   const forSize = decodeKept(file(SLOTS_FILE), config.volumeId);
-  if (stored.length === 0) return { slots: [], mappings: [], forSize, isChanged: false };
+  const standbys = standbysAtStart(config, files, stored, { segmentSize, startLsn: lastRecordEnd });
+  if (stored.length === 0) return { slots: [], mappings: [], forSize, standbys, isChanged: false };
   const logs = await nodeLogs(links);
   // A voter that is away may still have the WAL.
   const isAllKnown = logs.length >= knownQuorum({ config, links }).voters.length;
@@ -58,6 +61,7 @@ export async function slotsAtStart(
     slots,
     mappings: packed ? await unzipFiles(MAPPINGS_FILE, packed) : [],
     forSize,
+    standbys,
     isChanged: stored.some((slot, i) => slot !== slots[i]),
   };
 }

@@ -15,6 +15,8 @@ import { INVALID_LSN, lsn, readForeignLsn, writeLsn, type Lsn } from '../lsn.js'
 export const SLOTS_FILE = 'aurora.slots';
 /** The volume's file with the mappings of rewritten catalogs that logical slots need. */
 export const MAPPINGS_FILE = 'aurora.slot-mappings';
+/** The volume's file that says whether it may have ordinary standbys. */
+export const STANDBYS_FILE = 'aurora.standbys';
 /** ReplicationSlotInvalidationCause, replication/slot.h. See also majors.ts. */
 export const SlotLoss = { logRemoved: 1 } as const;
 

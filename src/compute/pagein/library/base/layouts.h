@@ -64,7 +64,9 @@ enum { LEVEL_WARNING = 19, LEVEL_ERROR = 21, LEVEL_FATAL = 22 };
 /* CommandDest, dest.h */
 enum { DEST_NONE = 0 };
 /* WalSndState, walsender_private.h */
-enum { SENDER_STOPPING = 4 };
+enum { SENDER_BACKUP = 1, SENDER_CATCHUP = 2, SENDER_STREAMING = 3, SENDER_STOPPING = 4 };
+/* xlog.h; ReplicationSlotInvalidationCause, slot.h */
+enum { CHECKPOINT_IMMEDIATE = 0x04, CHECKPOINT_FORCE = 0x08, CHECKPOINT_WAIT = 0x20, SLOT_WAL_REMOVED = 1 };
 
 /* pg_config.h and pg_config_manual.h: BLCKSZ, RELSEG_SIZE, XLOG_BLCKSZ, NAMEDATALEN */
 #define BLOCK_SIZE 8192
@@ -219,6 +221,7 @@ struct slot {
 /* The beginning of WalSnd, walsender_private.h */
 struct sender {
     int pid, state;
+    uint64_t sent;
 };
 
 /* The beginning of config_int and config_bool, guc_tables.h */

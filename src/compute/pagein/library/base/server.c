@@ -64,6 +64,8 @@ const char *server_find_symbols(void)
     FIND(BufferDescriptors), FIND(NBuffers), FIND(GetDatabasePath), FIND(on_shmem_exit);
     FIND(ExecutorStart_hook), FIND(standard_ExecutorStart), FIND(XactReadOnly);
     FIND(XLogSetAsyncXactLSN), FIND(GetOldestActiveTransactionId), FIND(RecoveryInProgress);
+    FIND(fullPageWrites), FIND(UpdateFullPageWrites), FIND(RequestCheckpoint), FIND(CheckPointTimeout);
+    FIND(GetRedoRecPtr), FIND(wal_segment_size), FIND(InvalidateObsoleteReplicationSlots);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
     if (missing) return missing;

@@ -50,7 +50,13 @@ struct server {
     access_hook *object_access_hook;
     utility_hook standard_ProcessUtility;
     executor_hook *ExecutorStart_hook, standard_ExecutorStart;
-    bool *XactReadOnly;
+    bool *XactReadOnly, *fullPageWrites;
+    const int *CheckPointTimeout, *wal_segment_size;
+    void (*UpdateFullPageWrites)(void);
+    void (*RequestCheckpoint)(int flags);
+    uint64_t (*GetRedoRecPtr)(void);
+    bool (*InvalidateObsoleteReplicationSlots)(uint32_t cause, uint64_t oldest_segment, uint32_t database,
+                                               uint32_t horizon);
     void (*ReserveExternalFD)(void);
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);

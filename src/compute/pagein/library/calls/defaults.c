@@ -6,9 +6,9 @@
 
 #include "../base/server.h"
 
-/* `value` is in the setting's own unit. `variable` is PostgreSQL's C variable, if its name differs. */
+/* `value` is in the setting's own unit. */
 static const struct {
-    const char *name, *variable;
+    const char *name;
     int value;
     bool is_boolean;
 } defaults[] = {
@@ -22,11 +22,6 @@ static const struct {
      * commit would wait for the zeros.
      */
     {.name = "wal_init_zero", .value = false, .is_boolean = true},
-    /* For volumes whose postgresql.conf is older than these lines of templates/postgresql.conf. */
-    {.name = "max_slot_wal_keep_size", .variable = "max_slot_wal_keep_size_mb", .value = 10 * 1024},
-    {.name = "idle_replication_slot_timeout",
-     .variable = "idle_replication_slot_timeout_secs",
-     .value = 7 * 24 * 3600},
 };
 
 void defaults_join(void)
@@ -34,7 +29,6 @@ void defaults_join(void)
     for (size_t i = 0; i < sizeof defaults / sizeof *defaults; i++) {
         const char *name = defaults[i].name;
         struct setting *setting = server.find_option(name, false, true, LEVEL_FATAL);
-        if (!setting) continue; /* not in this major version */
         char text[16];
         snprintf(text, sizeof text, "%d", defaults[i].value);
         server.SetConfigOption(name, text, CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT);
@@ -42,7 +36,7 @@ void defaults_join(void)
          * A setting that is removed from the files reverts to its boot value. The address of its variable
          * confirms that the struct has the expected layout.
          */
-        if (setting->variable != dlsym(RTLD_DEFAULT, defaults[i].variable ? defaults[i].variable : name))
+        if (setting->variable != dlsym(RTLD_DEFAULT, name))
             complain("%s: a reset will restore PostgreSQL's own default until the next start", name);
         else if (defaults[i].is_boolean) setting->boot.boolean = defaults[i].value;
         else setting->boot.integer = defaults[i].value;

@@ -31,6 +31,7 @@
 #include "../wal/segments.h"
 #include "../wal/senders.h"
 #include "../wal/slots.h"
+#include "../wal/standbys.h"
 #include "../wal/walgate.h"
 #include "announced.h"
 #include "names.h"
@@ -61,6 +62,7 @@ static int refuse(int fd)
 /* `file` is the entry of a file that has one. */
 static int open_as(int dir_fd, const char *path, int flags, mode_t mode, struct expected file)
 {
+    standbys_opening(path);
     const char *rel = dir_fd == AT_FDCWD || path[0] == '/' ? mappable(path) : NULL;
     if (!rel) {
         int fd = dir_fd == AT_FDCWD ? real.open(path, flags, mode) : real.openat(dir_fd, path, flags, mode);

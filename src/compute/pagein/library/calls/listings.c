@@ -20,6 +20,7 @@
 #include "../base/real.h"
 #include "../files/databases.h"
 #include "../files/late.h"
+#include "../wal/slots.h"
 #include "names.h"
 
 struct listing {
@@ -59,6 +60,7 @@ static int record_pending(const char *path, struct listing **pending)
 DIR *opendir(const char *path)
 {
     ready();
+    slots_listing(path);
     struct listing *found = NULL;
     if (check_directory(path) < 0 || record_pending(path, &found) < 0) return NULL;
     DIR *dir = real.opendir(path);

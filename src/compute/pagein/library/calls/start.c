@@ -40,6 +40,7 @@
 #include "../wal/segments.h"
 #include "../wal/sequence-locks.h"
 #include "../wal/slots.h"
+#include "../wal/standbys.h"
 #include "../wal/walgate.h"
 #include "announced.h"
 #include "../clients/certificate.h"
@@ -144,7 +145,7 @@ static void join(void)
                  strerror(errno));
         _exit(1);
     }
-    if (positions_join() < 0) {
+    if (positions_join() < 0 || standbys_join() < 0) {
         complain("could not start: no shared memory for the positions in the WAL: %s", strerror(errno));
         _exit(1);
     }

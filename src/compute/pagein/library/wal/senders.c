@@ -9,6 +9,7 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "flushes.h"
+#include "standbys.h"
 
 #define PAUSE_US 200
 
@@ -79,6 +80,8 @@ ssize_t senders_send(int fd, const void *bytes, size_t size, int flags)
  */
 ssize_t senders_recv(int fd, void *bytes, size_t size, int flags)
 {
+    /* A WAL sender looks for replies before it reads more WAL. */
+    if (server_joined && *server.am_walsender && !is_shipper(fd) && !decodes()) standbys_stream();
     ssize_t n = real.recv(fd, bytes, size, flags);
     if (n > 0 && serves_other(fd) && *server.application_name &&
         strcasecmp(*server.application_name, SHIPPER_NAME) == 0)

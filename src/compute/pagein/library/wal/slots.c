@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/statvfs.h>
 
 #include "../agent/agent.h"
 #include "../base/builtins.h"
@@ -13,12 +14,16 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "senders.h"
+#include "standbys.h"
 #include "walgate.h"
 
 #define DIRECTORY "pg_replslot"
 #define STATE_BYTES_MAX 1024
 #define IO_ERROR "58030"
 #define WARNING_STATE "01000"
+/* The space that a replica's slots must leave free, and the lag that is allowed them even so. */
+#define RESERVE_BYTES (256 << 20)
+#define LAG_BYTES (64 << 20)
 
 enum change { NO_CHANGE, SAVED, MADE, DROPPED, CHECKPOINTED };
 
@@ -171,6 +176,44 @@ void slots_created(const char *path)
 {
     static const char directory[] = "pg_logical/mappings/";
     if (strncmp(path, directory, sizeof directory - 1) == 0 && is_primary()) has_new_mappings = true;
+}
+
+static int report_checkpoint(uint64_t served, uint64_t has_images)
+{
+    char why[512];
+    uint64_t content[] = {server.GetRedoRecPtr(), (uint64_t) *server.wal_keep_size_mb << 20,
+                          (uint64_t) *server.CheckPointTimeout, served, has_images};
+    if (log_change(SLOT_CHECKPOINT, "", (const char *) content, sizeof content, why, sizeof why) == 0)
+        return 0;
+    complain("the needs of standbys and slots are not known at this checkpoint: %s", why);
+    return -1;
+}
+
+/* A replica keeps its slots' WAL on its own disk, which must have room for the WAL until the next
+ * restartpoints. */
+static uint64_t affordable_from(void)
+{
+    static uint64_t previous;
+    struct statvfs disk;
+    uint64_t redo = server.GetRedoRecPtr(), needed = RESERVE_BYTES + 2 * (previous ? redo - previous : 0);
+    previous = redo;
+    if (redo < LAG_BYTES || statvfs("pg_wal", &disk) < 0 || disk.f_blocks == 0) return 0;
+    return (uint64_t) disk.f_bavail * disk.f_frsize < needed ? redo - LAG_BYTES : 0;
+}
+
+void slots_listing(const char *path)
+{
+    if (!server_joined || *server.MyBackendType != server_major->checkpointer ||
+        strcmp(path, "pg_logical/snapshots") != 0)
+        return;
+    if (walgate_active()) {
+        if (is_shutdown() != 0) return;
+        standbys_checkpoint(report_checkpoint);
+    }
+    uint64_t from = walgate_active() ? walgate_slots_from() : affordable_from();
+    if (from > 0)
+        server.InvalidateObsoleteReplicationSlots(SLOT_WAL_REMOVED,
+                                                  from / (uint64_t) *server.wal_segment_size, 0, 0);
 }
 
 /* The name of a WAL segment, or of a timeline's history file as a WAL sender opens it; else NULL. */

@@ -26,6 +26,13 @@ int slots_rename(const char *from, const char *to);
 void slots_created(const char *path);
 
 /*
+ * Reports a directory that this process is about to list. Every checkpoint lists that of the logical
+ * snapshots, and then invalidates the slots whose WAL the disks have no room for, and turns full-page images
+ * on or off.
+ */
+void slots_listing(const char *path);
+
+/*
  * Fetches an absent WAL segment from storage. Returns true if the caller should try to open it again, or
  * false with errno (ENOENT if storage does not have it).
  */

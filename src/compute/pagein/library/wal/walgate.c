@@ -26,6 +26,8 @@ struct gate {
     uint64_t rate;       /* WAL bytes per second for all bulk loads together; 0: no limit */
     uint64_t window;     /* bytes by which a bulk load may be ahead of `durable`; 0: no limit */
     uint64_t durable[2]; /* a write quorum has all records that end up to here */
+    /* These change only while the checkpointer waits for the agent. */
+    uint64_t wants_images, standbys_from, slots_from;
 };
 
 uint64_t wal_begin[WAL_FD_MAX];
@@ -56,6 +58,12 @@ pid_t walgate_keeper(void) { return keeper; }
 uint64_t walgate_rate(void) { return gate->rate; }
 
 uint64_t walgate_window(void) { return gate->window; }
+
+bool walgate_wants_images(void) { return gate->wants_images != 0; }
+
+uint64_t walgate_standbys_from(void) { return gate->standbys_from; }
+
+uint64_t walgate_slots_from(void) { return gate->slots_from; }
 
 /*
  * The kernel may copy the daemon's write one byte at a time, and a mix of two LSNs can exceed both. So the

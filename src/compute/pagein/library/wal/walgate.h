@@ -36,6 +36,11 @@ pid_t walgate_keeper(void);
 uint64_t walgate_rate(void);
 /* Bytes by which a bulk load's WAL may be ahead of the durable LSN; 0 means no limit. */
 uint64_t walgate_window(void);
+/* Whether the WAL is to have full-page images, and the oldest WAL that an ordinary standby may ask for. */
+bool walgate_wants_images(void);
+uint64_t walgate_standbys_from(void);
+/* Replication slots that need WAL from before this LSN are to be invalidated. */
+uint64_t walgate_slots_from(void);
 /* The LSN up to which a write quorum of storage nodes has the WAL: always the end of a record. */
 uint64_t walgate_durable(void);
 /* Whether a write quorum of storage nodes has the WAL up to here. */
