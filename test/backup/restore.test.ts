@@ -3,7 +3,7 @@
  * PostgreSQL's own checks find nothing.
  */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { openCatalog, restorable, type RestoreTarget } from '../../src/archive/catalog.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
@@ -11,10 +11,13 @@ import { tryRestore } from '../../src/cluster/backup/verify.js';
 import { restoreCluster, type RestoredCluster } from '../../src/cluster/create/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
+import { writeFiles } from '../../src/compute/files/file-bundle.js';
+import type { DbError } from '../../src/engine/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { testPostgres } from '../helpers/major.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
@@ -107,6 +110,52 @@ describe('backups of a cluster', function () {
     assert.deepEqual(await other.sql(count), moments[2]!.rows);
     if (THOROUGH) await other.amcheck();
     await other.sql('select 1', 'other');
+  });
+
+  it('reach a time only if they prove it, and bring the included files without private keys', async () => {
+    const now = async (): Promise<RestoreTarget> =>
+      parseMoment(
+        String((await cluster.sql('select clock_timestamp()::text as time'))[0]!['time']),
+        new Date(),
+      );
+    const dataOf = async (of: TestCluster): Promise<string> =>
+      String((await of.sql('show data_directory'))[0]!['data_directory']);
+    const data = await dataOf(cluster);
+    const texts = {
+      'conf.d/site.conf': "timezone = 'Asia/Tokyo'",
+      'closed.conf': 'host all former all reject',
+      'server.key': 'a key',
+      'server.crt': '-----BEGIN PRIVATE KEY-----',
+      'postgresql.conf': `${await fs.readFile(path.join(data, 'postgresql.conf'), 'utf8')}include_dir 'conf.d'`,
+      'pg_hba.conf': `include_if_exists closed.conf\n${await fs.readFile(path.join(data, 'pg_hba.conf'), 'utf8')}`,
+    };
+    const files = Object.entries(texts).map(([name, text]) => ({ name, content: Buffer.from(`${text}\n`) }));
+    await writeFiles(data, files, (await testPostgres()).runAs, true);
+    await cluster.sql('create table last as select 1 as id');
+    const idle = await now();
+    await cluster.stop();
+    const later = parseMoment(new Date().toISOString(), new Date());
+    const refusal = await restored(later).then(
+      () => assert.fail('it was restored'),
+      (err: DbError) => err,
+    );
+    assert.equal(refusal.code, 'BACKUP_TOO_NEW');
+    const latest = parseMoment(/--target-time '(.*?)'/.exec(refusal.hint!)![1]!, new Date());
+    assert.ok(latest.kind === 'time' && idle.kind === 'time' && latest.micros > idle.micros);
+    const { copy } = await restored(latest);
+    assert.deepEqual(await copy.sql("select id, current_setting('timezone') as zone from last"), [
+      { id: 1, zone: 'Asia/Tokyo' },
+    ]);
+    const there = await fs.readdir(await dataOf(copy));
+    assert.deepEqual(
+      there.filter((name) => /^(server\.|closed)/.test(name)),
+      ['closed.conf'],
+    );
+
+    await cluster.start();
+    const running = await now();
+    await cluster.manager.backups.startAndWait();
+    await restored(running);
   });
 
   it('include settings when they are encrypted, and pass a trial restore', async () => {

@@ -8,6 +8,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { packFiles, unpackFiles, writeFiles } from '../../src/compute/files/file-bundle.js';
 import { namedFiles } from '../../src/compute/files/named-files.js';
+import { addBundle } from '../../src/compute/files/volume-bundles.js';
+import { NAMED_FILES } from '../../src/compute/files/volume-files.js';
 
 describe('files that settings name', () => {
   let root: string;
@@ -98,5 +100,13 @@ describe('files that settings name', () => {
     assert.equal(await fs.readFile(path.join(next, 'server.key'), 'utf8'), 'a private key');
     assert.equal((await fs.stat(path.join(next, 'server.key'))).mode & 0o777, 0o600);
     assert.equal(await fs.readlink(path.join(next, 'server.crt')), mine);
+  });
+
+  it('reject every client in place of rules that old backups have lost', async () => {
+    await put('pg_hba.conf', 'include_if_exists closed.conf\nhost all all all trust\n');
+    const content = await packFiles(Buffer.from('the lost secret'), NAMED_FILES, []);
+    const context = { secret: Buffer.from('new'), install: { runAs: null }, log: { error: () => undefined } };
+    await addBundle(context, dir, [{ name: NAMED_FILES, content }], NAMED_FILES);
+    assert.match(await fs.readFile(path.join(dir, 'closed.conf'), 'utf8'), /^host all all all reject$/m);
   });
 });

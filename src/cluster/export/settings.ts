@@ -1,7 +1,8 @@
 /** Settings files for a plain PostgreSQL: the user's, without the lines that a cluster adds or ignores. */
 import { readTemplate } from '../create/templates.js';
 import { confEntries, type NamedFile } from '../../compute/files/named-files.js';
-import { unpackFiles, writeFiles } from '../../compute/files/file-bundle.js';
+import { writeFiles } from '../../compute/files/file-bundle.js';
+import { openBundle } from '../../compute/files/named-bundles.js';
 import { outlivesCrash } from '../../compute/files/kept-files.js';
 import { singleFiles } from '../../compute/files/volume-bundles.js';
 import { ALTERED_FILE, KEPT_FILES, NAMED_FILES } from '../../compute/files/volume-files.js';
@@ -86,9 +87,7 @@ export async function writeBundles(
   }: { files: DataDirManifest['files']; secret: Buffer; install: PgInstall; isClean: boolean; warn: Warn },
 ): Promise<void> {
   for (const bundle of [NAMED_FILES, KEPT_FILES]) {
-    const packed = files.find(({ name }) => name === bundle);
-    if (!packed) continue;
-    const unpacked = await unpackFiles(secret, bundle, packed.content).catch((err: unknown) => {
+    const unpacked = await openBundle(secret, files, bundle).catch((err: unknown) => {
       warn(`files beside the settings, such as certificates, are missing: ${errorMessage(err)}`);
       return [];
     });

@@ -17,6 +17,8 @@ export interface NamedFile {
    * Null for a directory. A string is the target of a symbolic link that leads outside the data directory.
    */
   readonly content: Buffer | string | null;
+  /** Set by namedFiles() for a file that holds a private key. */
+  readonly isKey?: boolean;
 }
 
 export interface PlacedValue {
@@ -33,6 +35,8 @@ export interface NamedFiles {
   readonly includes: ReadonlyMap<string, readonly string[]>;
   /** All names that were searched for in the data directory; some may appear later. */
   readonly looked: readonly string[];
+  /** Those of them that pg_hba.conf includes if they exist, and that do not. */
+  readonly absentRules: readonly string[];
   /**
    * Why the settings cannot be kept: they would mean something else in the next data directory, say. Null if
    * they can.
@@ -52,6 +56,9 @@ const NAME_FILES = new Set([
   'ssl_dh_params_file',
   'krb_server_keyfile',
 ]);
+const NAME_KEYS = new Set(['ssl_key_file', 'krb_server_keyfile']);
+/** A key may also share a file with its certificate. */
+const PEM_KEY = 'PRIVATE KEY-----';
 const NAMES_DIRECTORY = 'ssl_crl_dir';
 /** PostgreSQL's own files, which are rebuilt from storage. */
 const OWN = /^((base|global|pg_[a-z_]+)(\/|$)|PG_VERSION$|postmaster\.)/;
@@ -76,8 +83,10 @@ export async function namedFiles(
   for (const name of ['pg_hba.conf', 'pg_ident.conf']) await search.access(name);
   for (const [name, value] of [...Object.entries(DEFAULTS), ...search.values]) {
     if (value === '') continue;
-    if (NAME_FILES.has(name)) await search.file(value.replace(/^FILE:/, ''), '', name);
-    else if (name === NAMES_DIRECTORY) await search.directory(value, '', name, () => true);
+    if (NAME_FILES.has(name)) {
+      const [file] = await search.file(value.replace(/^FILE:/, ''), '', name);
+      if (file !== undefined && NAME_KEYS.has(name)) search.keys.add(file);
+    } else if (name === NAMES_DIRECTORY) await search.directory(value, '', name, () => true);
   }
   return search.result();
 }
@@ -94,10 +103,12 @@ export async function settingValues(
 
 class Search {
   readonly values = new Map<string, string>();
+  readonly keys = new Set<string>();
   private readonly placed = new Map<string, PlacedValue>();
   private readonly found = new Map<string, NamedFile>();
   private readonly includes = new Map<string, string[]>();
   private readonly looked = new Set<string>();
+  private readonly absentRules: string[] = [];
   private bytes = 0;
   private problem: string | null = null;
 
@@ -108,9 +119,13 @@ class Search {
   ) {}
 
   result(): NamedFiles {
-    const files = [...this.found.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-    const { placed: values, includes, problem } = this;
-    return { files, values, includes, looked: [...this.looked], problem };
+    const isKey = ({ name, content }: NamedFile): boolean =>
+      Buffer.isBuffer(content) && (this.keys.has(name) || content.includes(PEM_KEY));
+    const files = [...this.found.values()]
+      .map((file) => (isKey(file) ? { ...file, isKey: true } : file))
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
+    const { placed: values, includes, absentRules, problem } = this;
+    return { files, values, includes, looked: [...this.looked], absentRules, problem };
   }
 
   /** postgresql.conf, or what it includes: `file` relative to the data directory, or absolute. */
@@ -138,6 +153,8 @@ class Search {
     if (text === null || depth > DEPTH_MAX) return;
     for (const { how, name, line } of namedByHba(text)) {
       const named = await this.named(how === 'directory', name, file, `${file}, line ${line}`);
+      if (file === 'pg_hba.conf' && how === 'optional' && named.length === 0)
+        this.absentRules.push(path.relative(this.dataDir, path.resolve(this.dataDir, name)));
       for (const one of named) await this.access(one, depth + 1);
     }
   }
@@ -277,7 +294,7 @@ function unquoted(raw: string): string {
  */
 
 interface NamedByHba {
-  readonly how: 'file' | 'directory';
+  readonly how: 'file' | 'optional' | 'directory';
   readonly name: string;
   /** From 1. */
   readonly line: number;
@@ -285,7 +302,7 @@ interface NamedByHba {
 
 const HBA_INCLUDES: Readonly<Record<string, NamedByHba['how']>> = {
   include: 'file',
-  include_if_exists: 'file',
+  include_if_exists: 'optional',
   include_dir: 'directory',
 };
 

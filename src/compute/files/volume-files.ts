@@ -21,6 +21,8 @@ export const STATISTICS_FILE = 'pg_stat/pgstat.stat';
  */
 export const NAMED_FILES = 'aurora.named-files';
 export const KEPT_FILES = 'aurora.kept-files';
+/** The files that settings name, without private keys, and not sealed (named-bundles.ts). */
+export const OPEN_FILES = 'aurora.open-files';
 
 /**
  * The volume's own list of the features that its WAL needs from storage nodes (primary/unlogged-blocks.ts).

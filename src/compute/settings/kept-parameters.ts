@@ -7,7 +7,8 @@ import os from 'node:os';
 import path from 'node:path';
 import type { ControlParameters } from '../../engine/control/index.js';
 import type { Copy } from '../../engine/copies/inherited.js';
-import { unpackFiles, writeFiles } from '../files/file-bundle.js';
+import { writeFiles } from '../files/file-bundle.js';
+import { openBundle } from '../files/named-bundles.js';
 import { confEntries, isInclude, settingValues } from '../files/named-files.js';
 import { ALTERED_FILE, isConf, NAMED_FILES } from '../files/volume-files.js';
 import { limitSettings } from '../postgres/standby-limits.js';
@@ -78,8 +79,7 @@ async function valuesIn(files: Files, secret: Buffer): Promise<Map<string, strin
     confEntries(files.find(({ name }) => name === wanted)?.content.toString() ?? ''),
   );
   if (!entries.some(isInclude)) return new Map(entries.map(({ name, value }) => [name, value]));
-  const bundle = files.find(({ name }) => name === NAMED_FILES);
-  const named = bundle ? await unpackFiles(secret, NAMED_FILES, bundle.content) : [];
+  const named = await openBundle(secret, files, NAMED_FILES);
   const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-settings-'));
   try {
     await writeFiles(directory, [...files.filter(({ name }) => isConf(name)), ...named], null, true);

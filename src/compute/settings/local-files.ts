@@ -9,12 +9,12 @@ import type { NewRecord } from '../../engine/control/append.js';
 import { fileMessageRecord, isolatingRecords, type Copy } from '../../engine/copies/inherited.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import { syncPath } from '../../engine/sync-path.js';
-import { CONFIG_FILES, NAMED_FILES } from '../files/volume-files.js';
+import { CONFIG_FILES, NAMED_FILES, OPEN_FILES } from '../files/volume-files.js';
 
 type Files = Copy['files'];
 
 /** Settings come after the files that they name. */
-const NAMES = [NAMED_FILES, ...CONFIG_FILES];
+const NAMES = [OPEN_FILES, NAMED_FILES, ...CONFIG_FILES];
 
 /** `directory`: ComputeConfig.followDir. */
 export async function readLocalFiles(directory: string | null): Promise<Files> {

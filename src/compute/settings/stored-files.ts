@@ -5,7 +5,8 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { HOST_CLOCK, type Cancel } from '../../net/time/clock.js';
 import { confEntries, namedFiles, type NamedFile } from '../files/named-files.js';
-import { listed, packFiles, unpackFiles } from '../files/file-bundle.js';
+import { listed, unpackFiles } from '../files/file-bundle.js';
+import { packNamed } from '../files/named-bundles.js';
 import { readInside } from '../files/read-inside.js';
 import { PRELOAD, refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import type { PgInstall } from '../postgres/install.js';
@@ -15,7 +16,7 @@ import { digest, isEmptied, knownContents, writeBaseline, type KnownContent } fr
 import { refuseWithoutEffect, withoutEffect } from './without-effect.js';
 import { withLeftOut, type SettingsWarnings } from './trial.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
-import { ALTERED_FILE, CONFIG_FILES, isConf, NAMED_FILES } from '../files/volume-files.js';
+import { ALTERED_FILE, CONFIG_FILES, isConf, NAMED_FILES, OPEN_FILES } from '../files/volume-files.js';
 
 /**
  * How often the files are checked. File system notifications are limited in number on some machines, and do
@@ -115,6 +116,9 @@ export class ConfigFiles {
     }
     const begun = await this.read();
     await this.saveBaseline();
+    // The volume is from a release that had no open bundle.
+    if (this.has(NAMED_FILES) && !this.has(OPEN_FILES) && !begun.isNew)
+      await this.storeBundles(begun.found.named.files);
     if (begun.changed.length === 0 && !begun.isNew) this.judged = begun.all; // it has just started with them
     this.checkSoon();
   }
@@ -211,9 +215,15 @@ export class ConfigFiles {
   }
 
   private async storeNamed(files: readonly NamedFile[]): Promise<void> {
+    if (this.isOther(digest(listed(files)))) await this.storeBundles(files);
+  }
+
+  private async storeBundles(files: readonly NamedFile[]): Promise<void> {
     const bundle = digest(listed(files));
-    if (!this.isOther(bundle)) return;
-    await this.storeAs(NAMED_FILES, bundle, () => packFiles(this.options.secret, NAMED_FILES, files));
+    for (const { name, content } of await packNamed(this.options.secret, files))
+      await this.storeAs(name, name === NAMED_FILES ? bundle : digest(content), () =>
+        Promise.resolve(content),
+      );
     this.named = knownContents(files);
     await this.saveBaseline();
   }
