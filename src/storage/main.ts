@@ -31,6 +31,7 @@ import { CertificateRenewal } from './node/certificate-renewal.js';
 import { ExpiryAlarm } from './node/expiry-alarm.js';
 import { OwnCommands } from './node/own-commands.js';
 import { countStart } from './node/restart-count.js';
+import { outlastStoppingPrimaries } from './node/stopping-primaries.js';
 import { deathsBefore, Watchdog, takeOver } from './node/watchdog.js';
 
 /** Runs the node until it is stopped or fails; returns the exit status. */
@@ -109,6 +110,7 @@ export async function run(args: readonly string[]): Promise<number> {
     logger.info(`stopping on ${await Promise.race([signal, node.failure]).finally(stopCommands)}`);
     checkPlace();
     await watchdog?.dismiss();
+    await outlastStoppingPrimaries(() => node.volumes.computes);
     await node.stop();
     return 0;
   } catch (err) {

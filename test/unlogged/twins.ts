@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { whileWritten } from '../../src/cluster/computes/own-writer.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
+import type { ComputeReport } from '../../src/cluster/status/status.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
@@ -137,6 +139,8 @@ export class Twins {
       this.restarted('fast', () =>
         whileWritten(this.cluster.layout.root, PATIENCE_MS, () => Promise.resolve()),
       ),
+    'a signal to the postmaster': () => this.signalled(({ postgresPid }) => [postgresPid!]),
+    'a signal to all daemons': () => this.signalled(({ pid }) => [this.cluster.storagePid('1')!, pid!]),
     'a crash': () => this.restarted('immediate', () => Promise.resolve()),
     'a sleep': () =>
       this.beside('fast', () => suspendCompute(this.cluster.layout.root, this.names[0]!, PATIENCE_MS)),
@@ -163,6 +167,18 @@ export class Twins {
       }),
   };
   private hasReplica = false;
+
+  /** Ends these processes as pg_ctl or the shutdown of a machine does. */
+  private signalled(choose: (primary: ComputeReport) => number[]): Promise<void> {
+    return this.beside('fast', async () => {
+      const primary = await this.computes.report(this.names[0]!);
+      const pids = choose(primary);
+      for (const pid of pids) process.kill(pid, 'SIGINT');
+      for (const pid of [...pids, primary.pid!]) assert.ok(await gone(pid, PATIENCE_MS));
+      if (this.cluster.storagePid('1') === null) await this.cluster.startStorage('1');
+      await this.computes.start(this.names[0]!);
+    });
+  }
 
   restarted(mode: 'fast' | 'immediate', meanwhile: () => Promise<unknown>): Promise<void> {
     return this.beside(mode, async () => {

@@ -33,6 +33,7 @@ export class PrimaryRun extends PostgresRun {
   hasSuccessor = false;
   /** The stop is to store unlogged relations, and so waits for a write quorum. */
   private storesUnlogged = false;
+  protected override readonly finishesShutdown = true;
 
   private constructor(
     context: RunContext,

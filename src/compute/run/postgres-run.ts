@@ -51,6 +51,9 @@ export abstract class PostgresRun {
   /** Shuts PostgreSQL down in this mode and releases everything. `ended` then resolves with null. */
   protected abstract stopNow(mode: StopMode): Promise<void>;
 
+  /** Whether stopNow() has work to do after a shutdown that another process has asked for. */
+  protected readonly finishesShutdown: boolean = false;
+
   /** Closes the services after PostgreSQL has exited. */
   protected abstract release(): Promise<void>;
 
@@ -79,7 +82,7 @@ export abstract class PostgresRun {
     if (this.stopping) return;
     const reason = this.reasonOfExit(code, signal);
     this.context.hasLostFiles = reason?.code === 'COMPUTE_FILES_LOST';
-    this.stopping = this.release();
+    this.stopping = reason === null && this.finishesShutdown ? this.stopNow('fast') : this.release();
     await this.stopping.catch((err: unknown) =>
       this.context.log.error({ err: errorMessage(err) }, `${this.what} did not end cleanly`),
     );

@@ -105,6 +105,7 @@ export class Volume {
   /** Never resolves; rejects on a broken invariant. The volume must be opened again from disk then. */
   readonly failure: Promise<never>;
   readonly sessions: Sessions;
+  readonly computes = new ComputeRegistry();
 
   readonly logService: LogService;
   readonly logReader: CommittedLogReader;
@@ -422,7 +423,7 @@ export class Volume {
       logService,
       membership,
       gossip,
-      computes: new ComputeRegistry(),
+      computes: this.computes,
       questions: new Questions(),
       pace: node.pace,
     };

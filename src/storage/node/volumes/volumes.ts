@@ -6,6 +6,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
 import { wrongVolume, type Session } from '../../../net/server.js';
 import type { Volume } from '../../volume/volume.js';
+import type { KnownCompute } from '../../../engine/computes/types.js';
 
 /** A volume's share of the node's memory and time; see open-branch.ts. */
 export type Budget = 'full' | 'small';
@@ -185,6 +186,11 @@ export class Volumes {
       const leaves = open.filter((slot) => !open.some((other) => other.open?.parent === slot));
       await Promise.all(leaves.map((slot) => this.inTurn(slot, () => this.close(slot))));
     }
+  }
+
+  /** The computes of all open volumes. */
+  get computes(): KnownCompute[] {
+    return this.openSlots.flatMap(({ open }) => open!.volume.computes.list(performance.now()));
   }
 
   private get openSlots(): Slot[] {
