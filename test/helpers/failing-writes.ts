@@ -380,6 +380,8 @@ function failingStore(store: NativeStore, dir: string): NativeStore {
     get: (key) => store.get(key),
     read: (gte, lt, limit, bytes, mode) => store.read(gte, lt, limit, bytes, mode),
     reclaimPurged: (rows) => store.reclaimPurged(rows),
+    isReclaiming: () => store.isReclaiming(),
+    removeLeftovers: () => store.removeLeftovers(),
     property: (name) => store.property(name),
     close: () => (stuck ? closeUnflushed(store, dir) : store.close()),
   };

@@ -1,12 +1,23 @@
 /** The stores of a node at the limits of the system and of their libraries. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { StoreTrouble } from '../../src/storage/volume/pages/store-trouble.js';
+import { eventually } from '../helpers/cluster.js';
 
 const SIZES = { blockCacheBytes: 1 << 20, memtableBytes: 1 << 20 };
 
@@ -87,6 +98,32 @@ describe("among a node's stores,", () => {
         await db.close();
       }
     });
+
+  it('RocksDB loses the blob files of work that has failed, but none that the MANIFEST may name', async () => {
+    const db = await Rocks.open(dir, SIZES, (_, err) => assert.fail(err));
+    const blobs = (): string[] => readdirSync(dir).filter((name) => name.endsWith('.blob'));
+    const leave = (name: string, seconds: number): void => {
+      writeFileSync(path.join(dir, name), 'unfinished');
+      utimesSync(path.join(dir, name), 0, Date.now() / 1000 + seconds);
+    };
+    try {
+      const [batch, value] = [db.batch(), randomBytes(8000)];
+      batch.put(Buffer.from('key'), value);
+      batch.write(true);
+      const used = blobs();
+      leave('000100.blob', -10);
+      leave('000101.blob', 10);
+      await eventually('the newer one is gone', () => db.resume() && !blobs().includes('000101.blob'));
+      assert.deepEqual(blobs(), [...used, '000100.blob']);
+      await eventually('so is the other', () => db.flush().then(() => blobs().length === used.length));
+      await db.close();
+      leave('000102.blob', -10);
+      await db.openAgain(null);
+      assert.deepEqual([blobs(), db.get(Buffer.from('key'))], [used, value]);
+    } finally {
+      await db.close();
+    }
+  });
 
   it('RocksDB does not report a file that a compaction deletes during the check', async () => {
     const db = await Rocks.open(dir, SIZES, (_, err) => assert.fail(err));

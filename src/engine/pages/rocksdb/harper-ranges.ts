@@ -47,6 +47,7 @@ export class HiddenRanges {
   constructor(
     private readonly rows: Family,
     private readonly records: Family,
+    private readonly onCompacted: () => Promise<void>,
     private readonly onError: (err: unknown) => void,
   ) {
     const stored = records.read(Buffer.alloc(0), AFTER_LAST_KEY, UNLIMITED, UNLIMITED, 'check').rows;
@@ -151,22 +152,13 @@ export class HiddenRanges {
         } else if (range.deleted < COMPACT_ROWS) this.forget(range);
         else {
           await this.rows.compact(range.gte, range.lt, false);
-          if (!this.isStopped && this.isMostlyGarbage) await this.rows.rewrite(() => this.isStopped);
+          if (!this.isStopped) await this.onCompacted();
           range.deleted = 0;
         }
       }
     } finally {
       this.isWorking = false;
     }
-  }
-
-  /**
-   * A blob file stays as long as one of its pages does, and only a compaction of everything rewrites them all.
-   * That is worth it when it frees more than it writes.
-   */
-  private get isMostlyGarbage(): boolean {
-    const { live, garbage } = this.rows.bytes;
-    return garbage > live;
   }
 
   private deleteSlice(range: Range, from: Buffer, rows = SLICE_ROWS): void {

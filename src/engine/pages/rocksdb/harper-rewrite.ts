@@ -12,7 +12,7 @@ import { availableBytes } from '../../block-units.js';
 
 /** A rewrite waits until the store has no more than this many rows for each deleted one, which bounds its cost. */
 const ROWS_PER_DELETED = 32;
-/** The old files stay until the rewrite ends. The free disk space that it needs, in sizes of the live rows. */
+/** The old files stay until a compaction ends. The free disk space that it needs, in sizes of its output. */
 const SPACE_NEEDED = 1.25;
 /**
  * Nodes on one disk find their garbage at the same moment, and each counts on the same free space. So unless that suffices
@@ -35,10 +35,27 @@ const DELETED_KEY = Buffer.concat([AFTER_LAST_KEY, Buffer.from('deleted')]);
 /** A rewrite occupies a thread of libuv's pool, which the WAL needs too. So the small stores of a process take turns. */
 let isShrinking = false;
 
+interface Attempt {
+  readonly deletedRows: number;
+  readonly freeBytes: number;
+}
+
+/** The compaction that has not ended well in each directory. The store may have been opened again since. */
+const unfinished = new Map<string, Attempt>();
+/** A smaller change of the free space is no reason to try again. */
+const CHANGE_BYTES = 4 * 1024 * 1024;
+
+/** The size of a compaction's output is a guess. One that has filled the disk would do so again, unless something has changed. */
+function hasFailed(dir: string, { deletedRows, freeBytes }: Attempt): boolean {
+  const last = unfinished.get(dir);
+  return last?.deletedRows === deletedRows && Math.abs(freeBytes - last.freeBytes) < CHANGE_BYTES;
+}
+
 export class Rewriter {
   /** Stored in `records` until a rewrite has freed their space. */
   private deletedRows: number;
-  private isWorking = false;
+  /** Whether it is freeing the space of deleted rows. */
+  isWorking = false;
   private isStopped = false;
 
   constructor(
@@ -72,6 +89,12 @@ export class Rewriter {
       .finally(() => (isShrinking = false));
   }
 
+  /** A rewrite of a store of any size is worth it when it frees more than it writes. */
+  async rewriteIfMostlyGarbage(): Promise<void> {
+    const { live, garbage } = this.rows.bytes;
+    if (garbage > live) await this.rewrite(live);
+  }
+
   stop(): void {
     this.isStopped = true;
   }
@@ -93,8 +116,12 @@ export class Rewriter {
     if (!this.isStopped) this.onError(err); // closing cancels a compaction
   };
 
+  private async freeBytes(): Promise<number> {
+    return availableBytes(await statfs(this.dir));
+  }
+
   private async hasSpaceFor(bytes: number): Promise<boolean> {
-    return availableBytes(await statfs(this.dir)) >= bytes * SPACE_NEEDED;
+    return (await this.freeBytes()) >= bytes * SPACE_NEEDED;
   }
 
   /** Returns false if the disk lacks the space. */
@@ -113,21 +140,27 @@ export class Rewriter {
     try {
       while (!this.isStopped && this.deletedRows * ROWS_PER_DELETED > rows.count('estimate-num-keys')) {
         const kept = rows.count('estimate-num-keys');
-        const { live, garbage } = rows.bytes;
+        const { live } = rows.bytes;
         const { deletedRows } = this;
-        const share = kept / (kept + deletedRows);
-        if (await this.rewrite((live + garbage) * share)) {
+        // The deleted rows may be the small ones, so only `live` bounds what a rewrite needs.
+        if (await this.rewrite(live)) {
           if (!this.isStopped) this.count(-deletedRows);
           continue;
         }
         // An ordinary compaction frees the rows that are not in blob files, and the oldest quarter of those. It also
-        // finds out how much is garbage: often far more than the share of keys, so that a rewrite fits after all.
+        // finds out how much is garbage, so that a rewrite may fit after all.
+        const share = kept / (kept + deletedRows);
         const blobs = live > SMALL_BYTES ? rows.count('live-blob-file-size') / 4 : 0;
-        if (!(await this.hasSpaceFor((rows.count('live-sst-files-size') + blobs) * share)) || this.isStopped)
-          break;
-        // Beforehand, so that a compaction that fills the disk is not repeated at the next opening.
-        this.count(-deletedRows);
+        if (!(await this.hasSpaceFor((rows.count('live-sst-files-size') + blobs) * share))) break;
+        const attempt = { deletedRows, freeBytes: await this.freeBytes() };
+        if (this.isStopped || hasFailed(this.dir, attempt)) break;
+        unfinished.set(this.dir, attempt);
         await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        unfinished.delete(this.dir);
+        if (this.isStopped) break;
+        this.count(-deletedRows);
+        const found = rows.bytes;
+        if (found.garbage * ROWS_PER_DELETED > found.live) await this.rewrite(found.live);
       }
     } finally {
       this.isWorking = false;

@@ -26,6 +26,7 @@ import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family, type LiveFile } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
 import { Rewriter } from './harper-rewrite.js';
+import { blobFilesIn, findLeftovers, newerThanManifest, removeFiles, unusedOf } from './leftovers.js';
 import type { RowMemory } from './row-memory.js';
 import { makeWithParents } from '../../absent-files.js';
 import { guard } from '../../guards.js';
@@ -140,6 +141,8 @@ interface Opened {
 
 class HarperStore {
   private opened: Opened | null = null;
+  /** RocksDB's count of its failed background work, when that was last looked at. */
+  private errors = 0;
 
   constructor(
     private readonly addon: Addon,
@@ -185,10 +188,20 @@ class HarperStore {
   }
 
   async flush(): Promise<void> {
-    const { rows, rewriter } = this.parts;
+    const { parts, dir } = this;
+    const { rows, records, rewriter } = parts;
     checkPlaces();
+    // RocksDB does not report the failure of a compaction that it has begun by itself.
+    const leftovers = findLeftovers(dir, [rows, records]);
     await new Promise<void>((resolve, reject) => rows.db.flush(resolve, reject, AT_ONCE));
+    if (this.opened === parts) removeFiles(dir, leftovers);
     rewriter.flushed();
+  }
+
+  /** Frees what a failed flush or compaction has written. That needs no space, and works after a failed write. */
+  removeLeftovers(): void {
+    const { rows, records } = this.parts;
+    removeFiles(this.dir, newerThanManifest(this.dir, findLeftovers(this.dir, [rows, records])));
   }
 
   deleteRange(gte: Buffer, lt: Buffer): void {
@@ -200,7 +213,24 @@ class HarperStore {
   }
 
   reclaimPurged(rows: number): void {
-    this.parts.rewriter.deleted(rows);
+    this.removeLeftovers();
+    if (this.keepsFailing()) this.options.onError(new Error('Compaction too large for the free space'));
+    else this.parts.rewriter.deleted(rows);
+  }
+
+  isReclaiming(): boolean {
+    return this.opened?.rewriter.isWorking ?? false;
+  }
+
+  /**
+   * RocksDB silently repeats a compaction of its own that lacks the space. It counts as running all that time, so what
+   * it has written can be removed only after the store has stopped.
+   */
+  private keepsFailing(): boolean {
+    const { rows } = this.parts;
+    const before = this.errors;
+    this.errors = rows.count('background-errors');
+    return before > 0 && this.errors > before && blobFilesIn(this.dir).length > rows.count('num-blob-files');
   }
 
   /** Begins a new store, since deleting row by row would read all of the old one. */
@@ -257,15 +287,17 @@ class HarperStore {
     forceClose(dir);
     mark(dir);
     const families: Family[] = [];
+    const blobs = blobFilesIn(dir);
     try {
       openStores.set(dir, options.blockCacheBytes);
       this.resizeCache();
       for (const name of ['default', SECOND_FAMILY])
         families.push(new Family(addon, dir, familyOptions(name, options)));
       const [rows, records] = families as [Family, Family];
+      removeFiles(dir, unusedOf(blobs, families));
       const onError = (err: unknown): void => options.onError(err);
-      const hidden = new HiddenRanges(rows, records, onError);
       const rewriter = new Rewriter(rows, records, dir, onError);
+      const hidden = new HiddenRanges(rows, records, () => rewriter.rewriteIfMostlyGarbage(), onError);
       this.opened = {
         rows,
         records,

@@ -153,6 +153,7 @@ export class Rocks {
     const { native, failure } = this;
     if (native === null) return false;
     try {
+      native.removeLeftovers();
       const probe = native.batch();
       probe.delete(AFTER_LAST_KEY);
       probe.write(true);
@@ -412,6 +413,11 @@ export class Rocks {
   /** Frees the space of `rows` purged or deleted rows in the background, unless it is only a little. */
   reclaimPurged(rows: number): void {
     this.db.reclaimPurged(rows);
+  }
+
+  /** Whether that is in progress. */
+  get isReclaiming(): boolean {
+    return this.native?.isReclaiming() ?? false;
   }
 
   /**

@@ -20,6 +20,9 @@ export interface StoreTroubleParts {
   onDamage(why: string): void;
 }
 
+/** A store that has worked for this long since its last opening has got over the lack of space. */
+const RELAPSE_MS = 120_000;
+
 export class StoreTrouble {
   /** The reason why the store cannot use its files; null when it can. */
   refusal: string | null = null;
@@ -27,6 +30,8 @@ export class StoreTrouble {
   reopened: Promise<void> = Promise.resolve();
   private isRecovering = false;
   private lacksSpace = false;
+  /** The openings on a full disk that have followed each other closely, and the time of the last. */
+  private opened = { times: 0, atMs: -Infinity };
 
   constructor(private readonly parts: StoreTroubleParts) {}
 
@@ -45,6 +50,16 @@ export class StoreTrouble {
     this.reopened = this.recover();
   }
 
+  /** Each opening repeats the compaction that has failed, which may fill the disk for a moment. So the pauses grow. */
+  private takeTurn(): boolean {
+    const atMs = performance.now();
+    const sinceMs = atMs - this.opened.atMs;
+    const times = sinceMs > RELAPSE_MS ? 0 : this.opened.times;
+    if (sinceMs < pauseSeconds(times + 1) * 1000) return false;
+    this.opened = { times: times + 1, atMs };
+    return true;
+  }
+
   /**
    * Tries until the system allows it: RocksDB repeats most errors until it is reopened, and no event signals that
    * the cause is gone.
@@ -55,7 +70,7 @@ export class StoreTrouble {
       try {
         const works = pages.isWritable || (this.lacksSpace && pages.resume());
         // Opening needs space, and a store that fails to open serves no reads. But only an open one can free its garbage.
-        if (!works && disk.full && !disk.hasReserve) continue;
+        if (!works && disk.full && !(disk.hasReserve && this.takeTurn())) continue;
         ingest.suspend();
         if (!works) await pages.openAgain();
       } catch (err) {
