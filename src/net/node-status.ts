@@ -63,6 +63,8 @@ export interface NodeStatus {
     freeBytes: number | null;
     reserveBytes: number;
     problem: string | null;
+    /** History that it has given up has yet to be removed, which will free space. */
+    isRemovingHistory?: boolean;
     /** The size of the disk that has its pages. Absent without a placement. */
     totalBytes?: number;
     /** The free space there, which is more than `freeBytes` if the WAL's own device has less. Absent likewise. */
@@ -87,6 +89,8 @@ export interface NodeStatus {
   lacksVoteIn?: readonly string[] | undefined;
   /** The volumes in which it lacks part of the last WAL segment; absent if there are none. */
   lacksLogIn?: readonly string[] | undefined;
+  /** The volumes in which it has yet to fetch commits, or older WAL, from its peers; absent if there are none. */
+  behindIn?: readonly string[] | undefined;
   /** The volumes in which it lacks WAL or pages that no running node has; absent if there are none. */
   beyondRepairIn?: readonly string[] | undefined;
   /** The groups of pages that it holds of this volume. Absent if it holds every page. */
@@ -316,6 +320,13 @@ export interface HistoryWindow {
   readonly version: number;
   readonly timeMs: number;
   readonly bytes: number;
+}
+
+/** The window of a volume that is given up, so that garbage collection removes all that no branch shares. */
+export const NO_HISTORY = { timeMs: 1, bytes: 1 } as const;
+
+export function keepsNoHistory({ version, timeMs, bytes }: HistoryWindow): boolean {
+  return version > 0 && timeMs === NO_HISTORY.timeMs && bytes === NO_HISTORY.bytes;
 }
 
 export interface HistoryKept {

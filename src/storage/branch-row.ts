@@ -31,6 +31,15 @@ export interface BranchRow {
    */
   readonly configuration: Configuration;
   readonly state: BranchState;
+  /**
+   * The highest commit LSN that any node has recorded; absent if none is after `at`. By it, a node learns that its copy is
+   * behind, although all nodes have closed the branch.
+   */
+  readonly commitLsn?: Lsn | undefined;
+  /** The end of the committed WAL in this node's copy, for use while it is closed. Absent: `at`. */
+  readonly ownLsn?: Lsn | undefined;
+  /** Whether this node's copy lacked older WAL when it was closed, which a peer that returns may have. */
+  readonly lacksOldLog?: true | undefined;
   /** Whether the parent's page store must keep its state at `at`, or later, for this node's copy. */
   readonly shares: boolean;
   /** That of this node's copy, kept up to date while it is open (Branches.conditionOf). Absent: whole. */
@@ -94,17 +103,27 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
-    .map(({ condition: _, holdings: __, scrubbedMs: ___, listing: ____, ...row }) => ({
-      ...row,
-      shares: false,
-      state: isGone(row) ? 'dropped' : 'ready',
-    }));
+    .map(
+      ({
+        condition: _,
+        holdings: __,
+        scrubbedMs: ___,
+        listing: ____,
+        ownLsn: _____,
+        lacksOldLog: ______,
+        ...row
+      }) => ({
+        ...row,
+        shares: false,
+        state: isGone(row) ? 'dropped' : 'ready',
+      }),
+    );
 }
 
 /** Returns a hash that is equal on two nodes that know the same branches; undefined if there are none. */
 export function digestOf(rows: readonly BranchRow[], nowMs: number): string | undefined {
-  const lines = announced(rows, nowMs).map(({ volumeId, state, configuration }) =>
-    state === 'dropped' ? volumeId : `${volumeId} ${configuration.generation}`,
+  const lines = announced(rows, nowMs).map(({ volumeId, state, configuration, commitLsn }) =>
+    state === 'dropped' ? volumeId : [volumeId, configuration.generation, commitLsn ?? []].flat().join(' '),
   );
   if (lines.length === 0) return undefined;
   return createHash('sha256').update(lines.sort().join('\n')).digest('hex').slice(0, 32);
@@ -115,12 +134,15 @@ export function parseAnnounced(value: unknown): BranchRow[] {
   if (!Array.isArray(value) || value.length > BRANCHES_MAX)
     throw new DbError('WIRE_BAD_VALUE', 'invalid branch update: not a list');
   return value.map((row: Partial<Record<keyof BranchRow, unknown>> | null) => {
-    const { at, state, droppedMs } = row ?? {};
+    const { at, state, droppedMs, commitLsn } = row ?? {};
     if (!Number.isSafeInteger(droppedMs) || (state === 'dropped') !== (droppedMs as number) > 0)
       throw new DbError('WIRE_BAD_VALUE', 'a branch update lacks the time of the drop');
     if (!Number.isSafeInteger(at) || (at as number) <= 0 || (state !== 'ready' && state !== 'dropped'))
       throw new DbError('WIRE_BAD_VALUE', 'a branch update lacks the branch point or state');
+    if (commitLsn !== undefined && !(Number.isSafeInteger(commitLsn) && (commitLsn as number) > 0))
+      throw new DbError('WIRE_BAD_VALUE', 'a branch update has an invalid commit LSN');
     return {
+      ...(commitLsn !== undefined && { commitLsn: lsn(commitLsn as number) }),
       volumeId: checkBranchId(row?.volumeId),
       parentId: checkBranchId(row?.parentId),
       at: lsn(at as number),

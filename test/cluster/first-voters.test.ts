@@ -4,7 +4,7 @@ import { firstVoters } from '../../src/cluster/branches/create/first-voters.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { votersOf } from '../../src/engine/quorum/index.js';
 
-/** A letter for each node, in capitals if it votes: it has the history (h), is new (n), is being rebuilt (r), or is down (d). */
+/** A letter for each node, in capitals if it votes: it has the history (h), has only its pages (p), is new (n), is being rebuilt (r), or is down (d). */
 function choice(letters: string): string | null {
   const nodes = letters.split('').map((letter, i) => ({ id: String(i + 1), letter }));
   const members = nodes.map(({ id, letter }) => ({
@@ -20,6 +20,7 @@ function choice(letters: string): string | null {
       id,
       appliedLsn: lsn(/r/i.test(letter) ? 0 : 300),
       gcLsn: lsn(/n/i.test(letter) ? 200 : 0),
+      vacuum: { history: { lsn: lsn(/[np]/i.test(letter) ? 200 : 0), since: 0, bytes: 0 } },
     }));
   const first = firstVoters({ generation: 1, members, writeQuorum: 2, readQuorum: 2 }, statuses, lsn(100));
   if (!first) return null;
@@ -36,6 +37,7 @@ describe('the first voters of a branch', () => {
     assert.equal(choice('hhhHNN'), '2 of 124, then 56');
     assert.equal(choice('hhhNNDn'), '2 of 123, then 457');
     assert.equal(choice('HNN'), '1 of 1, then 23');
+    assert.equal(choice('PPH'), '1 of 3, then 12');
     assert.equal(choice('hNNR'), '1 of 1, then 23');
   });
 

@@ -28,6 +28,12 @@ export class MemoryDirectory implements LogFs {
     for (const name of names) for (const files of [this.files, this.durableNames]) files.delete(name);
   }
 
+  /** Changes what a file has on the disk. */
+  corrupt(name: string, change: (bytes: Buffer) => Buffer): void {
+    const file = this.find(name);
+    file.bytes = file.synced = change(file.synced);
+  }
+
   mkdir = async (): Promise<void> => undefined;
   list = async (): Promise<string[]> => [...this.files.keys()];
   readFile = async (file: string): Promise<Buffer> => this.find(file).bytes;

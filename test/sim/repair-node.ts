@@ -41,6 +41,8 @@ export interface Disk {
   identity: IdentityRecord | null;
   /** 0: there are no pages. */
   flushedLsn: Lsn;
+  /** Garbage collection has given up the WAL before it. */
+  neededFrom: Lsn;
   hasLostPageFile: boolean;
   arePagesGivenUp: boolean;
 }
@@ -123,6 +125,8 @@ export class SimNode {
       voters: () => IDS,
       rejoinQuorum: () => REJOIN_QUORUM,
       isShort: () => false,
+      announcedLsn: () => lsn(0),
+      neededFrom: () => disk.neededFrom,
       onStep: NOTHING,
     };
     bug?.(this, parts);
@@ -153,6 +157,7 @@ export class SimNode {
       fileBytes: 2000,
       cacheBytes: 0,
       indexFile: 'index',
+      syncedLsn: lsn(Math.max(disk.identity?.floor.scl ?? 0, disk.flushedLsn)),
       onDamage,
     };
     const log = await LogStore.open('log', options).catch((err: unknown) => {
@@ -210,7 +215,9 @@ export class SimNode {
   /** Keeps nothing for peers or history. */
   async collectGarbage(): Promise<void> {
     const { flushedLsn } = this.disk;
-    if (flushedLsn > 0) await this.log.dropBefore(lsn(Math.min(segmentAt(flushedLsn), this.log.durableEnd)));
+    if (flushedLsn === 0) return;
+    this.write({ neededFrom: lsn(Math.min(segmentAt(flushedLsn), this.log.durableEnd)) });
+    await this.log.dropBefore(this.disk.neededFrom);
   }
 
   /** Takes the next step of volume/repair/rebuild.ts. */

@@ -1,11 +1,21 @@
 /**
- * The simulation of repair. One, two or all of three nodes lose one kind of file, stopped or running. All steps then run
+ * The simulation of repair. One, two or all of three nodes lose one kind of file, stopped or running, or
+ * find garbage at the end of their WAL. All steps then run
  * in random order, with stale gossip, and with crashes before any write. Safety is checked throughout. At last the
  * faults end, and each copy must heal, unless no node has what it lacks, which it must then report.
  */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { isDbError } from '../../src/engine/errors.js';
+import {
+  encodeLogFrame,
+  fileSalt,
+  fileSequence,
+  FRAME_HEADER,
+  FRAME_TRAILER,
+  FrameType,
+  HEADER_AREA,
+} from '../../src/engine/log/format.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { historyUpTo } from '../../src/engine/quorum/history.js';
 import { commonPoint, type AppendAnswer, type EpochHistory } from '../../src/engine/quorum/index.js';
@@ -31,6 +41,10 @@ interface Loss {
   /** Returns the names to remove from the WAL's directory. `logs` are its WAL files, oldest first. */
   readonly files?: (logs: string[], others: string[], random: Random) => string[];
   readonly disk?: Partial<Disk>;
+  /** Returns the newest WAL file as a power cut leaves it. `frame` is one that would continue it. */
+  readonly end?: (bytes: Buffer, frame: Buffer, random: Random) => Buffer;
+  /** It takes acknowledged WAL without a trace, which only a minority may lose. */
+  readonly hitsOneNode?: boolean;
   /** Whether it can cost a node its promises. If a majority loses them, the volume stops for good. */
   readonly costsPromises?: boolean;
   readonly hitsRunningNodes?: boolean;
@@ -38,6 +52,8 @@ interface Loss {
 
 const firstOf = (logs: string[], random: Random): string[] => logs.slice(0, -random.between(1, 2));
 const NO_PAGES = { flushedLsn: lsn(0), hasLostPageFile: false };
+
+const garbage = (bytes: number): Buffer => Buffer.alloc(bytes, 'x');
 
 const LOSSES: Readonly<Record<string, Loss>> = {
   'first WAL files': { files: (logs, _, random) => firstOf(logs, random), hitsRunningNodes: true },
@@ -47,6 +63,20 @@ const LOSSES: Readonly<Record<string, Loss>> = {
   'a middle WAL file': {
     files: (logs, _, random) => logs.slice(1, -1).splice(-random.between(1, 3), 1),
     hitsRunningNodes: true,
+  },
+  'nothing, but garbage follows the WAL': {
+    end: (bytes, _, random) => Buffer.concat([bytes, garbage(random.between(1, 600))]),
+  },
+  'an unfinished write': {
+    end: (bytes, frame, random) =>
+      Buffer.concat([bytes, frame.fill('x', random.between(1, FRAME_HEADER + 100))]),
+  },
+  'the last sector': {
+    end: (bytes) =>
+      bytes.length > HEADER_AREA
+        ? Buffer.concat([bytes.subarray(0, -FRAME_TRAILER - 4), garbage(FRAME_TRAILER + 4)])
+        : bytes,
+    hitsOneNode: true,
   },
   'the newest WAL file': { files: (logs) => logs.slice(-1), costsPromises: true },
   'the whole WAL': { files: (logs, others) => [...logs, ...others], costsPromises: true },
@@ -86,6 +116,7 @@ class Run {
         wal: new MemoryDirectory(),
         identity,
         flushedLsn: START,
+        neededFrom: START,
         hasLostPageFile: false,
         arePagesGivenUp: false,
       });
@@ -93,6 +124,7 @@ class Run {
     }
     for (let episode = 0; episode < 2; episode++) {
       await this.work();
+      if (this.random.chance(0.3)) await this.returnWithoutWriter();
       await this.chaos(this.random.below(60));
       if (this.random.chance(0.7)) await this.settle();
       if (this.random.chance(0.5)) for (const node of this.running) node.flush();
@@ -100,12 +132,18 @@ class Run {
         Object.entries(LOSSES).slice(0, this.random.chance(0.5) ? 3 : undefined),
       );
       const spared = this.random.below(IDS.length);
-      const victims = [...IDS.slice(spared), ...IDS.slice(0, spared)].slice(this.random.below(IDS.length));
-      for (const id of victims) this.lose(id, loss);
+      const victims = [...IDS.slice(spared), ...IDS.slice(0, spared)].slice(
+        loss.hitsOneNode ? -1 : this.random.below(IDS.length),
+      );
+      if (loss.hitsOneNode) await this.commitWithout(IDS[spared]!);
+      // A node that is being rebuilt already adds to the loss.
+      const hit = IDS.filter((id) => victims.includes(id) || this.disks.get(id)!.identity?.amnesia);
+      for (const id of victims) await this.lose(id, loss);
+      if (loss.hitsOneNode) await this.electWithout(IDS[(spared + 1) % IDS.length]!);
       this.count(`losses on ${victims.length}`);
       await this.chaos(this.random.below(200));
       await this.settle();
-      if (!(await this.checkOutcome(`after the loss of ${name} on ${victims.join()}`, loss, victims))) return;
+      if (!(await this.checkOutcome(`after the loss of ${name} on ${victims.join()}`, loss, hit))) return;
     }
   }
 
@@ -144,7 +182,8 @@ class Run {
     this.disks.set(id, left);
   }
 
-  private lose(id: string, loss: Loss): void {
+  private async lose(id: string, loss: Loss): Promise<void> {
+    if (loss.end) return this.cutPower(id, loss);
     if (!loss.hitsRunningNodes || this.random.chance(0.5)) this.stop(id);
     const disk = Object.assign(this.disks.get(id)!, loss.disk);
     const names = [...disk.wal.files.keys()].sort();
@@ -157,6 +196,68 @@ class Run {
       ) ?? [];
     disk.wal.remove(lost);
     if (loss.costsPromises || lost.some((name) => !logs.includes(name))) this.starts.delete(id);
+  }
+
+  private async cutPower(id: string, { end, hitsOneNode }: Loss): Promise<void> {
+    this.stop(id);
+    await this.start(id);
+    const { log, status, disk } = this.nodes.get(id)!;
+    this.nodes.delete(id);
+    const name = [...disk.wal.files.keys()]
+      .filter((one) => one.endsWith('.log'))
+      .sort()
+      .at(-1)!;
+    const salt = fileSalt('v', id, fileSequence(name)!);
+    const frame = Buffer.concat(encodeLogFrame(FrameType.data, log.endLsn, [garbage(200).fill('w')], salt));
+    const { length } = disk.wal.files.get(name)!.synced;
+    disk.wal.corrupt(name, (bytes) => end!(bytes, frame, this.random));
+    // The last seconds before a crash are not recorded.
+    if (hitsOneNode) disk.identity = { ...disk.identity!, floor: { epoch: 0, scl: START } };
+    if (disk.wal.files.get(name)!.synced[length] !== garbage(1)[0]) return;
+    await this.start(id);
+    assert.equal(this.nodes.get(id)!.status.voter, status.voter, `garbage costs node ${id} its vote`);
+  }
+
+  /** Leaves the last commit on the two other nodes alone. */
+  private async commitWithout(id: string): Promise<void> {
+    await this.settle();
+    this.stop(id);
+    await this.write();
+  }
+
+  /** Gives the two other nodes the time to repair themselves, and to forget that commit. */
+  private async electWithout(id: string): Promise<void> {
+    this.stop(id);
+    for (const other of IDS) if (other !== id && !this.nodes.has(other)) await this.start(other);
+    await this.repair(4);
+    await this.elect();
+  }
+
+  private async repair(rounds: number): Promise<void> {
+    for (let round = 0; round < rounds; round++)
+      for (const step of this.steps) for (const node of this.running) await this.on(node, () => step(node));
+  }
+
+  /** A node comes back to a stopped branch. It must say that it is behind, and get the commits from its peers. */
+  private async returnWithoutWriter(): Promise<void> {
+    const id = IDS.find((one) => !this.nodes.has(one));
+    if (id === undefined) return;
+    const known = Math.max(...this.running.map(({ acceptor }) => acceptor.readableLsn));
+    await this.start(id);
+    const node = this.nodes.get(id)!;
+    if (node.acceptor.readableLsn >= known) return;
+    node.gossip();
+    assert.notEqual(node.repairer.condition.log, 'whole', `node ${id} hides that it is behind`);
+    if (this.running.some(({ log }) => log.startLsn > node.log.endLsn)) return;
+    // A start that fails leaves a promise. With that, a node no longer adopts the epochs before it.
+    const { history, promisedEpoch } = this.running[0]!.status;
+    await node.logService.startEpoch({ epoch: promisedEpoch, writerId: 'w', handshake: 0, history });
+    const epoch = ++this.writer.epoch;
+    for (const one of this.running) one.logService.promise({ epoch, writerId: 'failed' });
+    await this.repair(3);
+    assert.ok(node.acceptor.readableLsn >= known, `node ${id} stays behind`);
+    this.count('returns without a writer');
+    await this.elect();
   }
 
   /** Runs a step of a node, which may crash before any write. Returns its result only if it has not. */
@@ -227,12 +328,20 @@ class Run {
   private readonly steps: readonly ((node: SimNode) => unknown)[] = [
     (node) => node.gossip(),
     (node) => node.log.checkFiles(),
-    (node) => node.catchUp.step(),
+    (node) => this.catchUp(node),
     (node) => node.ingest(),
     (node) => node.rebuild(),
     (node) => this.register(node),
     (node) => this.round(node),
   ];
+
+  private async catchUp(node: SimNode): Promise<void> {
+    const isExtending = node.repairer.next.action === 'extend WAL' && node.status.voter;
+    await node.catchUp.step();
+    if (!isExtending) return;
+    this.count('fetches of older WAL');
+    assert.ok(node.status.voter, `older WAL costs node ${node.id} its vote`);
+  }
 
   private register(node: SimNode): void {
     const request = node.logService.registration(node.id, `token ${this.tokens++}`);
@@ -286,8 +395,15 @@ class Run {
     for (let round = 0; round < 40 && !(round > 0 && this.isHealed); round++) {
       if (round % 8 === 4) await this.elect();
       if (round % 4 === 0) await this.write(0);
-      for (const step of this.steps) for (const node of this.running) await this.on(node, () => step(node));
+      await this.repair(1);
     }
+  }
+
+  /** Whether a peer can read WAL that the node needs just before its own. */
+  private async lacksOlderLog({ log: { startLsn }, disk }: SimNode): Promise<boolean> {
+    for (const peer of startLsn > disk.neededFrom ? this.running : [])
+      if (await this.on(peer, () => peer.read(lsn(startLsn - 1), startLsn))) return true;
+    return false;
   }
 
   /** Whether the node could serve a start, by what it can read rather than by what it says. */
@@ -314,7 +430,12 @@ class Run {
       );
     const { isHealed } = this;
     this.count(isHealed ? 'healed' : 'not healed');
-    if (isHealed) return true;
+    if (isHealed) {
+      for (const node of running)
+        check(!(await this.lacksOlderLog(node)), 'a node hides that it lacks older WAL');
+      return true;
+    }
+    check(!loss.end, 'garbage has not healed');
     check(victims.length > 1, 'a minority has not healed');
     // Without enough voters nobody is rebuilt. The status has its own advice for that.
     if (loss.costsPromises || conditions.some(({ vote }) => vote === 'lost')) return false;

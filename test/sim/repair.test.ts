@@ -23,9 +23,13 @@ const BUGS: Record<string, [Bug, RegExp]> = {
     (_, { pages }) => Object.assign(pages, { flush: async () => undefined }),
     /drops WAL that its pages need/,
   ],
-  'a node gives up its vote although too few others have theirs': [
-    (_, parts) => Object.assign(parts, { rejoinQuorum: () => 1 }),
-    /gives up a vote/,
+  'older WAL is fetched as if it were damage': [
+    ({ log }) => (log.prepend = (begin) => log.beginAt(begin)),
+    /older WAL costs/,
+  ],
+  'WAL that a peer has is not asked for once it is dropped': [
+    (_, parts) => Object.assign(parts, { neededFrom: () => Infinity }),
+    /hides that it lacks older WAL/,
   ],
   'a lost beginning is never fetched if an earlier release wrote the WAL': [
     ({ log }) => {
@@ -46,6 +50,21 @@ const WRONG_ROWS: Record<string, [string, Action, Action, RegExp]> = {
   ],
   'the repair of a loss on all nodes never ends': ['segment', 'report', 'wait', /no node reports/],
   'a loss on all nodes costs all votes': ['applied', 'drop WAL', 'wait', /has not healed|no node reports/],
+  'a node gives up its vote although too few others have theirs': [
+    'behind',
+    'wait',
+    'rebuild',
+    /gives up a vote/,
+  ],
+  'an unreadable end on a majority costs their votes': [
+    'end',
+    'accept end',
+    'wait',
+    /garbage has not healed/,
+  ],
+  'an unreadable end is accepted without the peers': ['end', 'wait', 'accept end', /loses a commit/],
+  'a stopped branch is not caught up': ['newer', 'catch up', 'wait', /stays behind/],
+  'older WAL is not fetched': ['older', 'extend WAL', 'none', /has not healed|no node reports/],
   'a node that its peers have left behind stays behind': [
     'behind',
     'rebuild',
@@ -68,6 +87,8 @@ describe('repair', function () {
       'drops',
       'rebuilds',
       'lost last segments',
+      'returns without a writer',
+      'fetches of older WAL',
     ])
       assert.ok(totals[what]! >= 2, `${what}: ${totals[what]}`);
     assertReached('repair overtaken');

@@ -59,6 +59,14 @@ describe('updates about branches', () => {
     );
   });
 
+  it('carry the highest commit LSN, but not that of the own copy', () => {
+    const [commitLsn, ownLsn] = [lsn(900), lsn(800)];
+    const here = [row('a', { commitLsn, ownLsn, lacksOldLog: true })];
+    assert.equal(digestOf(here, 0), digestOf([row('a', { commitLsn })], 0));
+    assert.notEqual(digestOf(here, 0), digestOf([row('a', { commitLsn: ownLsn })], 0));
+    assert.deepEqual(parseAnnounced(announced(here, 0)), [row('a', { commitLsn, shares: false })]);
+  });
+
   it('leave out branches that were dropped a month ago', () => {
     const dropped = [row('a', { state: 'dropped', droppedMs: 1 })];
     assert.equal(announced(dropped, 29 * DAY_MS).length, 1);
@@ -71,6 +79,7 @@ describe('updates about branches', () => {
       [{}, 'WIRE_BAD_VALUE'],
       [[null], 'WIRE_BAD_VALUE'],
       [[{ ...good, at: -1 }], 'WIRE_BAD_VALUE'],
+      [[{ ...good, commitLsn: '1' }], 'WIRE_BAD_VALUE'],
       [[{ ...good, state: 'making' }], 'WIRE_BAD_VALUE'],
       [[{ ...good, state: 'dropped' }], 'WIRE_BAD_VALUE'],
       [[{ ...good, volumeId: '../../etc' }], 'USAGE_BRANCH'],

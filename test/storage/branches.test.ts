@@ -323,6 +323,39 @@ describe('storage: branches', function () {
     await until('n3 hears that it is gone', () => directories('n3').length === 0);
   });
 
+  /** Commits in an epoch of its own, on the nodes that run. */
+  async function commitIn(volumeId: string, epoch: number, end: Lsn): Promise<void> {
+    const mine = new MiniWriter(volume.branch(volumeId), epoch, `${volumeId} ${epoch}`, volume.configuration);
+    const running = volume.nodes.filter(({ daemon }) => daemon);
+    for (const { id } of running) await mine.join(id);
+    await mine.lead();
+    mine.write(end);
+    await mine.committed(end);
+    await until('all know that it is committed', () => {
+      mine.heartbeat();
+      return running.every(({ daemon }) => daemon!.volumes.find(volumeId)!.pages.appliedLsn === end);
+    });
+    mine.close();
+  }
+
+  it('catch up on a node that was away although all have closed them, and are reported until then', async () => {
+    const branch = { volumeId: 'missed', at: at(0.6), configuration: volume.configuration };
+    for (const tool of tools) await tool.makeBranch(branch);
+    await restart('n3', async () => {
+      await commitIn('missed', 1, at(0.7));
+      for (const i of [0, 1]) await closed(tools[i]!, 'missed');
+      // A full disk keeps it behind.
+      const full = await volume.start('n3', { ...OPTIONS, disk: { reserveBytes: 2 ** 52 } });
+      await until('it says so', () => full.status().behindIn?.includes('missed') === true);
+      await volume.stop('n3');
+    });
+    const { branches } = volume.node('n3').daemon!;
+    await until('it has the commits', () => branches.find('missed')!.row.ownLsn === at(0.7));
+    await closed(tools[2]!, 'missed');
+    for (const tool of tools) assert.equal((await tool.status()).behindIn, undefined);
+    for (const tool of tools) await tool.dropBranch('missed');
+  });
+
   const row = (volumeId: string, state: BranchRow['state']): BranchRow => ({
     volumeId,
     parentId: volume.volumeId,

@@ -111,4 +111,14 @@ describe('a node that is short of disk space', () => {
     await after(10 * PATIENCE_MS);
     assert.deepEqual(left(), [10, 10]);
   });
+
+  it('gives up the last of its history, however little, when its own WAL has filled the disk', async () => {
+    [all.closed.mib, all.main.mib] = [0, 9];
+    disk.usableBytes = 100 * MIB;
+    await after(1000, 1);
+    assert.deepEqual(left(), [0, 5]);
+    Object.assign(disk, { full: true, usableBytes: 60 * MIB });
+    await after(PATIENCE_MS);
+    assert.deepEqual(left(), [0, 0]);
+  });
 });

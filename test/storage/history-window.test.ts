@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { pino } from 'pino';
 import { isDbError } from '../../src/engine/errors.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
-import type { HistoryWindow } from '../../src/net/node-status.js';
+import { NO_HISTORY, type HistoryWindow } from '../../src/net/node-status.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';
 import { WindowSetting } from '../../src/storage/volume/history/gc-service.js';
 import type { PeerStatus } from '../../src/storage/volume/members/peer-status.js';
-import { TestVolume } from './volume.js';
+import { eventually } from '../helpers/cluster.js';
+import { MiniWriter, TestVolume } from './volume.js';
 
 const DAY = 86_400_000;
 const GIB = 1024 ** 3;
@@ -52,6 +53,35 @@ describe('the history window', function () {
       isDbError(err, 'USAGE_HISTORY_WINDOW'),
     );
     await holds('n3', 2 * DAY, GIB);
+  });
+});
+
+describe('the history window of a volume that is given up', function () {
+  this.timeout(120_000);
+  let volume: TestVolume;
+  let writer: MiniWriter;
+  after(async () => {
+    writer?.close();
+    await volume?.destroy();
+  });
+
+  it('lets a full node that has just started commit a little, and remove all before that', async () => {
+    volume = await TestVolume.create(['n1'], ['CREATE TABLE note AS SELECT generate_series(1, 100)']);
+    await volume.start('n1');
+    await volume.stop('n1');
+    const node = await volume.start('n1', {
+      disk: { reserveBytes: 2 ** 52 },
+      retention: { leaseMs: DAY },
+      vacuum: { enabled: true, intervalMs: 50 },
+    });
+    await (await volume.client('n1')).configureHistory({ version: 1, ...NO_HISTORY });
+    writer = new MiniWriter(volume, 1, 'give up', { ...volume.configuration, writeQuorum: 1, readQuorum: 1 });
+    await writer.join('n1');
+    await writer.lead();
+    const end = volume.recording.recordEnds[1]!;
+    writer.write(end);
+    await eventually('the horizon has followed', () => (writer.heartbeat(), node.status().gcLsn >= end - 1));
+    assert.equal(node.status().state, 'disk-full');
   });
 });
 

@@ -215,7 +215,8 @@ describe('old WAL of a storage node', function () {
 
   it('is given up for disk space up to the oldest lease, also for an absent peer, and the window grows back', async () => {
     const retention = { timeMs: 3_600_000, bytes: 100 * MIB, leaseMs: 1000, peerMs: PEER_MS };
-    const limits = { isHeld: () => false, isShort: () => true, pace: new Pace(), leasesLostMs: -Infinity };
+    let isHeld = true;
+    const limits = { isHeld: () => isHeld, isShort: () => true, pace: new Pace(), leasesLostMs: -Infinity };
     const window = { current: { version: 1, ...retention } };
     const service = new GcService(
       { ...parts(), ...limits, window, dir: directory.root, logDir: directory.root },
@@ -228,7 +229,10 @@ describe('old WAL of a storage node', function () {
     service.lease({ name: 'compute', lsn: leased }, false);
     try {
       assert.equal(service.giveUp(3 * MIB), 3 * MIB);
+      await eventually('its pages await the pass', () => service.uncollectedBytes === 3 * MIB);
+      isHeld = false;
       await service.passed();
+      assert.equal(service.uncollectedBytes, 0);
       about((log.startLsn - START) / MIB, 3);
       service.giveUp(100 * MIB);
       await service.passed();

@@ -1,7 +1,16 @@
 /** A node whose pages have gone back replays its WAL, also on a full disk. If that WAL is lost, it is repaired. */
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  cpSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
+import { FRAME_MAGIC_BYTES } from '../../src/engine/log/format.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';
 import type { StorageNode } from '../../src/storage/node/node.js';
@@ -196,6 +205,22 @@ describe('storage: a node whose pages have gone back', function () {
     await assertRightPages();
   });
 
+  it('votes at once with garbage after its WAL, and after asking its peers if that begins like a frame', async () => {
+    const append = (garbage: Buffer): void => {
+      const newest = readdirSync(third('log'))
+        .sort()
+        .findLast((name) => name.endsWith('.log'))!;
+      appendFileSync(third('log', newest), garbage);
+    };
+    append(Buffer.concat([FRAME_MAGIC_BYTES, Buffer.alloc(512, 'x')]));
+    const node = await volume.start('n3', FILES);
+    assert.equal(node.status().learnerReason, 'damaged-log');
+    await eventually('it votes', () => node.status().voter);
+    await volume.stop('n3');
+    append(Buffer.alloc(512, 'x'));
+    assert.ok((await volume.start('n3', FILES)).status().voter);
+  });
+
   // These tests come last, because they leave the peers damaged.
   describe('and whose peers have lost the beginning of the last segment', () => {
     /** Its peers must be down, or have the same loss. */
@@ -238,5 +263,51 @@ describe('storage: a node whose pages have gone back', function () {
       await eventually('it says that no node has it', () => node.status().beyondRepairIn !== undefined);
       await assertRightPages();
     });
+  });
+});
+
+describe('storage: nodes that have dropped lost WAL while the only peer with it was away', function () {
+  this.timeout(300_000);
+  const OPTIONS = { ...FILES, branches: { idleMs: 400 }, vacuum: { enabled: true, intervalMs: 50 } };
+  let volume: TestVolume;
+  after(() => volume?.destroy());
+
+  it('fetch it when that peer returns, also in a closed branch', async () => {
+    volume = await TestVolume.create(IDS, WORKLOAD);
+    const { configuration, recording } = volume;
+    const { importLsn, recordEnds, end } = recording;
+    for (const id of IDS) {
+      await volume.start(id, OPTIONS);
+      const tool = await volume.client(id);
+      await tool.makeBranch({ volumeId: 'dev', at: importLsn, configuration });
+      tool.close();
+    }
+    const node = (id: string): StorageNode => volume.node(id).daemon!;
+    const writer = new MiniWriter(volume.branch('dev'), 1, 'first', configuration);
+    for (const id of IDS) await writer.join(id);
+    await writer.lead();
+    for (const at of [recordEnds.find((one) => one > LAST_SEGMENT)!, end]) {
+      writer.write(at);
+      await writer.committed(at);
+    }
+    await eventually('all nodes have applied it', () => {
+      writer.heartbeat();
+      return IDS.every((id) => node(id).volumes.find('dev')!.pages.appliedLsn === end);
+    });
+    writer.close();
+    const start = node('n3').volumes.find('dev')!.log.startLsn;
+    for (const id of IDS) await volume.stop(id);
+    const losers = ['n1', 'n2'];
+    for (const id of losers) {
+      rmSync(path.join(volume.node(id).dir, 'branches', 'dev', 'log', '00000001.log'));
+      await volume.start(id, OPTIONS);
+    }
+    await eventually('they have closed the branch without that WAL', () =>
+      losers.every((id) => !node(id).volumes.find('dev') && node(id).branches.find('dev')!.row.lacksOldLog),
+    );
+    await volume.start('n3', OPTIONS);
+    await eventually('they have it again', () =>
+      losers.every((id) => node(id).volumes.find('dev')?.log.startLsn === start),
+    );
   });
 });

@@ -173,6 +173,18 @@ describe('storage: a WAL directory', function () {
     assert.ok(!fs.existsSync(at('faster/n2')) && !fs.existsSync(at('.n2.wal-dir')));
   });
 
+  it('keeps more free space while history that was given up has yet to be removed', async () => {
+    const { bavail, bsize } = fs.statfsSync(volume.root);
+    const config = { ...STORAGE_DEFAULTS.disk, reserveBytes: Math.floor((bavail * bsize) / 2) };
+    for (const uncollected of [0, config.reserveBytes]) {
+      const guard = new DiskGuard(config, [volume.root], new Pace(), pino({ level: 'silent' }));
+      guard.uncollectedBytes = () => uncollected;
+      await guard.start();
+      await guard.stop();
+      assert.match(guard.problem ?? 'none', uncollected ? /more until old history is removed/ : /^none$/);
+    }
+  });
+
   it('makes the node full if its file system is', async () => {
     // The file system of /proc has no free space.
     const guard = new DiskGuard(

@@ -15,6 +15,7 @@ import type { KeptVolume } from '../directory/cluster-info.js';
 import { KeptVolumes } from '../directory/kept-volumes.js';
 import { whileChanging } from '../directory/lock.js';
 import { localTime } from '../point-in-time/start.js';
+import { useSpareSpace } from '../directory/spare-space.js';
 import { shellWord } from '../shell-word.js';
 import { withComputes } from '../status/all-computes.js';
 import { DbError } from '../../engine/errors.js';
@@ -140,7 +141,10 @@ export async function giveUpKept(
 ): Promise<void> {
   const former = keptVolumes(root).find((other) => other.name === name);
   if (former) {
-    await Cluster.use(root, ({ layout }) => whileChanging(layout, () => removeKept(layout, former)));
+    await Cluster.use(root, ({ layout }) => {
+      useSpareSpace(layout);
+      return whileChanging(layout, () => removeKept(layout, former));
+    });
     return;
   }
   if (!keptStates(root).some((other) => other.name === name)) throw unknown(root, name);

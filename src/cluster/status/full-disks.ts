@@ -42,6 +42,9 @@ const BLOCK_BYTES = 512;
 /** Files that are measured at once. */
 const BATCH = 64;
 
+const ENLARGE = 'Enlarge the disk: the databases themselves fill it.';
+const RECOVERING = 'Wait until old history is removed. A larger disk avoids such pauses.';
+
 /** Measures directories only if a disk is full. `statuses`: of the nodes that answer. */
 export async function fullDisks(cluster: Cluster, statuses: readonly NodeStatus[]): Promise<FullDisk[]> {
   const { layout, manifest } = cluster;
@@ -57,6 +60,7 @@ export async function fullDisks(cluster: Cluster, statuses: readonly NodeStatus[
     ),
   ];
   const disks = new Map<number, Omit<FullDisk, 'bytes' | 'hint'> & { usedBytes: number; isFull: boolean }>();
+  const recovering = new Set<number>();
   for (const { dir, status } of watched) {
     const found = await readable(Promise.all([fs.stat(dir), statDisk(dir)]), null);
     if (!found || found[1].blocks === 0) continue;
@@ -74,6 +78,7 @@ export async function fullDisks(cluster: Cluster, statuses: readonly NodeStatus[
     const least = status?.state === 'disk-full' ? 2 * status.disk.reserveBytes : status ? 0 : FULL_BYTES;
     disk.isFull ||= disk.lacksInodes || disk.freeBytes < least;
     disk.walHolder ??= status?.vacuum.walHolder ?? null;
+    if (status?.disk.isRemovingHistory) recovering.add(dev);
     disks.set(dev, disk);
   }
   const reports: FullDisk[] = [];
@@ -85,7 +90,11 @@ export async function fullDisks(cluster: Cluster, statuses: readonly NodeStatus[
     const bytes = { pages: 0, wal: 0, branches: 0, computes: 0, logs: 0, other: 0 };
     for (const place of places) bytes[place.part] += place.bytes;
     bytes.other = Math.max(0, usedBytes - places.reduce((sum, place) => sum + place.bytes, 0));
-    reports.push({ ...disk, bytes, hint: hintFor({ ...disk, bytes }, places, home) });
+    reports.push({
+      ...disk,
+      bytes,
+      hint: hintFor({ ...disk, bytes }, places, home) ?? (recovering.has(device) ? RECOVERING : ENLARGE),
+    });
   }
   return reports;
 }
@@ -132,7 +141,11 @@ async function placesOf({ manifest: { cluster } }: Cluster, home: string): Promi
   return places;
 }
 
-function hintFor(disk: Omit<FullDisk, 'hint'>, places: readonly Measured[], home: string): string {
+function hintFor(
+  disk: Omit<FullDisk, 'hint'>,
+  places: readonly Measured[],
+  home: string,
+): string | undefined {
   const { directory, lacksInodes, bytes, walHolder } = disk;
   const where = `-D ${shellWord(home)}`;
   const largest = (part: Part): string | undefined => {
@@ -162,7 +175,7 @@ function hintFor(disk: Omit<FullDisk, 'hint'>, places: readonly Measured[], home
   const [part] = (Object.keys(hints) as Part[])
     .filter((one) => hints[one])
     .sort((a, b) => bytes[b] - bytes[a]);
-  return bytes[part!] >= FULL_BYTES ? hints[part!]! : 'Enlarge the disk: the databases themselves fill it.';
+  return bytes[part!] >= FULL_BYTES ? hints[part!] : undefined;
 }
 
 function computeFiles(places: readonly Place[]): string {

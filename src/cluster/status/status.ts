@@ -42,6 +42,7 @@ import { restoringReport, type RestoringReport } from './restoring.js';
 import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
   computeHint,
+  copiesBehind,
   explainWaiting,
   lostBranches,
   missingBranches,
@@ -197,7 +198,7 @@ export interface ClusterReport {
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */
   missingCopies: string[];
-  /** Storage nodes that have not finished joining or lack their vote, WAL or pages in branches, and hosts or backups that the settings of `aurora serve` name in vain. */
+  /** Storage nodes that have not finished joining or lack their vote, WAL or pages in branches, or are behind their peers, and hosts or backups that the settings of `aurora serve` name in vain. */
   shortfalls?: string[];
   /** Only in a spread cluster, while some node answers. */
   placement?: PlacementSummary;
@@ -320,6 +321,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
           ...missingVotes(live),
           ...missingBranches(live),
           ...missingLogs(live, nameOf),
+          ...copiesBehind(live, nameOf),
           ...lostBranches(live, nameOf),
         ]
       : [];

@@ -82,6 +82,18 @@ export function missingLogs(statuses: readonly NodeStatus[], nameOf: (volumeId: 
   );
 }
 
+/** Names the branches of which nodes have yet to fetch WAL. That WAL has fewer copies until then. */
+export function copiesBehind(
+  statuses: readonly NodeStatus[],
+  nameOf: (volumeId: string) => string,
+): string[] {
+  return statuses.flatMap(({ id, behindIn, membership }) =>
+    behindIn && membership.state !== 'outside'
+      ? `storage node ${id} is behind its peers, and has yet to fetch WAL of: ${behindIn.map(nameOf).join(', ')}`
+      : [],
+  );
+}
+
 /** Names the branches that cannot be repaired, and the way out. */
 export function lostBranches(
   statuses: readonly NodeStatus[],

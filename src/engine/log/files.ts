@@ -18,7 +18,7 @@ import type { LogFs } from './fs.js';
 import type { OpenEnd } from './permit.js';
 import type { LogOwner, UnsettledTail } from './recover.js';
 import type { Place } from './saved-index.js';
-import { record, recordedStart } from './start-record.js';
+import { record, recordedStart, removeRecord } from './start-record.js';
 
 /** writev takes at most 1024 buffers (IOV_MAX). */
 const MAX_BUFFERS = 1024;
@@ -138,6 +138,11 @@ export class LogFiles {
     return done;
   }
 
+  /** Removes the record of an unreadable end. Durable on return. Throws the file system's errors. */
+  forgetUnread(): Promise<void> {
+    return removeRecord(this.fs, this.dir, 'unread');
+  }
+
   /** Returns the files that have vanished since the last call. The newest then gets no more frames. */
   async missing(): Promise<number[]> {
     const known = this.begun.map(({ sequence }) => sequence).filter((one) => !this.lost.has(one));
@@ -159,10 +164,13 @@ export class LogFiles {
    */
   async write(
     frames: readonly FrameToWrite[],
-    stand: { start: Lsn; end: Lsn; history: EpochHistory },
+    stand: { start: Lsn; end: Lsn; history: EpochHistory; unreadAt?: Lsn | undefined },
   ): Promise<FileLocation[]> {
     try {
       if (stand.start !== this.recorded) await this.recordStart(stand.start);
+      // The next file's header excludes the unreadable bytes, so the next start would not find them again.
+      if (this.mustRoll && stand.unreadAt !== undefined)
+        await record(this.fs, this.dir, 'unread', stand.unreadAt);
       if (this.mustRoll || this.fd === null || this.offset >= this.fileBytes) await this.roll(stand.end);
       const fd = this.fd!;
       const salt = this.saltOf(this.sequence);

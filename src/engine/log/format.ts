@@ -1,7 +1,7 @@
 /**
  * The on-disk format of a storage node's WAL: files 00000001.log, 00000002.log, ..., each a header area and
  * frames, only ever appended to. All numbers little-endian. Offsets in bytes. start-record.ts describes the
- * only other file.
+ * other files.
  *
  * Header area (1024 bytes): two equal copies of the file header, at 0 and at 512, so that one damaged sector
  * costs nothing.
@@ -79,6 +79,9 @@ export type FrameType = (typeof FrameType)[keyof typeof FrameType];
 
 export const FRAME_MAGIC_BYTES = Buffer.alloc(4);
 FRAME_MAGIC_BYTES.writeUInt32LE(FRAME_MAGIC);
+
+export const TRAILER_MAGIC_BYTES = Buffer.alloc(4);
+TRAILER_MAGIC_BYTES.writeUInt32LE(TRAILER_MAGIC);
 
 export interface FileHeader {
   readonly sequence: number;

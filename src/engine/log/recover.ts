@@ -4,7 +4,7 @@ import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
 import { lsn, type Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
-import { Extents } from './extents.js';
+import { Extents, type Damage } from './extents.js';
 import {
   decodeHistory,
   fileName,
@@ -20,13 +20,14 @@ import {
   parseFrameHeader,
   parseFrameTrailer,
   syncedBefore,
+  TRAILER_MAGIC_BYTES,
   WORD,
   type FileHeader,
   type FrameInfo,
 } from './format.js';
 import type { LogFs } from './fs.js';
 import { readIndex, type SavedIndex } from './saved-index.js';
-import { recordedLast, recordedStart } from './start-record.js';
+import { recordedLast, recordedStart, recordedUnread } from './start-record.js';
 
 export interface LogOwner {
   readonly volumeId: string;
@@ -63,6 +64,8 @@ export interface Recovered {
   readonly lastOffset: number;
   /** A write that a crash left incomplete, now ignored. */
   readonly tornTail: { readonly file: string; readonly offset: number } | null;
+  /** Bytes at the end that may be a torn write, or frames that were acknowledged. Its range is empty. */
+  readonly unreadEnd?: Damage | undefined;
   /** A file that was created and never used, safe to remove. */
   readonly leftover: string | null;
   readonly unsettled: UnsettledTail;
@@ -80,13 +83,14 @@ interface FoundFile {
 /**
  * Reads all files of a WAL directory, except those that `indexFile` covers, and replays their frames. Changes
  * nothing on disk. Null when the directory holds no WAL. Throws LOG_WRONG_OWNER when a file belongs to
- * another volume or node, LOG_BAD_VERSION.
+ * another volume or node, LOG_BAD_VERSION. `syncedLsn`: see ScanOptions.
  */
 export async function recoverLog(
   fs: LogFs,
   dir: string,
   owner: LogOwner,
   indexFile?: string,
+  syncedLsn?: Lsn,
 ): Promise<Recovered | null> {
   const { files, leftover, names } = await findFiles(fs, dir, owner);
   const recorded = recordedStart(names);
@@ -103,6 +107,8 @@ export async function recoverLog(
   if (covered && startLsn > extents.start) extents.dropFilesBefore(first.sequence, startLsn);
   let history: EpochHistory = covered?.history ?? [];
   let tornTail: Recovered['tornTail'] = null;
+  const unreadAt = recordedUnread(names);
+  let unreadEnd = unreadAt === null ? undefined : unreadable(unreadAt, files.at(-1)!.file, 0);
   let lastOffset = 0;
   let unsettled: UnsettledTail = { offset: 0, bytes: Buffer.alloc(0) };
   let bytesScanned = 0;
@@ -121,6 +127,7 @@ export async function recoverLog(
       from: HEADER_AREA,
       sealed: next?.header !== undefined && next.header !== null,
       losesWords,
+      syncedLsn,
     });
     let synced = 0;
     for (const item of replayFrames(scanned, extents.end, next?.header?.startLsn ?? null)) {
@@ -129,6 +136,9 @@ export async function recoverLog(
         lastOffset = item.at;
         unsettled = { offset: synced, bytes: buf.subarray(synced, item.at) };
         if (item.torn) tornTail = { file, offset: item.at };
+        if (item.mayBeDamage) unreadEnd = unreadable(extents.end, file, item.at);
+      } else if (item.kind === 'damage' && item.begin === item.end) {
+        unreadEnd = unreadable(item.begin, file, item.at);
       } else if (item.kind === 'damage') {
         if (item.frameBytes !== null)
           extents.add(item.begin, item.end - item.begin, sequence, item.at, item.frameBytes);
@@ -154,7 +164,8 @@ export async function recoverLog(
   // A record beyond the end is that of a new beginning, whose first write a crash has prevented.
   extents.beginAt(recorded !== null && recorded <= extents.end ? recorded : extents.start, first.file);
   // An index of a release before 0.13 lacks the WAL that was fetched in place of the first files.
-  if (covered && extents.damages.some(({ begin }) => begin < startLsn)) return recoverLog(fs, dir, owner);
+  if (covered && extents.damages.some(({ begin }) => begin < startLsn))
+    return recoverLog(fs, dir, owner, undefined, syncedLsn);
   const lastSequence = files.at(-1)!.sequence;
   const endOf = (i: number): number =>
     i + 1 < files.length ? (files[i + 1]!.header?.prevEnd ?? Infinity) : lastOffset;
@@ -169,11 +180,16 @@ export async function recoverLog(
     lastUsed: files.filter((_, i) => endOf(i) > HEADER_AREA).at(-1)?.sequence ?? 0,
     lastOffset,
     tornTail,
+    unreadEnd,
     leftover,
     unsettled,
     bytesScanned,
     indexed: covered !== null,
   };
+}
+
+function unreadable(at: Lsn, file: string, offset: number): Damage {
+  return { begin: at, end: at, file, offset, reason: 'its last write is unreadable', payloadCrc: null };
 }
 
 /**
@@ -264,7 +280,7 @@ export type Replayed =
       /** Present when the damaged DATA frame is still known as one. */
       readonly frameBytes: number | null;
     }
-  | { readonly kind: 'end'; readonly at: number; readonly torn: boolean };
+  | EndOfFrames;
 
 /**
  * Assigns LSNs to damaged frames. `expected` is where the WAL ends before the first frame, `endLsn` where it
@@ -353,13 +369,14 @@ interface BadFrame {
 }
 
 /**
- * The end of the frames. Nothing after `at` was ever acknowledged. It is torn if the last write did not
- * complete.
+ * The end of the frames. It is torn if the last write did not complete. Nothing after `at` was ever acknowledged,
+ * unless `mayBeDamage` is set.
  */
 interface EndOfFrames {
   readonly kind: 'end';
   readonly at: number;
   readonly torn: boolean;
+  readonly mayBeDamage?: boolean;
 }
 
 type Scanned = GoodFrame | BadFrame | EndOfFrames;
@@ -376,6 +393,8 @@ interface ScanOptions {
   readonly sealed: boolean;
   /** Any words of the last write may be missing, not only its end. Default false. */
   readonly losesWords?: boolean;
+  /** The WAL before it is known to have been synced, so a bad frame there is damage. Default: all of it. */
+  readonly syncedLsn?: Lsn | undefined;
   /** Offset in the file of buf[0], for word boundaries. Default 0. */
   readonly base?: number;
 }
@@ -383,9 +402,14 @@ interface ScanOptions {
 /**
  * Walks frames and distinguishes a torn tail from damage. A torn write can only be the last one: the file
  * ends inside a frame, or, where the file system had grown the file first, only zeros follow from a word
- * boundary inside a frame on. A complete frame ends in its trailer, which is not zero. Anything else that
- * fails its checks was once complete, perhaps acknowledged, and so is damage; after it the scan looks for the
- * next header. Always ends with exactly one EndOfFrames.
+ * boundary inside a frame on. A complete frame ends in its trailer, which is not zero.
+ *
+ * A power cut can also leave a file with whatever its new blocks held before. Such garbage is torn if it follows a
+ * complete frame and has no trace of another. If it begins inside a frame, it looks like a last sector that went bad after
+ * it was acknowledged. The WAL then ends before that frame too, but only the peers can tell whether that is all.
+ *
+ * Anything else that fails its checks was once complete, perhaps acknowledged, and so is damage; after it the scan
+ * looks for the next header. Always ends with exactly one EndOfFrames.
  *
  * Persistent memory stores the words of a write in any order, so zeros may be anywhere in the last one. There a
  * bad frame is also torn if it has a word of zeros, and no later frame says that it had been synced. Corruption
@@ -393,7 +417,7 @@ interface ScanOptions {
  * correct. A disk gets no such benefit of the doubt.
  */
 export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanned, void> {
-  const { salt, sealed, losesWords = false, base = 0 } = options;
+  const { salt, sealed, losesWords = false, base = 0, syncedLsn = Infinity } = options;
   let at = options.from;
   let lastBegin: Lsn | null = null;
   while (at < buf.length) {
@@ -414,6 +438,11 @@ export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanne
       yield { kind: 'end', at, torn: true };
       return;
     }
+    if (!sealed && (!info || info.begin >= syncedLsn) && !hasHeaderOrTrailer(buf, at + 1, salt)) {
+      const followsFrame = at === options.from || parseFrameTrailer(buf, at - FRAME_TRAILER, salt) !== null;
+      yield { kind: 'end', at, torn: true, mayBeDamage: !followsFrame || buf[at] === FRAME_MAGIC_BYTES[0] };
+      return;
+    }
     if (info && whole) {
       yield { kind: 'bad', at, until: end, info, reason: 'payload checksum' };
       at = end;
@@ -426,6 +455,13 @@ export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanne
     at = next;
   }
   yield { kind: 'end', at: buf.length, torn: false };
+}
+
+function hasHeaderOrTrailer(buf: Buffer, from: number, salt: number): boolean {
+  const magic = TRAILER_MAGIC_BYTES;
+  for (let at = buf.indexOf(magic, from); at >= 0; at = buf.indexOf(magic, at + 1))
+    if (parseFrameTrailer(buf, at + magic.length - FRAME_TRAILER, salt)) return true;
+  return findHeader(buf, from, salt, null) < buf.length;
 }
 
 /** True when all bytes from some word boundary below `end` to the end of the buffer are zero. */

@@ -3,12 +3,18 @@
  * removed on purpose, and the second tells a lost last file from one that was never begun. Each is an empty file beside the
  * WAL files: "start." and the LSN, or "last." and the file's number, in 16 hexadecimal digits. A rename changes it
  * atomically, and needs no space on a full disk. Releases before 0.13 neither read nor change them.
+ *
+ * A third, "unread." and an LSN, exists while it is not known whether the WAL once went on from there.
  */
 import path from 'node:path';
 import { lsn, type Lsn } from '../lsn.js';
 import type { LogFs } from './fs.js';
 
-const NAMES = { start: /^start\.[0-9A-F]{16}$/, last: /^last\.[0-9A-F]{16}$/ };
+const NAMES = {
+  start: /^start\.[0-9A-F]{16}$/,
+  last: /^last\.[0-9A-F]{16}$/,
+  unread: /^unread\.[0-9A-F]{16}$/,
+};
 type Kind = keyof typeof NAMES;
 
 function recorded(kind: Kind, names: readonly string[]): number[] {
@@ -26,6 +32,18 @@ export function recordedStart(names: readonly string[]): Lsn | null {
 /** Returns the number of the newest file that such a directory should have; 0 if it has no record. */
 export function recordedLast(names: readonly string[]): number {
   return Math.max(0, ...recorded('last', names));
+}
+
+/** Returns the LSN at which such a directory has had an unreadable end; null if it has no record. */
+export function recordedUnread(names: readonly string[]): Lsn | null {
+  const [at] = recorded('unread', names);
+  return at === undefined ? null : lsn(at);
+}
+
+/** Durable on return. Throws the file system's errors. */
+export async function removeRecord(fs: LogFs, dir: string, kind: Kind): Promise<void> {
+  for (const name of await fs.list(dir)) if (NAMES[kind].test(name)) await fs.unlink(path.join(dir, name));
+  await fs.syncDir(dir);
 }
 
 /** Durable on return. Throws the file system's errors. */

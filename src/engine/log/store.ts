@@ -37,6 +37,8 @@ export interface LogOptions extends LogOwner {
    * This node may hold the only copy of the WAL from here on, so open() always checks it. Default: all of it.
    */
   alone?: Lsn;
+  /** The WAL before it was synced before the last stop, so a bad frame there is no torn write. Default: all of it. */
+  syncedLsn?: Lsn;
   /** Bytes of the newest WAL that each open() checks, even if other nodes have them. Default 32 MiB. */
   checkedBytes?: number;
   /** Called once for each damage found after open (by a read or a scrub). */
@@ -89,6 +91,7 @@ export class LogStore {
   private batch: Batch | null = null;
   /** Whether open() has found the newest file missing. The node then no longer knows what it has acknowledged. */
   readonly hasLostEnd: boolean;
+  private unreadEnd: Damage | undefined;
   private doneMark = 0;
   private waiters: Waiter[] = [];
   private running: Promise<void> | null = null;
@@ -126,6 +129,7 @@ export class LogStore {
     this.reader = new LogReader(this.extents, this.files, this.onDamage);
     const { tornTail, bytesScanned, indexed } = found;
     this.report = { tornTail, bytesScanned, indexed };
+    this.unreadEnd = found.unreadEnd;
     this.hasLostEnd = found.hasLostEnd ?? false;
   }
 
@@ -179,7 +183,8 @@ export class LogStore {
     known: Recovered | null = null,
   ): Promise<LogStore> {
     const fs = options.fs ?? nodeFs;
-    const read = (): Promise<Recovered | null> => recoverLog(fs, dir, options, options.indexFile);
+    const read = (): Promise<Recovered | null> =>
+      recoverLog(fs, dir, options, options.indexFile, options.syncedLsn);
     const found = known ?? (await unlessAbsent(read(), null));
     if (!found) throw new DbError('LOG_MISSING', `no WAL in ${dir}`);
     const store = new LogStore(dir, options, found);
@@ -216,9 +221,9 @@ export class LogStore {
     return this.durableEntries;
   }
 
-  /** Ranges that cannot be served until healed, by LSN. */
+  /** Ranges that cannot be served until healed, by LSN, and then an empty one for an unreadable end. */
   get damages(): readonly Damage[] {
-    return this.extents.damages;
+    return this.unreadEnd ? [...this.extents.damages, this.unreadEnd] : this.extents.damages;
   }
 
   /** The durable state of the WAL, for Acceptor.recover() and Acceptor.create(). */
@@ -388,10 +393,30 @@ export class LogStore {
         );
       parts.push({ from, bytes: part });
     }
-    for (const part of parts)
-      for (let at = 0; at < part.bytes.length; at += MAX_PAYLOAD)
-        this.queue.heal(lsn(part.from + at), part.bytes.subarray(at, at + MAX_PAYLOAD));
+    for (const part of parts) this.queueHeal(part.from, part.bytes);
     await this.sync();
+  }
+
+  /**
+   * Makes the WAL begin earlier, with bytes from a peer with the same history. Unlike beginAt(), it causes no damage
+   * meanwhile. Does nothing unless the bytes end where the WAL begins. Durable on return. Throws LOG_WRITE_FAILED.
+   */
+  async prepend(begin: Lsn, bytes: Buffer): Promise<void> {
+    this.assertOurs();
+    const fits = (): boolean => begin + bytes.length === this.start;
+    if (!fits()) return;
+    this.queueHeal(begin, bytes);
+    await this.sync();
+    if (fits()) await this.beginAt(begin);
+  }
+
+  /** Takes the unreadable end for a torn write from now on. Durable on return. Throws LOG_WRITE_FAILED. */
+  async acceptEnd(): Promise<void> {
+    // Any write begins a new file, whose header excludes those bytes.
+    this.setHistory(this.end, this.entries);
+    await this.sync();
+    this.unreadEnd = undefined;
+    await this.files.forgetUnread();
   }
 
   /**
@@ -419,7 +444,7 @@ export class LogStore {
     const isEarlier = at < this.start;
     this.extents.beginAt(at, this.files.pathOf(this.files.found[0]!.sequence));
     this.start = at;
-    if (isEarlier && this.damages[0]) this.onDamage(this.damages[0]);
+    if (isEarlier && this.extents.damages[0]) this.onDamage(this.extents.damages[0]);
     await this.files.recordStart(at);
   }
 
@@ -507,11 +532,17 @@ export class LogStore {
       files: this.files.found,
       lastUsed: this.files.lastUsed,
       tornTail: null,
+      unreadEnd: this.unreadEnd,
       leftover: null,
       unsettled: { offset: lastOffset, bytes: Buffer.alloc(0) },
       bytesScanned: 0,
       indexed: false,
     };
+  }
+
+  private queueHeal(begin: Lsn, bytes: Buffer): void {
+    for (let at = 0; at < bytes.length; at += MAX_PAYLOAD)
+      this.queue.heal(lsn(begin + at), bytes.subarray(at, at + MAX_PAYLOAD));
   }
 
   /** Validates a read, and returns the first LSN that is available in memory. */
@@ -550,6 +581,7 @@ export class LogStore {
           start: this.start,
           end: this.extents.end,
           history: this.durableEntries,
+          unreadAt: this.unreadEnd?.begin,
         });
         this.batch = null;
         this.written(batch, places);

@@ -419,6 +419,18 @@ export class Acceptor {
       return { kind: 'answer', answer: { kind: 'not-started', epoch } };
     }
     this.commitNotice({ epoch, commitLsn: message.commitLsn });
+    return this.extend(epoch, begin, end);
+  }
+
+  /**
+   * Like append(), for WAL from a peer whose history agrees. Nobody gets an answer for it, so a newer promise is no
+   * obstacle: to that writer it is like WAL that was still on its way to the disk.
+   */
+  relay(begin: Lsn, end: Lsn): AppendStep {
+    return this.extend(this.entries.at(-1)!.epoch, begin, end);
+  }
+
+  private extend(epoch: Epoch, begin: Lsn, end: Lsn): AppendStep {
     if (begin > this.end) return { kind: 'answer', answer: { kind: 'gap', epoch, expected: this.end } };
     const from = this.end;
     if (end <= from) return { kind: 'write', skip: end - begin, begin: from, end: from };

@@ -3,8 +3,11 @@ import type { Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
 
 export interface Condition {
-  /** incomplete: it lacks part of the last segment, all of which a compute needs to start. damaged: it lacks other WAL. */
-  readonly log: 'whole' | 'damaged' | 'incomplete';
+  /**
+   * incomplete: it lacks part of the last segment, all of which a compute needs to start. damaged: it lacks other WAL.
+   * behind: its WAL is sound, but peers have commits after its end, or WAL before its beginning that is still needed.
+   */
+  readonly log: 'whole' | 'behind' | 'damaged' | 'incomplete';
   readonly pages: 'whole' | 'lacking';
   /** lost: it has forgotten its promises, although the configuration counts on its vote. */
   readonly vote: 'kept' | 'lost';
@@ -37,9 +40,9 @@ export function conditionOfLog(copy: Copy, segment: Lsn | null): Condition['log'
   return copy.history.length === 0 || copy.damaged.length > 0 || isCutOff ? 'damaged' : 'whole';
 }
 
-/** Whether the copy lacks something that only its peers can give it. A vote comes from a writer. */
+/** Whether the copy has lost something that only its peers can give it. A vote comes from a writer. */
 export function lacksData({ log, pages }: Condition): boolean {
-  return log !== 'whole' || pages !== 'whole';
+  return (log !== 'whole' && log !== 'behind') || pages !== 'whole';
 }
 
 /** Whether a compute could start from these copies. `lacking` are those whose last segment is incomplete. */

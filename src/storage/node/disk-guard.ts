@@ -20,6 +20,12 @@ const IDLE_INTERVALS = 10;
 /** A full node resumes only at this many reserves, or each freed block would start and stop it. */
 export const RESUME_RESERVES = 1.25;
 
+/**
+ * History that was given up frees its pages only after garbage collection and a compaction, which needs room itself. So
+ * that new WAL does not take that room, the reserve grows by this many times the WAL of such history, up to a limit.
+ */
+const UNCOLLECTED = { factor: 4, reservesMax: 2 };
+
 interface Space {
   readonly dir: string;
   readonly freeBytes: number;
@@ -41,6 +47,10 @@ export class DiskGuard implements Disk {
   writtenBytes = 0;
   /** Called after each measurement. */
   onChecked: () => void = () => undefined;
+  /** The history that was given up for space, and whose pages are still there, in bytes of WAL. */
+  uncollectedBytes: () => number = () => 0;
+  /** What that history added to the reserve at the last check. */
+  roomBytes = 0;
   private isFull = false;
   /** The latest measurement of each directory, the least free space first. */
   private spaces: Space[] = [];
@@ -106,7 +116,8 @@ export class DiskGuard implements Disk {
       this.freeBytes === null
         ? ''
         : `${mib(this.freeBytes)} are free${where}, ${mib(this.config.reserveBytes)} are kept in reserve`;
-    return [free, this.lacksInodes && 'no inodes are free', this.refusal].filter(Boolean).join('; ');
+    const room = this.roomBytes > 0 && `${mib(this.roomBytes)} more until old history is removed`;
+    return [free, room, this.lacksInodes && 'no inodes are free', this.refusal].filter(Boolean).join('; ');
   }
 
   /** Resolves when it is known whether the disk is full. */
@@ -153,8 +164,15 @@ export class DiskGuard implements Disk {
       this.spaces = (await Promise.all(this.dirs.map(spaceOf))).sort((a, b) => a.freeBytes - b.freeBytes);
       const free = (this.freeBytes = this.spaces[0]!.freeBytes);
       const { reserveBytes } = this.config;
-      if (free < reserveBytes) this.become(true);
-      else if (free >= reserveBytes * RESUME_RESERVES && performance.now() - this.refusedAtMs >= REFUSED_MS)
+      this.roomBytes = Math.min(
+        UNCOLLECTED.factor * this.uncollectedBytes(),
+        UNCOLLECTED.reservesMax * reserveBytes,
+      );
+      if (free - this.roomBytes < reserveBytes) this.become(true);
+      else if (
+        free - this.roomBytes >= reserveBytes * RESUME_RESERVES &&
+        performance.now() - this.refusedAtMs >= REFUSED_MS
+      )
         this.become(false);
       this.onChecked();
     } catch (err) {

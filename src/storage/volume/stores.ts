@@ -10,7 +10,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { loadPolicies } from '../../engine/policies/load.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
 import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js';
-import { formatLsn, lsn } from '../../engine/lsn.js';
+import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Pool } from '../../engine/pages/pool/names.js';
 import { PageStore } from '../../engine/pages/store.js';
 import type { OnStoreFault, ReplayPolicy } from '../../engine/pages/types.js';
@@ -112,17 +112,18 @@ export async function openStores(
         });
       // An empty directory is also that of a new member, which has lost nothing.
       const level = hadIdentity ? 'error' : 'warn';
+      const record = identity.record();
       const { log, lost } = await openLog(
         config,
         logDir,
         identity,
+        lsn(Math.max(record.floor.scl, pages.appliedLsn)),
         onDamage,
         knownLog ?? null,
         logger,
         level,
       );
       opened = log;
-      const record = identity.record();
       // Pages prove nothing while they are known to be absent.
       const noPages = pages.appliedLsn === 0 && !identity.pagesGivenUp;
       const known = lsn(Math.max(identity.commitLsn, pages.appliedLsn));
@@ -215,6 +216,7 @@ async function openLog(
   config: StorageConfig,
   dir: string,
   { generation, sharedLsn }: Identity,
+  syncedLsn: Lsn,
   onDamage: (damage: Damage) => void,
   known: Recovered | null,
   logger: Logger,
@@ -225,7 +227,7 @@ async function openLog(
   const fs = logDisk(config.switches, fileBytes);
   const options = { volumeId, nodeId, fileBytes, cacheBytes, onDamage, indexFile, alone: sharedLsn, fs };
   try {
-    const log = await LogStore.open(dir, options, known);
+    const log = await LogStore.open(dir, { ...options, syncedLsn }, known);
     const { tornTail, bytesScanned } = log.report;
     logger.info({ scl: formatLsn(log.durableEnd), bytesScanned }, 'WAL opened');
     if (tornTail)

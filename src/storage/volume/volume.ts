@@ -17,7 +17,7 @@ import type { SharedParent } from '../../engine/pages/upkeep/share.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { lacksData, type Condition } from '../../engine/repair/condition.js';
 import type { LiveVerifier } from '../../engine/verify/index.js';
-import type { NodeStatus, RebuildStatus } from '../../net/node-status.js';
+import { keepsNoHistory, type NodeStatus, type RebuildStatus } from '../../net/node-status.js';
 import type { Pace } from '../../net/time/pace.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import type { TlsCredentials } from '../../net/security/tls.js';
@@ -59,7 +59,7 @@ import { closeStores, type VolumeStores } from './stores.js';
  */
 export const IDLE_INTERVALS = { home: 10, branch: 60 };
 
-/** In a spread cluster, a full node still applies its WAL if no more than this is left. The pages wait in memory. */
+/** Where a full node still applies its WAL, no more than this may be left. The pages wait in memory. */
 const FULL_INGEST_BYTES = 32 * 1024 * 1024;
 
 /** Rounds of gossip between two checks that all files are there. That of the pages costs a system call for each file. */
@@ -96,6 +96,8 @@ export interface VolumeOptions {
   readonly leasesLostMs?: number | undefined;
   /** Ingest awaits it between two slices. Default: the next turn of the event loop. */
   readonly turn?: (() => Promise<void>) | undefined;
+  /** See RepairerParts. */
+  readonly announcedLsn?: (() => Lsn) | undefined;
   /** The parent's pages, which a rebuild shares instead of copying them. Throws PAGE_NOT_APPLIED. */
   readonly sharedParent?: (() => SharedParent) | undefined;
 }
@@ -214,6 +216,8 @@ export class Volume {
         voters: () => this.membership.voters,
         rejoinQuorum: () => this.rejoinQuorum,
         isShort: () => disk.short,
+        announcedLsn: options.announcedLsn ?? (() => INVALID_LSN),
+        neededFrom: (available) => this.history.neededFrom(available),
         onStep: () => this.resumeWrites(),
       },
       logger,
@@ -237,7 +241,7 @@ export class Volume {
         onCut: (at) => this.ingest.cut(at),
         onGap: () => this.catchUp.gap(),
         isFull: this.isFull,
-        isAdding: () => node.placement.current?.adding !== undefined,
+        isFreeingSpace: () => node.placement.current?.adding !== undefined || this.isGivenUp,
         onWrite: (bytes) => disk.countWrite(bytes),
         onWriteFailed: (err) => {
           if (isDiskFull(err)) disk.refused(err as Error);
@@ -478,11 +482,16 @@ export class Volume {
   }
 
   /** True while a repair from peers is running or due. A copy can do without the start of its last segment. */
-  get needsPeers(): boolean {
+  get needsRepair(): boolean {
     const { condition } = this;
     return (
       (lacksData(condition) && !condition.isBeyondRepair) || isInRepair(this.rebuild.status, this.log.damages)
     );
+  }
+
+  /** Also true while it is only behind. That may last until a writer comes, so no other work waits for it. */
+  get needsPeers(): boolean {
+    return this.needsRepair || this.condition.log === 'behind';
   }
 
   /** True while a compute or a command is connected, or work is running that will end by itself. */
@@ -493,6 +502,10 @@ export class Volume {
     // A peer in repair may be copying from here.
     const isSource = this.peers.connected.some(({ status }) => isInRepair(status.rebuild, status.damaged));
     return this.sessions.haveClients || this.needsPeers || isSource || this.isFetching || isArchiving;
+  }
+
+  private get isGivenUp(): boolean {
+    return keepsNoHistory(this.history.window.current);
   }
 
   private get isFetching(): boolean {
@@ -631,8 +644,9 @@ export class Volume {
     const { readableLsn } = this.stores.acceptor;
     const { appliedLsn, formerLsn } = this.pages;
     // The WAL of a full disk no longer grows, and a node that takes over groups copies them as of its end.
-    const isSpread = this.node.placement.current !== null;
-    if (!this.node.disk.full || (isSpread && readableLsn - appliedLsn <= FULL_INGEST_BYTES))
+    // A volume that is given up frees its pages by the records at that end.
+    const needsEnd = this.node.placement.current !== null || this.isGivenUp;
+    if (!this.node.disk.full || (needsEnd && readableLsn - appliedLsn <= FULL_INGEST_BYTES))
       return readableLsn;
     // A full disk should not spend its last space on more pages, which can be rebuilt from the WAL at any time. Those
     // that a crash or a reopening has lost are built again, in memory, because computes continue to read them.

@@ -219,7 +219,7 @@ describe('LogStore with damaged files', function () {
     });
   });
 
-  it('treats zeros in the middle, or garbage at the end, as damage, since those frames were once complete', async () => {
+  it('treats zeros in the middle as damage, since those frames were once complete', async () => {
     fresh();
     const fd = fs.openSync(file(), 'r+');
     fs.writeSync(fd, Buffer.alloc(512), 0, 512, Math.ceil(frames[1]!.offset / 512) * 512);
@@ -230,12 +230,44 @@ describe('LogStore with damaged files', function () {
         [frames[1]!.begin],
       ),
     );
-    fresh();
-    fs.appendFileSync(file(), Buffer.alloc(100, 0x5a));
-    await check((store) => {
-      assert.ok(store.logState.damaged, 'the lost content is unknown');
-      assert.deepEqual(store.read(START, store.endLsn), pattern(START, store.endLsn - START));
-    });
+  });
+
+  it('cuts off garbage after the last frame, if it has no trace of another', async () => {
+    for (const garbage of [
+      Buffer.alloc(100, 0x5a),
+      Buffer.concat([Buffer.alloc(300), Buffer.alloc(4096, 0x5a)]),
+    ]) {
+      fresh();
+      fs.appendFileSync(file(), garbage);
+      await check((store) => {
+        assert.deepEqual([store.damages, store.report.tornTail?.offset], [[], frames[2]!.end]);
+        assert.deepEqual(store.read(START, store.endLsn), pattern(START, 2400));
+      });
+    }
+  });
+
+  it('remembers garbage that begins inside a frame, over writes and restarts, until that end is accepted', async () => {
+    const { offset, end, begin, length } = frames[2]!;
+    const ranges = (store: LogStore): number[][] => store.damages.map((d) => [d.begin, d.end]);
+    // In the trailer before it, in its header, and in its payload.
+    for (const from of [offset - 4, offset + 10, offset + 100]) {
+      fresh();
+      fs.writeFileSync(file(), fs.readFileSync(file()).fill(0x5a, from, end));
+      if (from > offset + FRAME_HEADER)
+        await check((synced) => assert.deepEqual(ranges(synced), [[begin, begin + length]]));
+      const store = await open(work, { syncedLsn: begin });
+      assert.deepEqual([store.endLsn, ranges(store)], [begin, [[begin, begin]]]);
+      await put(store, 50);
+      await store.close();
+      await check(async (again) => {
+        assert.deepEqual(ranges(again), [[begin, begin]]);
+        await again.acceptEnd();
+      });
+      await check((again) => {
+        assert.deepEqual(again.damages, []);
+        assert.deepEqual(again.read(START, again.endLsn), pattern(START, begin + 50 - START));
+      });
+    }
   });
 
   it('finds corruption while running, by a scrub and by a read from disk', async () => {

@@ -24,15 +24,21 @@ const WHOLE: Copy = {
 
 function repairOf(own: Partial<Own>, ...peers: Partial<Copy>[]): Repair {
   const connected = peers.map((peer, i) => ({ id: `n${i}`, status: { ...WHOLE, ...peer } }));
-  const others = { connected, hasMajority: peers.length > 0, canRejoin: peers.length > 1 };
-  return nextRepair({ ...WHOLE, pages: 'whole', segment: lsn(700), isShortOfSpace: false, ...own }, others);
+  const others = {
+    connected,
+    hasMajority: peers.length > 0,
+    canRejoin: peers.length > 1,
+    hasAll: peers.length > 1,
+  };
+  const needs = { isShortOfSpace: false, isLagging: false, neededFrom: lsn(100) };
+  return nextRepair({ ...WHOLE, pages: 'whole', segment: lsn(700), ...needs, ...own }, others);
 }
 
 describe('the rule of repair', () => {
   it('has no gaps, no overlaps and no unused rows', () => {
     const used = new Set();
     for (const gap of GAPS)
-      for (let bits = 0; bits < 16; bits++) {
+      for (let bits = 0; bits < 32; bits++) {
         const has = (bit: number): boolean => (bits & bit) > 0;
         const situation = {
           gap,
@@ -40,6 +46,7 @@ describe('the rule of repair', () => {
           hasSource: has(2),
           hasMajority: has(4),
           canRejoin: has(8),
+          hasAll: has(16),
         };
         const rows = rowsFor(situation);
         assert.equal(rows.length, 1, JSON.stringify(situation));
@@ -82,6 +89,22 @@ describe('the rule of repair', () => {
     const own = { damaged: [range(850, 900)] };
     assert.equal(repairOf(own, { scl: lsn(850) }, { scl: lsn(850) }).action, 'wait');
     assert.equal(repairOf(own, own, own).action, 'report');
+  });
+
+  it('accepts an unreadable end only when nothing shows that the WAL went on', () => {
+    const own = { damaged: [range(900, 900)] };
+    assert.equal(repairOf(own, own, own).action, 'accept end');
+    assert.equal(repairOf(own, {}).action, 'wait');
+    assert.equal(repairOf(own, {}, { scl: lsn(950) }).action, 'catch up');
+    assert.equal(repairOf({ ...own, appliedLsn: lsn(950) }, {}, {}).action, 'wait');
+  });
+
+  it('extends the WAL only by a part that joins it, and not on a disk that is nearly full', () => {
+    const own = { logStart: lsn(500) };
+    const { action, offers } = repairOf(own, { damaged: [range(450, 600)] }, { logStart: lsn(300) });
+    assert.deepEqual([action, offers], ['extend WAL', [{ id: 'n1', ...range(300, 500) }]]);
+    assert.equal(repairOf({ ...own, isShortOfSpace: true }, {}).action, 'none');
+    assert.equal(repairOf({ ...own, neededFrom: lsn(500) }, {}).action, 'none');
   });
 
   it('copies pages that stop at a bad record only from a peer that has got further', () => {

@@ -29,14 +29,19 @@ export interface FirstVoters {
  */
 export function firstVoters(
   wanted: Configuration,
-  statuses: readonly Pick<NodeStatus, 'id' | 'appliedLsn' | 'gcLsn'>[],
+  statuses: readonly (Pick<NodeStatus, 'id' | 'appliedLsn' | 'gcLsn'> & {
+    vacuum?: Pick<NodeStatus['vacuum'], 'history'>;
+  })[],
   at: Lsn,
 ): FirstVoters | null {
   const { voters, writeQuorum, electQuorum } = quorumOf(wanted);
   const running = statuses.filter(
     ({ id, appliedLsn }) => appliedLsn > 0 && wanted.members.some((member) => member.id === id),
   );
-  const able = running.filter(({ gcLsn }) => gcLsn <= at).map(({ id }) => id);
+  const withPages = running.filter(({ gcLsn }) => gcLsn <= at);
+  // A node may have the pages of that moment, but have lost its WAL.
+  const withLog = withPages.filter(({ vacuum }) => (vacuum?.history?.lsn ?? 0) <= at);
+  const able = (withLog.length > 0 ? withLog : withPages).map(({ id }) => id);
   const ableVoters = able.filter((id) => voters.includes(id));
   if (able.length === 0 || ableVoters.length >= writeQuorum) return null;
   if (running.filter(({ id }) => voters.includes(id)).length < Math.max(writeQuorum, electQuorum))

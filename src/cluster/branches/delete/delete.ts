@@ -8,6 +8,7 @@ import { DbError, errorMessage, isDbError, reworded } from '../../../engine/erro
 import { databaseDrop } from '../../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../../engine/pages/types.js';
 import { Rmgr } from '../../../engine/wal/types.js';
+import { NO_HISTORY } from '../../../net/node-status.js';
 import { closeBackups } from './close-backups.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -300,8 +301,6 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
 }
 
 const GIVE_UP_MS = 60_000;
-/** The smallest retention, so that garbage collection removes everything. */
-const NO_HISTORY = { timeMs: 1, bytes: 1 };
 
 /**
  * Gives up a branch that others share pages with. The storage nodes keep its volume, and the pages that
@@ -313,7 +312,7 @@ async function emptyBranch(home: string, branch: Branch): Promise<void> {
   await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'deleting' }]));
   const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
   await stopComputes(root);
-  // The drop is a commit, which nodes on a full disk accept only once there is space.
+  // The drop is a commit. By this window, nodes on a full disk know that it may use their reserve.
   await configureHistory(root, NO_HISTORY);
   const computes = Cluster.use(root, ({ manifest }) => manifest.computes);
   for (const { dir } of computes) await fs.rm(dir, { recursive: true, force: true });

@@ -187,5 +187,5 @@ function isSound(volume: Volume): boolean {
   const { state, ingestError, writeError, storeError } = volume.status();
   const hasError =
     ingestError !== null || Boolean(storeError) || (writeError !== null && state !== 'disk-full');
-  return state !== 'draining' && !hasError && !volume.needsPeers && volume.pages.isWritable;
+  return state !== 'draining' && !hasError && !volume.needsRepair && volume.pages.isWritable;
 }

@@ -58,6 +58,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
       freeBytes: disk.freeBytes,
       reserveBytes: volume.config.disk.reserveBytes,
       problem: disk.problem,
+      ...(disk.roomBytes > 0 && { isRemovingHistory: true }),
       ...(space && { totalBytes: space.totalBytes, pagesFreeBytes: space.freeBytes }),
     },
     balancer: volume === node.home ? node.balancer.status : undefined,
@@ -66,6 +67,8 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     branchesToCopy: toCopy.length || undefined,
     lacksVoteIn: volumesIn(({ vote }) => vote === 'lost'),
     lacksLogIn: volumesIn((condition) => condition.log === 'incomplete'),
+    // A copy that is being rebuilt is reported as such.
+    behindIn: volumesIn((one) => one.log === 'behind' && one.pages === 'whole' && one.vote === 'kept'),
     beyondRepairIn: volumesIn(({ isBeyondRepair }) => isBeyondRepair),
     placementVersion: node.placement.current?.version,
     moves: node.mover.status,

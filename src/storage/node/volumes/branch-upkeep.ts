@@ -1,7 +1,7 @@
 /**
  * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
  * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
- * starts the repair of branches that lack files, pages or a vote, opens closed branches for their scrub, and gives up
+ * starts the repair of branches that lack files, commits, pages or a vote, opens closed branches for their scrub, and gives up
  * history when the disk is nearly full.
  */
 import { setImmediate as turn } from 'node:timers/promises';
@@ -83,6 +83,7 @@ export class BranchUpkeep {
     const within = (ms: number): number => Math.min(ms, idleMs / 4);
     this.stopChecks = pace.every(within(CHECK_MS_MAX), within(IDLE_MODE_MS_MAX), () => this.check());
     this.parts.disk.onChecked = () => void this.trimmer.check();
+    this.parts.disk.uncollectedBytes = () => this.trimmer.uncollectedBytes;
     this.check();
   }
 
@@ -138,6 +139,11 @@ export class BranchUpkeep {
           async () => void branches.save({ ...row, configuration }),
         );
     }
+    const { length: peersConnected } = this.parts.home.peers.connected;
+    const hasNewPeer = peersConnected > this.peersConnected;
+    this.peersConnected = peersConnected;
+    if (hasNewPeer) this.lookAgain();
+    void this.watched('recording the commits', () => this.recordCommits(hasNewPeer));
     void this.watched('regaining the votes', () => missingVotes.regain());
     void this.watched('opening the main branch', () => volumes.openMain());
     void this.watched('closing idle branches', () => volumes.closeIdle(idleMs));
@@ -149,20 +155,32 @@ export class BranchUpkeep {
       void this.watched('scrub', () => this.scrubNext());
   }
 
+  /** A peer that has connected may have what no other had. */
+  private lookAgain(): void {
+    for (const branch of this.parts.branches.ready)
+      if (branch.row.condition?.isBeyondRepair || branch.row.lacksOldLog) branch.files = 'changed';
+  }
+
+  /** A writer opens the branch on every node that it reaches. Otherwise, a node learns of commits only from the rows. */
+  private async recordCommits(hasNewPeer: boolean): Promise<void> {
+    const { volumes, branches } = this.parts;
+    for (const branch of branches.ready) {
+      const volume = volumes.find(branch.row.volumeId);
+      if (volume && (hasNewPeer || !volume.sessions.haveClients)) branches.recordCommits(branch, volume);
+    }
+  }
+
   /** Opens the branches whose files are not as they left them. That starts their repair, one at a time. */
   private async checkFiles(): Promise<void> {
-    const { volumes, branches, home } = this.parts;
+    const { volumes, branches } = this.parts;
     const { ready } = branches;
     const isNext = ({ row, files }: Branch, wanted: Branch['files']): boolean =>
       files === wanted && row.state === 'ready' && !this.stopping;
     // Each check lists one more closed branch, to notice a loss while the node runs.
     const again = ready[this.checks++ % ready.length];
     const isDue = again?.listing !== null && (again?.listing ?? again?.row.listing);
-    const hasNewPeer = home.peers.connected.length > this.peersConnected;
-    this.peersConnected = home.peers.connected.length;
     for (const branch of ready)
-      if (hasNewPeer && branch.row.condition?.isBeyondRepair) branch.files = 'changed';
-      else if (isNext(branch, 'unchecked') || (branch === again && isDue && isNext(branch, 'complete')))
+      if (isNext(branch, 'unchecked') || (branch === again && isDue && isNext(branch, 'complete')))
         await this.watched(`files of ${branch.row.volumeId}`, () => branches.compareFiles(branch));
     for (const branch of branches.ready) {
       if (!isNext(branch, 'changed')) continue;
@@ -170,6 +188,8 @@ export class BranchUpkeep {
       const isOpened = await this.watched(`files of ${volumeId}`, () =>
         volumes.visit('files', volumeId, async (volume) => {
           await this.recordConditions();
+          // The next visit must not close it before the peers have connected.
+          if (branch.row.lacksOldLog) await Promise.all([volumes.open(volumeId), this.openOnPeers([branch])]);
           if (!isBeingRepaired(volume)) branch.files = 'complete';
         }),
       );
@@ -220,7 +240,7 @@ export class BranchUpkeep {
       volume.resumeAfterParent();
       if (branches.isOrphan(row))
         volume.rebuild.pagesDamaged('the node no longer keeps the pages that the branch shares');
-      else if ((lacksPages(row) || !isShared) && !volume.needsPeers)
+      else if ((lacksPages(row) || !isShared) && !volume.needsRepair)
         await this.watched(`pages of ${row.volumeId}`, () => this.endRepair(branch));
     }
     const inRepair = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.needsPeers);
@@ -233,7 +253,10 @@ export class BranchUpkeep {
     if (inRepair.some(({ row }) => isBeingRepaired(volumes.find(row.volumeId)))) return;
     const next = branches.ready.find((branch) => {
       const condition = branches.conditionOf(branch);
-      const isDue = condition.pages === 'lacking' || (lacksData(condition) && !condition.isBeyondRepair);
+      const isDue =
+        condition.pages === 'lacking' ||
+        condition.log === 'behind' ||
+        (lacksData(condition) && !condition.isBeyondRepair);
       return isDue && !volumes.find(branch.row.volumeId);
     });
     if (next && !this.stopping)
@@ -285,7 +308,7 @@ export class BranchUpkeep {
 
 /** A copy that no peer can repair must not keep the others waiting. */
 function isBeingRepaired(volume: Volume | null): boolean {
-  return volume !== null && volume.needsPeers && !volume.condition.isBeyondRepair;
+  return volume !== null && volume.needsRepair && !volume.condition.isBeyondRepair;
 }
 
 /** Sorts rows so that a child is made after its parent, and dropped before it. */

@@ -9,7 +9,7 @@ import type { Logger } from 'pino';
 import { isThere } from '../../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { Recovered } from '../../../engine/log/index.js';
-import { formatLsn, type Lsn } from '../../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, type Lsn } from '../../../engine/lsn.js';
 import {
   pointAgain,
   releasePoint,
@@ -148,8 +148,26 @@ export class Branches {
    */
   conditionOf({ row }: Branch): Condition {
     const stored = row.condition ?? WHOLE;
-    const now = this.parts.volumes.find(row.volumeId)?.condition ?? stored;
+    const now = this.parts.volumes.find(row.volumeId)?.condition ?? this.whileClosed(row);
     return stored.pages === 'lacking' || this.isOrphan(row) ? { ...now, pages: 'lacking' } : now;
+  }
+
+  private whileClosed(row: BranchRow): Condition {
+    const stored = row.condition ?? WHOLE;
+    const isBehind = stored.log === 'whole' && (row.ownLsn ?? row.at) < this.owedLsn(row);
+    return isBehind ? { ...stored, log: 'behind' } : stored;
+  }
+
+  /** A node that has left the branch is owed nothing. */
+  private owedLsn({ configuration, commitLsn = INVALID_LSN }: BranchRow): Lsn {
+    return configuration.members.some(({ id }) => id === this.parts.nodeId) ? commitLsn : INVALID_LSN;
+  }
+
+  /** Stores how far the commits of an open branch go, which announces that to the peers. Durable on return. */
+  recordCommits({ row }: Branch, volume: Volume): void {
+    const ownLsn = volume.stores.acceptor.readableLsn;
+    if (row.state !== 'ready' || ownLsn === (row.ownLsn ?? row.at)) return;
+    this.save({ ...row, ownLsn, commitLsn: ownLsn > (row.commitLsn ?? row.at) ? ownLsn : row.commitLsn });
   }
 
   /** The conditions of all copies on this node, by volume. */
@@ -260,8 +278,14 @@ export class Branches {
     if (ours && (isGone(ours) || ours.state === 'making')) return;
     const member = configuration.members.find(({ id }) => id === nodeId);
     if (ours?.state === 'ready' || !member) {
-      if (!ours || configuration.generation > ours.configuration.generation)
-        this.save({ ...ours, ...theirs, state: ours?.state ?? 'elsewhere', shares: ours?.shares ?? false });
+      const isNewer = !ours || configuration.generation > ours.configuration.generation;
+      const hasMore = (theirs.commitLsn ?? 0) > (ours?.commitLsn ?? 0);
+      if (isNewer || hasMore)
+        this.save({
+          ...(ours ?? { ...theirs, state: 'elsewhere' }),
+          ...(isNewer && { configuration }),
+          ...(hasMore && { commitLsn: theirs.commitLsn }),
+        });
       return;
     }
     // A founding member that never had a copy has promised nothing. Any other is rebuilt as after the loss of
@@ -292,7 +316,7 @@ export class Branches {
   async endRepair(branch: Branch): Promise<void> {
     const { volumes } = this.parts;
     const { volumeId, parentId, shares } = branch.row;
-    const isWhole = (): boolean => volumes.find(volumeId)?.needsPeers === false;
+    const isWhole = (): boolean => volumes.find(volumeId)?.needsRepair === false;
     const isShared = (): boolean => volumes.find(volumeId)?.pages.sharedFrom !== null;
     if (shares && !isShared() && volumes.has(parentId))
       await volumes.with(parentId, async (parent) => {
@@ -356,6 +380,7 @@ export class Branches {
           dir: this.directoryOf(volumeId),
           budget,
           leasesLostMs: branch.leasesLostMs,
+          announcedLsn: () => this.owedLsn(branch.row),
           parent: parent ? { pages: parent.pages, shared: () => this.shareAgain(branch, parent) } : undefined,
           knownLog: made && performance.now() - made.atMs < JUST_MADE_MS ? made.log : undefined,
         });
@@ -370,6 +395,7 @@ export class Branches {
     branch.closings += 1;
     if (volume.history.gc.leases.list(performance.now()).length > 0) branch.leasesLostMs = performance.now();
     let isWhole = false;
+    let lacksOldLog: true | undefined;
     // A node must be able to stop on a full disk, and an outdated listing only costs an opening.
     const warn = (err: unknown): void =>
       this.logger.warn(
@@ -378,7 +404,9 @@ export class Branches {
       );
     try {
       await Promise.all([volume.pages.parts.db.hasAllFiles(), volume.log.checkFiles()]);
+      this.recordCommits(branch, volume);
       this.recordCondition(branch);
+      lacksOldLog = volume.history.neededFrom(INVALID_LSN) < volume.log.startLsn || undefined;
       isWhole = isDeepStrictEqual(volume.condition, WHOLE);
     } catch (err) {
       branch.files = 'changed';
@@ -387,7 +415,7 @@ export class Branches {
     await volume.close();
     try {
       const listing = (branch.listing = await listingOf(this.directoriesOf(volume.id)));
-      if (isWhole && branch.row.state === 'ready') this.save({ ...branch.row, listing });
+      if (isWhole && branch.row.state === 'ready') this.save({ ...branch.row, listing, lacksOldLog });
     } catch (err) {
       warn(err);
     }

@@ -1,7 +1,7 @@
 /** Gives up the oldest history of a node's volumes, open or closed, when their disk is about to be full. */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../engine/errors.js';
-import type { SpareHistory } from '../../volume/history/gc-service.js';
+import type { GcService, SpareHistory } from '../../volume/history/gc-service.js';
 import { RESUME_RESERVES, type DiskGuard } from '../disk-guard.js';
 import type { Branch, Branches } from './branches.js';
 import type { Volumes } from './volumes.js';
@@ -45,6 +45,8 @@ export class HistoryTrimmer {
   private isStopped = false;
   /** When the shortage began; null without one. */
   private shortSinceMs: number | null = null;
+  /** Whether the node's own WAL has cost history during this shortage. */
+  private isOwnShortage = false;
   private steppedMs = -Infinity;
   private writtenBytes = 0;
   /** What closed branches can spare, until they are opened again. */
@@ -79,6 +81,7 @@ export class HistoryTrimmer {
     this.writtenBytes = disk.writtenBytes;
     const lacking = this.wantedBytes - disk.usableBytes;
     this.shortSinceMs = lacking > 0 ? (this.shortSinceMs ?? now) : null;
+    this.isOwnShortage = lacking > 0 && (this.isOwnShortage || (!disk.full && written > 0));
     if (this.shortSinceMs === null) return;
     if (!disk.full) {
       if (written > 0)
@@ -90,15 +93,25 @@ export class HistoryTrimmer {
     const needed = RESUME_RESERVES * reserveBytes - disk.usableBytes;
     const candidates = await this.candidates();
     const spare = candidates.reduce((sum, { bytes }) => sum + bytes, 0);
-    if (needed > 0 && FREED_PER_GIVEN * spare >= needed)
+    // After its own writes, a little more may be all that a compaction lacks, which then frees far more.
+    if (needed > 0 && (FREED_PER_GIVEN * spare >= needed || (this.isOwnShortage && spare <= reserveBytes)))
       await this.giveUp(candidates, Math.max(needed / FREED_PER_GIVEN, reserveBytes / 8));
   }
 
+  /** See DiskGuard. */
+  get uncollectedBytes(): number {
+    return this.open.reduce((sum, gc) => sum + gc.uncollectedBytes, 0);
+  }
+
+  private get open(): GcService[] {
+    const { homeId, branches, volumes } = this.parts;
+    const ids = [homeId, ...branches.ready.map(({ row }) => row.volumeId)];
+    return ids.flatMap((id) => volumes.find(id)?.history.gc ?? []);
+  }
+
   private get wantedBytes(): number {
-    const { homeId, branches, volumes, reserveBytes } = this.parts;
-    const stores = [homeId, ...branches.ready.map(({ row }) => row.volumeId)].map(
-      (id) => volumes.find(id)?.history.gc.disk.pagesBytes ?? 0,
-    );
+    const { reserveBytes } = this.parts;
+    const stores = this.open.map(({ disk }) => disk.pagesBytes);
     const compaction = Math.min(Math.max(...stores) / 2, COMPACTION_RESERVES_MAX * reserveBytes);
     return WANTED_RESERVES * reserveBytes + compaction;
   }

@@ -58,7 +58,7 @@ export class MissingVotes {
     return [...branches.conditions(home)]
       .filter(
         ([id, condition]) =>
-          condition.vote === 'lost' && !(volumes.find(id)?.needsPeers ?? condition.pages === 'lacking'),
+          condition.vote === 'lost' && !(volumes.find(id)?.needsRepair ?? condition.pages === 'lacking'),
       )
       .map(([id]) => id);
   }

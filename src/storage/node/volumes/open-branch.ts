@@ -3,6 +3,7 @@
  */
 import type { Logger } from 'pino';
 import type { Recovered } from '../../../engine/log/index.js';
+import type { Lsn } from '../../../engine/lsn.js';
 import type { Pool } from '../../../engine/pages/pool/names.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageStoreOptions } from '../../../engine/pages/types.js';
@@ -24,6 +25,8 @@ export interface BranchOpening {
   readonly knownLog: Recovered | undefined;
   /** See GcParts. */
   readonly leasesLostMs: number;
+  /** See RepairerParts. */
+  readonly announcedLsn: () => Lsn;
 }
 
 /** Resolves with the started volume; the caller closes it. */
@@ -51,7 +54,7 @@ export function branchOpener(
     full: { limits: {}, turn: undefined },
     small: { limits: smallLimits(nodeConfig), turn: () => queue.next() },
   };
-  return async ({ row, dir, budget, parent, knownLog, leasesLostMs }) => {
+  return async ({ row, dir, budget, parent, knownLog, leasesLostMs, announcedLsn }) => {
     const { limits, turn } = budgets[budget];
     // A node has one address for all of its volumes.
     const routes = Object.fromEntries(members().map(({ id, host, port }) => [id, { host, port }]));
@@ -74,7 +77,13 @@ export function branchOpener(
     );
     const volume = await giveStores(
       stores,
-      () => new Volume(stores, { config, turn, leasesLostMs, sharedParent: parent?.shared }, node, logger),
+      () =>
+        new Volume(
+          stores,
+          { config, turn, leasesLostMs, announcedLsn, sharedParent: parent?.shared },
+          node,
+          logger,
+        ),
     );
     volume.start();
     return volume;

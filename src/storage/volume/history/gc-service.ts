@@ -15,7 +15,13 @@ import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector, STEP_KEYS } from '../../../engine/pages/upkeep/garbage-collector.js';
 import { modeOf } from '../../../engine/quorum/index.js';
 import { pause } from '../../../engine/timers.js';
-import type { DiskUse, HistoryWindow, GcStatus, WalHolder } from '../../../net/node-status.js';
+import {
+  keepsNoHistory,
+  type DiskUse,
+  type HistoryWindow,
+  type GcStatus,
+  type WalHolder,
+} from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
 import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
@@ -86,6 +92,8 @@ const URGENT = { passBytes: 8 * MIB, dutyPercent: 50 };
 const WATCHED = { belowBytes: 4096 * MIB, ms: 500 };
 /** The longest pause between such a pass and its compaction. */
 const RECLAIM_MS_MAX = 2000;
+/** The longest time for which such a pass waits for its compaction. */
+const RECLAIM_WAIT_MS = 20_000;
 
 /**
  * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the
@@ -100,6 +108,8 @@ export class GcService {
   readonly diskUse: VolumeDiskUse;
   readonly openFiles: OpenFilesWatch;
   busyMs = 0;
+  /** Where the WAL would have to begin for all of the history, as of the last round. */
+  wantedLog = Infinity;
   /** The last error of each kind of work, until it succeeds again. */
   private readonly errors: Record<Work, string | null> = { round: null, pass: null, times: null };
   private readonly vacuum: GarbageCollector;
@@ -111,6 +121,8 @@ export class GcService {
   private readonly shortening: Shortening;
   /** History was given up for space up to here since this opening. */
   private urgentLsn = INVALID_LSN;
+  /** Of that history, the page versions before here are gone. */
+  private collectedLsn = INVALID_LSN;
   private readonly stopping = new AbortController();
   private running: Promise<unknown> = Promise.resolve();
   private latestRound: Promise<void> = Promise.resolve();
@@ -185,10 +197,18 @@ export class GcService {
   giveUp(bytes: number): number {
     const given = Math.min(bytes, this.spare.bytes);
     if (given === 0 || this.stopping.signal.aborted) return 0;
+    if (this.collectedLsn >= this.urgentLsn) this.collectedLsn = lsn(this.spareFrom);
     this.urgentLsn = lsn(this.spareFrom + given);
     this.shortening.raise(this.urgentLsn);
     void this.nextRound();
     return given;
+  }
+
+  /** The history given up for space whose page versions are about to be removed, in bytes of WAL. */
+  get uncollectedBytes(): number {
+    const { pages } = this.parts;
+    if (!pages.isWritable || this.errors.pass !== null) return 0;
+    return Math.max(0, Math.min(this.urgentLsn, pages.horizon) - this.collectedLsn);
   }
 
   /** When history was last given up for space, in milliseconds since 1970; null once the window is whole again. */
@@ -350,10 +370,14 @@ export class GcService {
   private async collect(): Promise<void> {
     const { pages } = this.parts;
     if (this.parts.isShort()) this.endPointInTime();
+    // The computes of a volume that is given up will not come back.
+    if (keepsNoHistory(this.parts.window.current)) this.leases.stopWaiting();
     this.starts.raise(this.target(true));
     // A store that a full disk has stopped works again only when there is space, and removing WAL needs none.
+    this.wantedLog = Infinity;
     if (!pages.isWritable) return this.logRetention.drop();
     pages.raiseHorizon(this.target());
+    this.wantedLog = this.starts.wantedLog || Infinity;
     this.parts.times.trim(this.starts.lsn);
     this.beginTimes();
     if (this.errors.pass !== null || this.isDue())
@@ -378,6 +402,8 @@ export class GcService {
     const { pages } = this.parts;
     const ahead = pages.horizon - this.begun.horizon;
     const waited = this.parts.now() - this.begun.atMs >= this.config.passMs;
+    // A volume that is given up gets no more WAL, which would make a pass due.
+    if (ahead > 0 && keepsNoHistory(this.parts.window.current)) return true;
     if (this.isUrgent && ahead > 0 && (ahead >= URGENT.passBytes || pages.isDiskFull())) return true;
     return ahead > 0 && (ahead >= this.config.passBytes || waited);
   }
@@ -431,6 +457,11 @@ export class GcService {
     );
     const removed = versionsRemoved - before.versionsRemoved;
     if (removed > 0 && (wasUrgent || this.parts.isShort())) await this.reclaim(removed);
+    // New WAL, and the images of the next pass, would take the room that the compaction has counted on.
+    const untilMs = now() + RECLAIM_WAIT_MS;
+    while (wasUrgent && pages.parts.db.isReclaiming && now() < untilMs)
+      if (!(await pause(HELD_MS, signal))) return;
+    this.collectedLsn = lsn(Math.max(this.collectedLsn, this.begun.horizon));
   }
 
   /** RocksDB would free the space of removed versions only after several more flushes, which a full disk never gets. */
@@ -620,9 +651,20 @@ export class StartHorizon {
     if (to > this.raised) this.raised = to;
   }
 
+  /** Where it would start with all WAL. */
+  private get wanted(): Lsn {
+    const { pages, times } = this.parts;
+    return lsn(Math.min(Math.max(this.raised, pages.horizon || times.begun), pages.appliedLsn));
+  }
+
+  /** Start of the WAL that this would need; 0 if that is not known. */
+  get wantedLog(): Lsn {
+    return logOfStart(this.parts.pages, this.wanted);
+  }
+
   get lsn(): Lsn {
-    const { log, pages, times } = this.parts;
-    const from = lsn(Math.min(Math.max(this.raised, pages.horizon || times.begun), pages.appliedLsn));
+    const { log, pages } = this.parts;
+    const from = this.wanted;
     if (this.found.from !== from || this.found.logStart !== log.startLsn)
       this.found = { lsn: firstWithLog(pages, log.startLsn, from), from, logStart: log.startLsn };
     return this.found.lsn;

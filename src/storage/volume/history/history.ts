@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino';
 import { heldByFollowers, heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
-import type { Lsn } from '../../../engine/lsn.js';
+import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { StorageConfig } from '../../config.js';
 import type { Disk } from '../disk.js';
@@ -36,11 +36,16 @@ export interface HistoryParts {
   groupsNeed(): Lsn | null;
 }
 
+/** Older WAL is fetched only if the disk has this many times its size free, or it would soon be given up again. */
+const FETCH_ROOM = 4;
+
 export class History {
   readonly window: WindowSetting;
   readonly gc: GcService;
   readonly moments: Moments;
   private readonly times: LogTimes;
+  /** As garbage collection has last read it. The status asks for it too, when the page store may be closed. */
+  private slotsFile: Buffer | undefined;
 
   constructor(
     private readonly parts: HistoryParts,
@@ -58,7 +63,7 @@ export class History {
     const retention = { ...config.retention };
     this.window = new WindowSetting(identity.window, retention, parts.followsPeers, logger);
     const slotsNeed = (): Lsn | null =>
-      heldBySlots(pages.newestFile(SLOTS_FILE), config.volumeId, log.startLsn);
+      heldBySlots((this.slotsFile = pages.newestFile(SLOTS_FILE)), config.volumeId, log.startLsn);
     const followersNeed = (): number => heldByFollowers(pages.newestFile(SLOTS_FILE), config.volumeId);
     const isNew = identity.generation === 1 && acceptor.learner === null;
     this.gc = new GcService(
@@ -103,6 +108,15 @@ export class History {
   /** See newestLog(). */
   newestLsn(): Promise<Lsn> {
     return newestLog({ ...this.volumeNodes(), durableEnd: this.parts.stores.log.durableEnd });
+  }
+
+  /** Where the WAL should begin for the history and the slots, if it can be had from `available` on. */
+  neededFrom(available: Lsn): Lsn {
+    const { config, stores, disk } = this.parts;
+    const { log } = stores;
+    const slots = heldBySlots(this.slotsFile, config.volumeId, available);
+    const needed = Math.min(Math.max(this.gc.wantedLog, available), slots ?? Infinity, log.startLsn);
+    return FETCH_ROOM * (log.startLsn - needed) < (disk.freeBytes ?? 0) ? lsn(needed) : log.startLsn;
   }
 
   async stop(): Promise<void> {

@@ -43,7 +43,7 @@ export class Leases {
   /** `begunMs`: when the node started, by the same monotonic clock as all `nowMs`; -Infinity if no lease can have been lost. */
   constructor(
     readonly ttlMs: number,
-    private readonly begunMs: number,
+    private begunMs: number,
   ) {}
 
   /**
@@ -90,6 +90,10 @@ export class Leases {
   /** Whether holders may still come back to renew a lease that the start has lost. */
   isWaiting(nowMs: number): boolean {
     return nowMs - this.begunMs < this.ttlMs;
+  }
+
+  stopWaiting(): void {
+    this.begunMs = -Infinity;
   }
 
   list(nowMs: number): (Lease & { ageMs: number })[] {

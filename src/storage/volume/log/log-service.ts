@@ -43,8 +43,8 @@ export interface LogServiceHooks {
   onGap(): void;
   /** Whether the disk is full, so that nothing can be appended. */
   isFull(): boolean;
-  /** Whether a node is being added to a spread cluster. */
-  isAdding?(): boolean;
+  /** Whether a commit is due that frees space: a node is being added to a spread cluster, or the volume given up. */
+  isFreeingSpace?(): boolean;
   /** Called before bytes are written. */
   onWrite(bytes: number): void;
   /** The WAL cannot be written. */
@@ -68,7 +68,7 @@ const UNSYNCED_BYTES_MAX = 256 * 1024 * 1024;
 /**
  * A full disk may need a new member to get space back, and a writer must commit to admit one. So a full node takes this
  * much WAL from its reserve while a configuration is not settled or a node is being added: enough for the checkpoints
- * that begin epochs.
+ * that begin epochs. The same goes for the records that drop the databases of a volume that is given up.
  */
 const SETTLING_BYTES = 64 * 1024;
 
@@ -253,7 +253,7 @@ export class LogService {
     // the same, since a crash may have set it back behind pages that computes read.
     const isFull = this.hooks.isFull();
     const isStuck = this.writeError !== null && this.log.unsyncedBytes > UNSYNCED_BYTES_MAX;
-    if (isStuck || (isFull && this.acceptor.membership.isSettled && !this.hooks.isAdding?.()))
+    if (isStuck || (isFull && this.acceptor.membership.isSettled && !this.hooks.isFreeingSpace?.()))
       return this.commitNotice({ epoch, commitLsn });
     if (isFull && !this.takeFromReserve(begin, bytes.length)) {
       // An answer all the same, from which the writer learns of the generation.
@@ -298,7 +298,7 @@ export class LogService {
   /**
    * Appends WAL fetched from a peer, whose history `theirs` was read along with the bytes. Resolves with how
    * much of it was new, once durable. Throws CATCHUP_MISMATCH unless both histories agree on every byte of
-   * it, CATCHUP_NOT_NOW when the WAL cannot grow in its present epoch.
+   * it, CATCHUP_NOT_NOW when the WAL has been truncated below `begin`.
    */
   async acceptPeerLog(begin: Lsn, bytes: Buffer, theirs: EpochHistory): Promise<number> {
     this.recall();
@@ -310,12 +310,25 @@ export class LogService {
         'CATCHUP_MISMATCH',
         `WAL [${formatLsn(begin)}, ${formatLsn(end)}) of a peer: its history ${formatHistory(theirs)} is not ours, ${formatHistory(history)}`,
       );
-    const step = this.acceptor.append({ epoch: history.at(-1)!.epoch, begin, end, commitLsn: lsn(0) });
+    const step = this.acceptor.relay(begin, end);
     if (step.kind === 'answer')
       throw new DbError('CATCHUP_NOT_NOW', `WAL from a peer at ${formatLsn(begin)} (${step.answer.kind})`);
     if (step.end > step.begin) this.writeLog(step.begin, bytes.subarray(step.skip));
     await this.sync();
     return step.end - step.begin;
+  }
+
+  /** See LogStore.prepend(). */
+  prependPeerLog(begin: Lsn, bytes: Buffer): Promise<void> {
+    this.recall();
+    this.hooks.onWrite(bytes.length);
+    return this.log.prepend(begin, bytes);
+  }
+
+  /** See LogStore.acceptEnd(). */
+  acceptEnd(): Promise<void> {
+    this.recall();
+    return this.log.acceptEnd();
   }
 
   /**

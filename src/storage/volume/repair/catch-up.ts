@@ -23,6 +23,8 @@ const BACKOFF_MS_MAX = 5000;
 /** Below this lag, a WAL that is still growing is left to the writer, whose appends will fill it. */
 const STREAM_LAG_BYTES = 16 * 1024 * 1024;
 
+type Offer = Repair['offers'][number];
+
 export interface CatchUpOptions {
   nextRepair(): Repair;
   segmentSize(): number | null;
@@ -91,7 +93,11 @@ export class CatchUp {
   /** Fetches one piece of WAL. Returns false if there is none to fetch. */
   async step(): Promise<boolean> {
     await this.learn();
-    return (await this.healSome()) || this.fetchSome();
+    this.endHealing();
+    const { action, offers } = this.options.nextRepair();
+    if (action === 'fetch WAL') return this.healSome(offers, (offer) => this.heal(offer));
+    if (await this.fetchSome(action === 'catch up')) return true;
+    return action === 'extend WAL' && this.healSome(offers, (offer) => this.extend(offer));
   }
 
   private async run(): Promise<void> {
@@ -142,11 +148,11 @@ export class CatchUp {
     }
   }
 
-  /** Fetches the next piece of missing WAL. False when no peer has more. */
-  private async fetchSome(): Promise<boolean> {
+  /** Fetches the next piece of missing WAL. False when no peer has more. `isOverdue`: it is not left to a writer. */
+  private async fetchSome(isOverdue: boolean): Promise<boolean> {
     const { history, logEnd, promisedEpoch } = this.acceptor.state;
-    if (this.options.isFull()) return false;
-    if (history.length === 0 || history.at(-1)!.epoch !== promisedEpoch) return false; // a writer is about to begin here
+    if (this.options.isFull() || history.length === 0) return false;
+    if (!isOverdue && history.at(-1)!.epoch !== promisedEpoch) return false; // a writer is about to begin here
     const best = this.bestSource(history, logEnd);
     const streaming = logEnd > this.lastEnd && !this.gapSeen && this.status.state !== 'fetching';
     this.lastEnd = logEnd;
@@ -186,20 +192,21 @@ export class CatchUp {
     return sources[0] ?? null;
   }
 
-  /** Replaces a piece of damaged or missing WAL by a peer's bytes. False unless that is the next repair. */
-  private async healSome(): Promise<boolean> {
+  private endHealing(): void {
     const { log, acceptor, options } = this;
     if (log.damages.length === 0 && (acceptor.learner === 'damaged-log' || this.status.state === 'healing')) {
       acceptor.setDamaged(false);
       options.onHealed();
     }
-    const { action, offers } = options.nextRepair();
-    if (action !== 'fetch WAL') return false;
+  }
+
+  /** Takes a piece of damaged or missing WAL from the first peer that delivers it. */
+  private async healSome(offers: readonly Offer[], take: (offer: Offer) => Promise<void>): Promise<true> {
     this.status.state = 'healing';
     let lastError: unknown;
     for (const offer of offers.filter((one, i) => offers.findIndex(({ id }) => id === one.id) === i))
       try {
-        await (offer.begin < log.startLsn ? log.beginAt(offer.begin) : this.heal(offer));
+        await take(offer);
         return true;
       } catch (err) {
         lastError = err;
@@ -207,7 +214,8 @@ export class CatchUp {
     throw lastError;
   }
 
-  private async heal({ id, end, ...offer }: Repair['offers'][number]): Promise<void> {
+  /** Reads the newest piece of an offer. */
+  private async read({ id, end, ...offer }: Offer): Promise<{ begin: Lsn; bytes: Buffer }> {
     const begin = lsn(Math.max(offer.begin, end - FETCH_BYTES));
     const peer = this.peers().connected.find((one) => one.id === id);
     const reply = await peer?.client.readLog({ begin, end });
@@ -215,9 +223,27 @@ export class CatchUp {
     if (reply?.begin !== begin || reply.bytes.length !== end - begin || agreed !== end)
       throw new DbError('CATCHUP_EMPTY', `node ${id} does not have the whole range`);
     checkWalPages(reply.bytes, begin, this.options.segmentSize());
+    return reply;
+  }
+
+  private async extend(offer: Offer): Promise<void> {
+    const { begin, bytes } = await this.read(offer);
+    await this.logService.prependPeerLog(begin, bytes);
+    this.status.fetchedBytes += bytes.length;
+    if (begin === offer.begin)
+      this.logger.info(
+        { peer: offer.id },
+        `older WAL fetched: this node's WAL now begins at ${formatLsn(begin)}`,
+      );
+  }
+
+  private async heal(offer: Offer): Promise<void> {
+    if (offer.begin < this.log.startLsn) return this.log.beginAt(offer.begin);
+    const { id, end } = offer;
+    const { begin, bytes } = await this.read(offer);
     const file = this.log.damages.find((damage) => damage.end >= end)?.file;
-    await this.log.heal(begin, reply.bytes);
-    this.status.healedBytes += reply.bytes.length;
+    await this.log.heal(begin, bytes);
+    this.status.healedBytes += bytes.length;
     this.logger.warn(
       { peer: id, file, begin: formatLsn(begin), end: formatLsn(end) },
       `damaged WAL [${formatLsn(begin)}, ${formatLsn(end)}) of ${file} healed from node ${id}`,

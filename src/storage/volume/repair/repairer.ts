@@ -10,8 +10,14 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
-import { conditionOfLog, type Condition } from '../../../engine/repair/condition.js';
-import { nextRepair, type Own, type Repair } from '../../../engine/repair/next-repair.js';
+import type { Condition } from '../../../engine/repair/condition.js';
+import {
+  conditionAmong,
+  nextRepair,
+  type Others,
+  type Own,
+  type Repair,
+} from '../../../engine/repair/next-repair.js';
 import type { LogService } from '../log/log-service.js';
 import type { Peers } from '../members/peers.js';
 import type { IngestLoop } from '../pages/ingest-loop.js';
@@ -33,6 +39,10 @@ export interface RepairerParts {
   rejoinQuorum(): number;
   /** Whether the disk is nearly full. */
   isShort(): boolean;
+  /** The highest commit LSN that any node has announced for the volume, which its peers may have closed. */
+  announcedLsn(): Lsn;
+  /** Where the WAL should begin, if it can be had from `available` on. */
+  neededFrom(available: Lsn): Lsn;
   /** Called after a step, which may have made other work possible. */
   onStep(): void;
 }
@@ -43,6 +53,8 @@ const PATIENCE_ROUNDS = 5;
 export class Repairer {
   private segmentSize: number | undefined;
   private chosen = { step: '', rounds: 0 };
+  /** The peers' commit LSN in the last rounds, the oldest first. Under load, any copy lacks the very newest commits. */
+  private commits: Lsn[] = [];
   private isBeyondRepair = false;
   private stepping: Promise<void> | null = null;
   private isStopped = false;
@@ -56,23 +68,30 @@ export class Repairer {
     const { acceptor, nodeId, voters } = this.parts;
     const { own, isBeyondRepair } = this;
     const vote = acceptor.learner === 'amnesia' && voters().includes(nodeId) ? 'lost' : 'kept';
-    return { log: conditionOfLog(own, own.segment), pages: own.pages, vote, isBeyondRepair };
+    return { log: conditionAmong(own, this.others), pages: own.pages, vote, isBeyondRepair };
   }
 
   get next(): Repair {
+    return nextRepair(this.own, this.others);
+  }
+
+  private get others(): Others {
     const { nodeId, peers, rejoinQuorum } = this.parts;
     const { connected } = peers;
     const voters = this.parts.voters();
     const present = connected.filter(({ id }) => voters.includes(id));
-    return nextRepair(this.own, {
+    return {
       connected,
       hasMajority: 2 * (present.length + Number(voters.includes(nodeId))) > voters.length,
       canRejoin: present.filter(({ status }) => status.voter).length >= rejoinQuorum(),
-    });
+      hasAll: present.length + Number(voters.includes(nodeId)) === voters.length,
+    };
   }
 
   /** Call it once in each round of gossip. Never rejects. */
   round(): Promise<void> {
+    const { peersCommitLsn } = this;
+    if (peersCommitLsn > 0) this.commits = [...this.commits, peersCommitLsn].slice(-PATIENCE_ROUNDS);
     const { next, chosen } = this;
     // The peers of a branch close it after the same report, which is no news.
     if (next.action !== 'report' && next.action !== 'wait') this.isBeyondRepair = false;
@@ -93,7 +112,7 @@ export class Repairer {
     if (this.isStopped) return false;
     if (action === 'rebuild') return this.parts.acceptor.learner !== 'amnesia';
     if (action === 'copy pages') return this.parts.rebuild.pagesSound;
-    return action === 'drop WAL' || (action === 'report' && !this.isBeyondRepair);
+    return action === 'drop WAL' || action === 'accept end' || (action === 'report' && !this.isBeyondRepair);
   }
 
   private async step(repair: Repair): Promise<void> {
@@ -110,6 +129,11 @@ export class Repairer {
         `no running peer has the damaged WAL before ${where}: this node's WAL now begins there`,
       );
       await log.beginAt(at);
+    } else if (action === 'accept end') {
+      await logService.acceptEnd();
+      this.logger.warn(
+        `no peer has more WAL than this node: its unreadable write at ${where} is taken for a torn one`,
+      );
     } else if (action === 'copy pages') {
       const cause =
         log.startLsn > pages.appliedLsn
@@ -131,8 +155,14 @@ export class Repairer {
     onStep();
   }
 
+  private get peersCommitLsn(): Lsn {
+    return lsn(Math.max(0, ...this.parts.peers.connected.map(({ status }) => status.commitLsn)));
+  }
+
   private get own(): Own {
-    const { log, pages, rebuild, ingest } = this.parts;
+    const { acceptor, log, pages, rebuild, ingest, peers } = this.parts;
+    const owed = Math.max(this.commits[0] ?? this.peersCommitLsn, this.parts.announcedLsn());
+    const available = Math.min(log.startLsn, ...peers.connected.map(({ status }) => status.logStart));
     const isUsable = rebuild.pagesReady && (rebuild.pagesSound || pages.isWritable);
     return {
       history: log.history,
@@ -144,6 +174,8 @@ export class Repairer {
       pages: rebuild.pagesSound ? 'whole' : 'lacking',
       segment: this.lastSegment(),
       isShortOfSpace: this.parts.isShort(),
+      isLagging: acceptor.readableLsn < owed,
+      neededFrom: available < log.startLsn ? this.parts.neededFrom(lsn(available)) : log.startLsn,
     };
   }
 
