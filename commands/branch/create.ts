@@ -46,7 +46,9 @@ export default class BranchCreate extends BranchCommand {
       default: MAIN,
       helpValue: 'BRANCH[@MOMENT]',
     }),
-    'if-not-exists': Flags.boolean({ description: 'if the branch exists, start it and print its URL' }),
+    'if-not-exists': Flags.boolean({
+      description: 'if the branch exists and has this parent, start it and print its URL',
+    }),
     database: Flags.string({
       char: 'd',
       description:
@@ -59,10 +61,17 @@ export default class BranchCreate extends BranchCommand {
     }),
     pwfile: Flags.string({ description: 'as --password, but read it from a file', helpValue: 'FILE' }),
     role: Flags.string({
-      description: 'role that gets the password (default: the superuser)',
+      description:
+        'role that gets the password (default: the superuser; in a masked branch, the owner of the database)',
       helpValue: 'ROLE',
     }),
     'init-sql': initSqlFlag('SQL to run before any client can connect, and again at each reset'),
+    allow: Flags.string({
+      description: 'server that it may connect to, as for "branch allow"; may be repeated (default: none)',
+      helpValue: 'DESTINATION',
+      multiple: true,
+      multipleNonGreedy: true,
+    }),
     'pg-version': pgVersionFlag(
       'upgrade the branch to this major version of PostgreSQL, which takes some seconds',
       ['api'],
@@ -98,6 +107,7 @@ export default class BranchCreate extends BranchCommand {
       password: flags.pwfile === undefined ? flags.password : passwordIn(flags.pwfile),
       role: flags.role,
       initSql: await initSqlIn(flags['init-sql']),
+      allowedDestinations: flags.allow,
       postgresMajor: flags['pg-version'],
       pgBindir: flags['pg-bindir'],
       ...(flags['pg-version'] !== undefined && { progress: say }),
@@ -127,9 +137,13 @@ export default class BranchCreate extends BranchCommand {
     }
     say(`url: ${url}`);
     say(`jdbc: ${jdbcUrl}`);
-    if (connection.password === null && !flags.silent && !flags.json) {
+    if (connection.role === '')
+      say(
+        `role: the URL of a masked branch names no superuser; choose one with: aurora branch get ${shellWord(name)} --role ROLE`,
+      );
+    else if (connection.password === null && !flags.silent && !flags.json) {
       const { role } = connection;
-      const isRunning = flags.api === undefined && flags.compute;
+      const isRunning = flags.api === undefined && flags.compute && !branch.isMasked;
       const lacks = isRunning ? await this.cluster(flags.pgdata).branches.lacksPassword(name) : null;
       if (lacks === null)
         say(`password: that of role "${role}" in the parent; in a new cluster it has none yet`);

@@ -27,6 +27,7 @@ export default class BranchGet extends BranchCommand {
     lines.push(
       ['directory', branch.directory],
       ['label', branch.label],
+      ...(branch.allowedDestinations ? [['allowed', branch.allowedDestinations.join(', ')] as const] : []),
       ['url', branch.url ?? '-'],
       ['jdbc', branch.jdbcUrl ?? '-'],
     );

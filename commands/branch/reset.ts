@@ -5,7 +5,7 @@ import { initSqlIn } from '../../src/cli/flags/input-files.js';
 export default class BranchReset extends BranchCommand {
   static override summary = 'Reset a branch to the current state of its parent.';
   static override description =
-    'Its changes are lost, unless --preserve-under-name keeps them. The branch keeps its name, ports, replicas, idle time, history window, backups, its own password, and the settings of "aurora config set"; its sessions are ended. Its init SQL runs again first, and if that fails the branch stays as it was.';
+    'Its changes are lost, unless --preserve-under-name keeps them. The branch keeps its name, ports, replicas, idle time, history window, backups, its own password, its allowed destinations, and the settings of "aurora config set"; its sessions are ended. Its init SQL runs again first, and if that fails the branch stays as it was.';
   static override examples = ['<%= config.bin %> branch reset dev -D ./aurora-data'];
   static override args = branchArg;
   static override flags = {

@@ -167,6 +167,11 @@ export const DatabaseObject = Type.Object({
 const AccessObject = AsInJson<Access>('url, jdbcUrl and connection, as in "aurora branch get --json".');
 const ShownObject = AsInJson<ShownBranch>('The branch, as in "aurora branch create --json".');
 const InitSql = Type.Optional(Type.String({ description: 'As --init-sql. Not for restricted keys.' }));
+const Destinations = Type.Optional(
+  Type.Array(Text, {
+    description: 'All that the branch may connect to, as for "aurora branch allow". Not for restricted keys.',
+  }),
+);
 const TimeoutMs = Type.Optional(
   Type.Integer({ minimum: 1, maximum: 600_000, description: 'For the start of its server. Default: 60 s.' }),
 );
@@ -212,6 +217,7 @@ export const CreateRequest = Closed({
         }),
       ),
       init_sql: InitSql,
+      allowed_destinations: Destinations,
       port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
       timeout_ms: TimeoutMs,
     }),
@@ -256,6 +262,7 @@ export const UpdateRequest = Closed({
     protected: Type.Optional(Type.Boolean()),
     expires_at: Type.Optional(Type.Unsafe<string | null>({ type: ['string', 'null'], format: 'date-time' })),
   }),
+  aurora: Type.Optional(Closed({ allowed_destinations: Destinations })),
 });
 
 export const RestoreRequest = Closed({

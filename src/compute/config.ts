@@ -87,9 +87,14 @@ export interface ComputeConfig {
   /** If another primary is alive at its start, this compute becomes its replica instead of taking over. */
   yields: boolean;
   /**
-   * The volume is a branch, so its earliest WAL is another volume's, which no replica of the branch has read.
+   * The volume is a branch, so its earliest WAL is another volume's, which no replica of the branch has read. Its
+   * PostgreSQL connects only to the destinations that are allowed for it.
    */
   ofBranch: boolean;
+  /** The volume's pages have rows from before a branch's init SQL, so base backups are refused. */
+  isMasked: boolean;
+  /** The cluster is a temporary copy, whose PostgreSQL connects to no other server. */
+  isTrial: boolean;
   /** The computes on this host from whose files a branch's primary borrows blocks, the nearest ancestor's first. */
   lenders: LenderConfig[];
   /** The compute's directory. It is only a cache, and may be deleted while the compute is stopped. */
@@ -200,6 +205,8 @@ const DEFAULTS = {
   tcp: true,
   yields: false,
   ofBranch: false,
+  isMasked: false,
+  isTrial: false,
   lenders: [],
   host: '127.0.0.1',
   advertise: '',
@@ -302,8 +309,8 @@ export function loadComputeConfig(file: string): ComputeConfig {
     throw bad('past', '{ moment, scratch, expiresAt, session }, or null');
   if (typeof config.yields !== 'boolean' || typeof config.failover.enabled !== 'boolean')
     throw bad('yields and failover.enabled', 'true or false');
-  if (typeof config.tcp !== 'boolean') throw bad('tcp', 'true or false');
-  if (typeof config.ofBranch !== 'boolean') throw bad('ofBranch', 'true or false');
+  for (const field of ['tcp', 'ofBranch', 'isMasked', 'isTrial'] as const)
+    if (typeof config[field] !== 'boolean') throw bad(field, 'true or false');
   if (!Array.isArray(config.lenders) || !config.lenders.every(isLender))
     throw bad('lenders', `a list of { ${LENDER_FIELDS.join(', ')} }`);
   const { priority, silentMs, cutOffMs, turnMs, aloneMs } = config.failover;

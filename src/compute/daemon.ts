@@ -25,6 +25,7 @@ import { DiskWatch } from './failover/disk-watch.js';
 import { ActivityWatch } from './nodes/activity.js';
 import { ConfigurationWatch, MainWatch } from './nodes/watches.js';
 import { heldBy, type ComputeConfig } from './config.js';
+import { writeDestinations } from './outbound.js';
 import { Lender } from './borrowing/lender.js';
 import { controlSocketPath, type ComputeStatus } from './control/status.js';
 import { answerQuestions, ControlServer } from './control/server.js';
@@ -173,6 +174,7 @@ export class ComputeDaemon {
           leave: () => daemon.dispatch({ type: 'leave' }),
           checkMain: () => daemon.checkMain(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
+          allow: (destinations) => writeDestinations(config.socketDir, destinations),
           traces: async () => new (await import('./trace/trace-service.js')).TraceService(context),
           logSequences: async (ms) => daemon.present.primary?.logSequences(ms),
           hotBlocks: async (ms) => {

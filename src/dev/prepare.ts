@@ -186,6 +186,8 @@ async function createBranch(project: Project, head: Head, say: Say): Promise<voi
   const name = branchNameOf(namingOf(project), head);
   const parent = source?.parent ?? parentFor(project, head);
   const entry = (await branches.entries()).find((one) => one.name === parent);
+  // The superuser may have a masked parent's password without anybody having asked for that.
+  const role = entry?.isMasked ? (await branches.access(parent))?.connection.role : entry?.passwordRole;
   const { notice } = await branches.create(name, {
     parent,
     ifNotExists: true,
@@ -195,7 +197,7 @@ async function createBranch(project: Project, head: Head, say: Say): Promise<voi
     ...(source
       ? {
           password: true,
-          role: entry?.passwordRole ?? undefined,
+          role: entry?.passwordRole && role ? role : undefined,
           database: source.database ?? entry?.database,
         }
       : { database: OWN_DATABASE }),

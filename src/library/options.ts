@@ -26,6 +26,7 @@ export const BRANCH_OPTIONS: Known<BranchOptions> = {
   ifNotExists: true,
   password: true,
   initSql: true,
+  allowedDestinations: true,
   expiresAt: true,
   temporary: true,
   suspendAfterMs: true,

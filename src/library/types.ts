@@ -43,12 +43,14 @@ export interface BranchOptions {
   readonly port?: number;
   /** The database of its URL. Default: postgres. */
   readonly database?: string;
-  /** The role of its URL. Default: the superuser; for a restricted API key, the database's owner. */
+  /** The role of its URL. Default: the superuser; in a masked branch or for a restricted API key, the database's owner. */
   readonly role?: string;
   /** True (the default): a random password of its own. False: it keeps its parent's, and its URL has none. */
   readonly password?: boolean | string;
   /** SQL that runs before any client can connect, and again at each reset. */
   readonly initSql?: string;
+  /** The servers that its PostgreSQL may connect to: HOST:PORT, HOST, a socket's path, or "all". Default: none. */
+  readonly allowedDestinations?: readonly string[];
   /** It is deleted then, even if this program has died. Default: never. */
   readonly expiresAt?: Date;
   /**

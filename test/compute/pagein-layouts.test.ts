@@ -176,6 +176,7 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct buffer_descriptor', 'BufferDesc', 'tag id:buf_id state'],
   ['struct resource_manager', 'RmgrData', 'name:rm_name redo:rm_redo'],
   ['struct sender', 'WalSnd', 'pid state sent:sentPtr'],
+  ['struct report', 'ErrorData', 'level:elevel'],
   ['struct setting', 'struct config_int', 'variable boot.integer:boot_val'],
   ['struct setting', 'struct config_bool', 'variable boot.boolean:boot_val'],
   ['struct reset_callback', 'MemoryContextCallback', 'call:func arg next'],

@@ -38,7 +38,7 @@ type Restored = Pick<RestoredBranch, 'branch' | 'from' | 'keptAs'>;
 /** What both a ClusterManager's `branches` and RemoteBranches can do. */
 export interface BranchService extends Pick<
   Branches,
-  'create' | 'list' | 'get' | 'nameOf' | 'rename' | 'protect' | 'setExpiration' | 'delete'
+  'create' | 'list' | 'get' | 'nameOf' | 'rename' | 'protect' | 'setExpiration' | 'setDestinations' | 'delete'
 > {
   reset(name: string, options?: ResetOptions): Promise<Restored>;
   restore(name: string, source: string, options?: ResetOptions): Promise<Restored>;
@@ -86,6 +86,7 @@ export class RemoteBranches implements BranchService {
         role: options.role,
         password: options.password ?? false,
         init_sql: options.initSql,
+        allowed_destinations: options.allowedDestinations && [...options.allowedDestinations],
         port: options.port,
         timeout_ms: timeoutOf(options),
       },
@@ -175,6 +176,10 @@ export class RemoteBranches implements BranchService {
     return this.update(name, { expires_at: expiresAt?.toISOString() ?? null });
   }
 
+  setDestinations(name: string, destinations: readonly string[]): Promise<void> {
+    return this.update(name, {}, { allowed_destinations: [...destinations] });
+  }
+
   async delete(name: string, options: DeleteOptions = {}): Promise<ShownBranch | null> {
     const { ifExists = false, signal, warn } = options;
     try {
@@ -207,10 +212,14 @@ export class RemoteBranches implements BranchService {
     return { databases: aurora.databases };
   }
 
-  private async update(name: string, branch: UpdateRequest['branch']): Promise<void> {
+  private async update(
+    name: string,
+    branch: UpdateRequest['branch'],
+    aurora?: UpdateRequest['aurora'],
+  ): Promise<void> {
     const { id } = branchIn(await this.all({}), name);
     const path = `${await this.project({})}/branches/${id}`;
-    await this.connection.send({ method: 'PATCH', path, body: { branch }, isRepeatable: true });
+    await this.connection.send({ method: 'PATCH', path, body: { branch, aurora }, isRepeatable: true });
   }
 
   private async all({ signal, warn }: Listeners, more: Record<string, string> = {}): Promise<BranchObject[]> {

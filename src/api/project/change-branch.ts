@@ -88,15 +88,19 @@ export function updateBranch(
   project: Project,
   caller: Caller,
   id: string,
-  { branch: wanted }: UpdateRequest,
+  { branch: wanted, aurora: { allowed_destinations: destinations } = {} }: UpdateRequest,
 ): Promise<ChangeResponse> {
   const { branches } = project.cluster;
   const expiresAt = expiryOf(wanted.expires_at);
-  assertFullKey(caller, { 'protect a branch': wanted.protected === true });
+  assertFullKey(caller, {
+    'protect a branch': wanted.protected === true,
+    'change where a branch may connect': destinations !== undefined,
+  });
   return project.withBranch(caller, id, (branch) =>
     project.record(caller, { action: 'apply_config', branch }, async () => {
       const { name = branch.name } = wanted;
-      // First, because it is the step that can be refused.
+      // First, because these steps can be refused.
+      if (destinations) await branches.setDestinations(branch.name, destinations);
       if (name !== branch.name) await branches.rename(branch.name, name);
       if (wanted.expires_at !== undefined) await branches.setExpiration(name, expiresAt);
       // A restricted key must not undo a protection that a command has set just now.

@@ -83,6 +83,7 @@ function optionsOf(caller: Caller, request: CreateRequest): NewBranchOptions {
   assertFullKey(caller, {
     'protect a branch': branch.protected === true,
     'run init SQL, which has the rights of the superuser': aurora.init_sql !== undefined,
+    'change where a branch may connect': (aurora.allowed_destinations ?? []).length > 0,
     'choose a password': typeof aurora.password === 'string',
     // It could be the port of another cluster's server, while that is stopped.
     'choose a port': aurora.port !== undefined,
@@ -94,6 +95,9 @@ function optionsOf(caller: Caller, request: CreateRequest): NewBranchOptions {
     suspendAfterMs: seconds < 0 ? undefined : seconds * 1000,
     database: aurora.database,
     initSql: aurora.init_sql,
+    allowedDestinations: aurora.allowed_destinations,
+    // These callers get the password of a database's owner, which is stored beside the branch's own.
+    withholdsPassword: caller.key.isRestricted || request.aurora === undefined,
     port: aurora.port,
     timeoutMs: aurora.timeout_ms,
     // A branch's first password is set whatever its role may do, so it is never for a restricted key.
@@ -119,7 +123,7 @@ async function describe(
   const manager = isStarted(request) ? await cluster.forBranch(name) : null;
   const inUse = manager && (await manager.databases.inUse());
   const { roles = [], databases = [] } = inUse ?? {};
-  const wanted = aurora ?? (inUse ? likeliest(inUse) : {});
+  const wanted = aurora ?? (inUse ? likeliest(inUse, branch.isMasked) : {});
   const without = (): Access => routed(project, branch, withPassword(made, null));
   const access =
     manager || !caller.key.isRestricted
@@ -151,10 +155,12 @@ async function describe(
 }
 
 /** Neon's request names no database. If the user has created just one, that and its owner are meant. */
-function likeliest({ roles, databases, hasDefault }: InUse): AccessOptions {
+function likeliest({ roles, databases, hasDefault }: InUse, isMasked: boolean): AccessOptions {
   const [first, ...others] = databases.filter(({ name }) => name !== DEFAULT_DATABASE);
   if (!first || (others.length > 0 && hasDefault)) return {};
-  const canLogIn = roles.some(({ name, canLogin }) => name === first.owner && canLogin);
+  const canLogIn = roles.some(
+    ({ name, canLogin, isPrivileged }) => name === first.owner && canLogin && !(isMasked && isPrivileged),
+  );
   return { database: first.name, role: canLogIn ? first.owner : undefined };
 }
 

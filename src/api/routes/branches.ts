@@ -128,7 +128,7 @@ export function addBranchRoutes(api: Api, project: Project): void {
     BRANCH,
     {
       schema: {
-        summary: 'Rename or protect a branch, or set its expiry',
+        summary: 'Rename or protect a branch, or set its expiry or its allowed destinations',
         params: BranchPath,
         body: UpdateRequest,
         response: { 200: ChangeResponse },

@@ -22,6 +22,7 @@ import { recoverVolumeFacts, volumeGone } from '../../archive/volumes.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { StorageClient } from '../../net/storage-client.js';
+import { assertNotMasked } from '../directory/branch-rules.js';
 import { clusterLayout } from '../directory/layout.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
 import { claimBackups, hasOtherHistory } from './claim.js';
@@ -70,6 +71,7 @@ export async function configureBackup(
   choice: BackupChoice,
   history?: readonly MainPeriod[],
 ): Promise<StoreCheck & { settings: BackupSettings }> {
+  assertNotMasked(root, 'a base backup');
   return withNodes(root, 'backup', async (nodes) => {
     const known = await knownSettings(nodes);
     const before = newestOf(known);
@@ -175,6 +177,7 @@ export async function endBackups(root: string): Promise<void> {
 
 /** Requests a new base backup now. Throws BACKUP_OFF, INSPECT_NO_NODE. */
 export async function startBase(root: string): Promise<BackupSettings> {
+  assertNotMasked(root, 'a base backup');
   return withNodes(root, 'backup', async (nodes) => {
     const settings = await settingsInUse(nodes);
     return sendSettings(nodes, { ...settings, baseAfterMs: nextStamp(settings.baseAfterMs) });

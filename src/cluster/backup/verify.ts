@@ -103,7 +103,7 @@ export async function tryRestore(
     if (made.notice.length > 0) progress('its subscriptions and pg_cron jobs are disabled for this trial');
     progress('starting PostgreSQL on it');
     // Unencrypted backups lack private keys, and the checks use a socket.
-    await startCluster({ root, timeoutMs: START_MS, wait: true, settings: { ssl: 'off' } });
+    await startCluster({ root, timeoutMs: START_MS, wait: true, settings: { ssl: 'off' }, isTrial: true });
     progress('checking all tables and B-tree indexes');
     return { base: made.base, lsn: made.lsn, ...(await checkAll(root)) };
   } finally {

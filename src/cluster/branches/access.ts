@@ -3,11 +3,13 @@ import { existsSync } from 'node:fs';
 import { sourceFileIn } from '../../compute/dirs.js';
 import { announcedGateways, type Announcement } from '../../gateway/announcement.js';
 import { isLoopback } from '../../net/security/tls.js';
+import { isMasked } from '../directory/branch-rules.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { homeOf } from './registry/branch-directory.js';
+import { maskedRole } from './passwords/masked-role.js';
 import { assertIdentifier, openPassword } from './passwords/own-password.js';
 import { BranchRegistry, labelOf, MAIN } from './registry/registry.js';
 import {
@@ -24,7 +26,7 @@ export interface Access extends Urls {
 }
 
 export interface AccessOptions {
-  /** Default: the role that has the branch's own password, or else the superuser. */
+  /** Default: the role that has the branch's own password, or else the superuser; but see masked-role.ts. */
   readonly role?: string | undefined;
   /** Default: the one that the branch was created with, or else "postgres". */
   readonly database?: string | undefined;
@@ -87,14 +89,16 @@ export function accessAt(root: string, address: Address, wanted: AccessOptions =
   if (wanted.database !== undefined) assertIdentifier('database', wanted.database);
   const home = homeOf(root);
   const { volumeId, superuser, isBranch } = Cluster.use(root, ({ manifest }) => manifest.volume);
-  const entry = BranchRegistry.use(home, ({ volumes }) =>
-    volumes.find((one) => one.volumeId === volumeId && one.name !== MAIN),
-  );
-  const role = wanted.role ?? entry?.password?.role ?? superuser;
+  const volumes = BranchRegistry.use(home, (registry) => registry.volumes);
+  const entry = volumes.find((one) => one.volumeId === volumeId && one.name !== MAIN);
+  const own = entry?.password;
+  const masked = entry && isMasked(volumes, entry) ? maskedRole(volumes, entry, superuser) : undefined;
+  const role = wanted.role ?? masked ?? own?.role ?? superuser;
+  const stored = own?.role === role ? own : own?.others?.find((one) => one.role === role && role === masked);
   const connection = {
     ...address,
     role,
-    password: entry?.password?.role === role ? openPassword(home, entry.password) : null,
+    password: stored ? openPassword(home, stored) : null,
     database: wanted.database ?? entry?.database ?? DEFAULT_DATABASE,
   };
   const access = { ...urlsOf(connection), connection };

@@ -62,11 +62,11 @@ export async function newest(nodes: NodeClients, position: 'appliedLsn' | 'commi
  * The lines about the copy that the directory `root` serves, as of `lsn`; none if nothing was disabled in it.
  * Never throws: the copy is made, and safe, whether or not this can be read.
  */
-export async function copyNotice(root: string, lsn: Lsn): Promise<string[]> {
+export async function copyNotice(root: string, lsn: Lsn, linesOf = inheritedNotice): Promise<string[]> {
   try {
-    return await withNodes(root, 'copy', async (nodes) => inheritedNotice(await readCopy(nodes, lsn)));
+    return await withNodes(root, 'copy', async (nodes) => linesOf(await readCopy(nodes, lsn)));
   } catch (err) {
-    return [`warning: any subscriptions are disabled here, but could not be listed: ${errorMessage(err)}`];
+    return [`warning: could not list what is disabled or empty in the copy: ${errorMessage(err)}`];
   }
 }
 

@@ -8,6 +8,7 @@ export const MAIN_LABEL = 'ep-main';
 export interface Connection {
   readonly host: string;
   readonly port: number;
+  /** Empty for a masked branch of which no ordinary role is known; its URLs then name none. */
   readonly role: string;
   /** Null unless the branch has a password of its own for this role. */
   readonly password: string | null;
@@ -52,7 +53,7 @@ export function throughGateway<T extends { readonly connection: Connection }>(
 
 /** The user name that leads through a gateway. Main needs no label: it is the default, if there is one. */
 export function userOf(role: string, label: string): string {
-  return label === MAIN_LABEL ? role : `${role}.${label}`;
+  return label === MAIN_LABEL || role === '' ? role : `${role}.${label}`;
 }
 
 /**
@@ -63,10 +64,15 @@ export function urlsOf({ role, password, database, ...server }: Connection, labe
   const address = addressText(server);
   const options = label === undefined ? [] : [`options=${encoded(`endpoint=${label}`)}`];
   const [user, ...secret] = [role, ...(password === null ? [] : [password])].map(encoded);
-  const properties = [`user=${user}`, ...secret.map((text) => `password=${text}`), ...options];
+  const login = role === '' ? '' : `${[user, ...secret].join(':')}@`;
+  const properties = [
+    ...(role === '' ? [] : [`user=${user}`]),
+    ...secret.map((text) => `password=${text}`),
+    ...options,
+  ];
   return {
-    url: [`postgresql://${[user, ...secret].join(':')}@${address}/${pathOf(database)}`, ...options].join('?'),
-    jdbcUrl: `jdbc:postgresql://${address}/${encoded(database)}?${properties.join('&')}`,
+    url: [`postgresql://${login}${address}/${pathOf(database)}`, ...options].join('?'),
+    jdbcUrl: `jdbc:postgresql://${address}/${encoded(database)}${properties.length > 0 ? '?' : ''}${properties.join('&')}`,
   };
 }
 

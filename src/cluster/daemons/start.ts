@@ -1,6 +1,7 @@
 /** Starts this host's daemons that are not running: storage nodes, then the primary, then replicas. */
 import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
+import { writeDestinations } from '../../compute/outbound.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
 import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -12,6 +13,7 @@ import { recordWalDirectory } from '../../storage/wal-directory.js';
 import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
 import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
+import { branchRules } from '../directory/branch-rules.js';
 import { lendersOf } from '../directory/lenders.js';
 import { clearUpPointInTime } from '../directory/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
@@ -64,6 +66,8 @@ export interface StartOptions {
   settings?: Record<string, string>;
   /** These computes get the settings and the log file of their last start instead. */
   asBefore?: readonly Pick<ComputeInfo, 'name'>[] | undefined;
+  /** See ComputeConfig. */
+  isTrial?: boolean;
   /** Turns redo_verify on or off from now on. Storage nodes that are already running are not affected. */
   redoVerify?: boolean | undefined;
   /**
@@ -286,7 +290,10 @@ export async function startCompute(
   manifest: Manifest,
   volume: VolumeInfo,
   compute: ComputeInfo,
-  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore'> & {
+  options: Pick<
+    StartOptions,
+    'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore' | 'isTrial'
+  > & {
     isPrivate?: boolean;
     isRestart?: boolean;
   },
@@ -302,7 +309,9 @@ export async function startCompute(
   const config = {
     ...computeConfig(layout, manifest, volume, compute, tls, options),
     ...(options.isPrivate && { tcp: false, suspendAfterMs: null }),
+    ...(options.isTrial && { isTrial: true }),
   };
+  if (volume.isBranch) await writeDestinations(volume.socketDir, branchRules(layout.root).allowed);
   const isUnrecorded = options.isPrivate ?? options.isRestart;
   const { pid } = await startDaemon(
     { kind: 'compute', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config, isUnrecorded },
@@ -467,7 +476,11 @@ export function computeConfig(
     failover: { enabled: own.failover, priority: own.priority },
     // With other computes there may have been a failover that this one does not know of.
     yields: manifest.computes.length > 1 || volume.network !== undefined,
-    ...(volume.isBranch && { ofBranch: true, lenders: lendersOf(homeOfBranch(layout), volume.volumeId) }),
+    ...(volume.isBranch && {
+      ofBranch: true,
+      isMasked: branchRules(layout.root).isMasked,
+      lenders: lendersOf(homeOfBranch(layout), volume.volumeId),
+    }),
     dir: compute.dir,
     socketDir: volume.socketDir,
     host: listenAddresses(volume.network),

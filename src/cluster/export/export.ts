@@ -22,6 +22,7 @@ import { BLCKSZ } from '../../engine/page/constants.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { databaseDir } from '../../engine/wal/relation-path.js';
 import { shortBytes } from '../../terminal/units.js';
+import { assertNotMasked } from '../directory/branch-rules.js';
 import { ExportDirectory, sync } from './directory.js';
 import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';
@@ -86,6 +87,8 @@ export function exportCluster(options: ExportOptions): Promise<Exported> {
 }
 
 async function exportFrom(root: string, options: ExportOptions): Promise<Exported> {
+  // Without its tables, the directory is an upgrade's own.
+  if (!options.leavesEmpty) assertNotMasked(root, 'an export');
   const source = await ExportSource.open(root, options.stop, options.warn);
   try {
     const install = await postgresOf(source.volume);

@@ -32,15 +32,19 @@ export interface NewBranchOptions extends BranchOptions {
   readonly start?: boolean;
   /**
    * Return an existing branch of this name, other than main, and start it if `start` says so. It must have the
-   * password and init SQL that are asked for; the other options are not compared.
+   * parent, password, init SQL and destinations that are asked for; the other options are not compared.
    */
   readonly ifNotExists?: boolean;
   /** The database of its URL, in which its init SQL begins. Default: postgres. */
   readonly database?: string;
   /** A password of its own, or true for a random one. All passwords that it would inherit are removed. */
   readonly password?: boolean | string;
-  /** The role that gets that password. Default: the superuser. */
+  /** The role that gets that password. Default: the superuser; in a masked branch, the owner of its database. */
   readonly role?: string;
+  /** Without `role`, that password stays the superuser's even in a masked branch, whose URL then does not show it. */
+  readonly withholdsPassword?: boolean;
+  /** See setDestinations(). They also hold for its init SQL. Default: none. */
+  readonly allowedDestinations?: readonly string[];
   /** The text of a script that runs before any client can connect, and again at each reset. */
   readonly initSql?: string;
   /** A later major version of PostgreSQL, to which the branch is upgraded. Default: the parent's. */
@@ -107,6 +111,8 @@ export class Branches {
       database,
       password,
       role,
+      withholdsPassword: options.withholdsPassword ?? false,
+      allowedDestinations: options.allowedDestinations ?? [],
       initSql,
       initSqlSignal: options.initSqlSignal,
       timeoutMs,
@@ -207,6 +213,14 @@ export class Branches {
   /** A protected branch cannot be deleted, reset or restored. */
   async protect(name: string, isProtected = true): Promise<void> {
     await (await import('../branches/delete/delete.js')).protectBranch(this.scope.root, name, isProtected);
+  }
+
+  /**
+   * Replaces the list of servers outside a branch that its PostgreSQL may connect to. Each is HOST:PORT, HOST, the path
+   * of a socket, or "all". Throws USAGE_DESTINATION, BRANCH_SUBSCRIBED.
+   */
+  async setDestinations(name: string, destinations: readonly string[]): Promise<void> {
+    await (await import('../branches/destinations.js')).setDestinations(this.scope.root, name, destinations);
   }
 
   /** Null: the branch does not expire. */

@@ -117,6 +117,7 @@ export class Computes {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { parseLsn } = await import('../../engine/lsn.js');
     const { copyNotice } = await import('../branches/copy-notice.js');
+    const { contentsNotice } = await import('../../engine/copies/inherited.js');
     const { endingNewDaemons } = await import('../daemons/interrupt.js');
     const { DEFAULT_EXPIRES_MS, startNamedPointInTime } = await import('../point-in-time/start.js');
     const { port, settings, cacheBytes, scratch = false, expiresMs = DEFAULT_EXPIRES_MS } = options;
@@ -126,7 +127,10 @@ export class Computes {
       (hooks) => startNamedPointInTime({ ...wanted, hooks }),
       cancellation,
     );
-    return { ...started, notice: scratch ? await copyNotice(root, parseLsn(started.past.lsn!)) : [] };
+    return {
+      ...started,
+      notice: scratch ? await copyNotice(root, parseLsn(started.past.lsn!), contentsNotice) : [],
+    };
   }
 
   /** Stopping the primary causes no failover. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */

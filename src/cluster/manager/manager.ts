@@ -259,9 +259,16 @@ export class ClusterManager {
       },
     );
     await this.finishReplacements(options);
+    await this.syncDestinations();
     await announceBranch(root, options.warn);
     if (wait) await warnAfterStart(root, options);
     return started;
+  }
+
+  private async syncDestinations(): Promise<void> {
+    const volume = await this.volume();
+    if (volume?.network && !volume.isBranch)
+      await (await import('../branches/registry/hosts.js')).syncDestinations(this.root);
   }
 
   /** Stops the computes, then the storage nodes. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */

@@ -8,6 +8,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { defaultServer } from '../default-server.js';
+import { PROTECTION, protectTable, type Protection } from './table-protection.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from './start.js';
 import { ownSession } from '../computes/own-session.js';
 import { copyBetween, serverMajor, sql } from '../computes/wire-sql.js';
@@ -87,6 +88,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
     if (publications.length > 0) await sql(to, `alter table ${as} set logged`);
     progress?.(`${rows} rows copied; making indexes`);
     await finishTable(to, table, as);
+    await protectTable(to, table.protection, as);
     await sql(to, 'commit');
     return { table: as, rows, past: server.past, leftOut: leftOut(table), publications };
   } finally {
@@ -195,6 +197,9 @@ interface Column {
   readonly notNull: 'own rows' | 'all rows' | null;
 }
 
+/** Clauses of ALTER TABLE that end with the name of an index, such as CLUSTER ON. */
+type IndexUses = readonly string[] | null;
+
 interface Constraint {
   readonly name: string;
   /** As pg_constraint.contype. */
@@ -204,6 +209,7 @@ interface Constraint {
   readonly isInheritable: boolean;
   /** The column of a NOT NULL constraint. PostgreSQL 17 has only Column.notNull. */
   readonly column: string | null;
+  readonly uses: IndexUses;
 }
 
 interface TableDefinition {
@@ -221,11 +227,14 @@ interface TableDefinition {
   readonly owner: string;
   readonly options: string | null;
   readonly comment: string | null;
-  readonly hasRowSecurity: boolean;
+  readonly accessMethod: string | null;
+  readonly protection: Protection;
+  /** Clauses of ALTER TABLE: the storage, compression, statistics and options of columns, and the replica identity. */
+  readonly clauses: readonly string[];
   readonly columns: readonly Column[];
   readonly constraints: readonly Constraint[];
   /** The parts of CREATE INDEX; `on` is everything after the table's name. */
-  readonly indexes: readonly { readonly isUnique: boolean; readonly on: string }[];
+  readonly indexes: readonly { readonly isUnique: boolean; readonly on: string; readonly uses: IndexUses }[];
   /** Numbers of the objects that are not copied, by kind. */
   readonly others: Readonly<Record<string, number>>;
 }
@@ -336,6 +345,8 @@ async function readSequence(wire: Wire, name: string): Promise<NonNullable<Colum
 
 function definitionOf(oid: string): string {
   const count = (from: string): string => `(select count(*) from pg_catalog.${from})`;
+  const uses = `array_remove(array[case when indisreplident then 'replica identity using index' end,
+    case when indisclustered then 'cluster on' end], null)`;
   return `
 with recursive tree(oid) as (select ${oid}::oid union select inhrelid from pg_inherits join tree on inhparent = tree.oid),
   not_null as (
@@ -343,8 +354,17 @@ with recursive tree(oid) as (select ${oid}::oid union select inhrelid from pg_in
       select from pg_constraint where conrelid = attrelid and contype = 'n' and conkey[1] = attnum and not convalidated))
 select json_build_object(
   'schema', quote_ident(n.nspname), 'name', quote_ident(c.relname), 'kind', c.relkind, 'persistence', c.relpersistence,
-  'owner', quote_ident(pg_get_userbyid(c.relowner)), 'options', array_to_string(c.reloptions, ', '),
-  'comment', obj_description(c.oid, 'pg_class'), 'hasRowSecurity', c.relrowsecurity,
+  'owner', quote_ident(pg_get_userbyid(c.relowner)), 'accessMethod', (select quote_ident(amname) from pg_am where oid = c.relam),
+  'options', array_to_string(c.reloptions || array(select 'toast.' || unnest(reloptions) from pg_class where oid = c.reltoastrelid), ', '),
+  'comment', obj_description(c.oid, 'pg_class'), 'protection', ${PROTECTION},
+  'clauses', array_remove(array(
+    select format('alter %I set ', attname) || unnest(array[
+      case when attstorage <> typstorage then 'storage ' ||
+        case attstorage when 'p' then 'plain' when 'e' then 'external' when 'm' then 'main' else 'extended' end end,
+      'compression ' || case attcompression when 'p' then 'pglz' when 'l' then 'lz4' end,
+      'statistics ' || attstattarget, '(' || array_to_string(attoptions, ', ') || ')'])
+    from pg_attribute join pg_type t on t.oid = atttypid where attrelid = c.oid and attnum > 0 and not attisdropped)
+    || ('replica identity ' || case c.relreplident when 'f' then 'full' when 'n' then 'nothing' end), null),
   'parents', (select string_agg(inhparent::regclass::text, ' and ' order by inhseqno) from pg_inherits where inhrelid = c.oid),
   'children', ${count('pg_inherits where inhparent = c.oid')},
   'withoutHistory', (
@@ -364,12 +384,12 @@ select json_build_object(
     where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped), '[]'),
   'constraints', coalesce((
     select json_agg(json_build_object('name', quote_ident(conname), 'type', contype, 'definition', pg_get_constraintdef(oid), 'isValid', convalidated,
-      'isInheritable', not connoinherit,
+      'isInheritable', not connoinherit, 'uses', (select ${uses} from pg_index where indexrelid = conindid),
       'column', (select quote_ident(attname) from pg_attribute where contype = 'n' and attrelid = conrelid and attnum = conkey[1]))
       order by contype <> 'p', conname)
     from pg_constraint where conrelid = c.oid), '[]'),
   'indexes', coalesce((
-    select json_agg(json_build_object('isUnique', i.indisunique, 'on', substr(pg_get_indexdef(x.oid), length(format('CREATE %sINDEX %I ON %s%I.%I',
+    select json_agg(json_build_object('isUnique', i.indisunique, 'uses', ${uses}, 'on', substr(pg_get_indexdef(x.oid), length(format('CREATE %sINDEX %I ON %s%I.%I',
         case when i.indisunique then 'UNIQUE ' end, x.relname, case when x.relkind = 'I' then 'ONLY ' end, n.nspname, c.relname)) + 1)) order by x.relname)
     from pg_index i join pg_class x on x.oid = i.indexrelid
     where i.indrelid = c.oid and i.indisvalid and not exists (select from pg_constraint where conindid = x.oid and contype in ('p', 'u', 'x'))), '[]'),
@@ -379,20 +399,24 @@ select json_build_object(
     'policy', ${count('pg_policy where polrelid = c.oid')},
     'rule', ${count('pg_rewrite where ev_class = c.oid')},
     'privilege', coalesce(cardinality(c.relacl), 0),
+    'column privilege', (select coalesce(sum(cardinality(attacl)), 0) from pg_attribute where attrelid = c.oid and not attisdropped),
+    'publication membership', ${count('pg_publication_rel where prrelid = c.oid')},
     'statistics object', ${count('pg_statistic_ext where stxrelid = c.oid')}))
 from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = ${oid}`;
 }
 
-/** Returns the statement that runs before the copy: the table, with its constraints on single rows. */
+/** Returns the statements that run before the copy: the table, with its constraints on single rows. */
 function createTable(table: TableDefinition, as: string): string {
-  const { columns, constraints, options } = table;
+  const { columns, constraints, options, accessMethod, clauses } = table;
   const parts = columns.map((column) => {
     const isNotNull = column.notNull === 'all rows' && !hasConstraint(table, column);
     return `${column.name} ${columnText(column)}${isNotNull ? ' not null' : ''}`;
   });
   for (const { name, type, definition, isValid } of constraints)
     if ((type === 'c' || type === 'n') && isValid) parts.push(`constraint ${name} ${definition}`);
-  return `create table ${as} (${parts.join(', ')})${options ? ` with (${options})` : ''}`;
+  const storage = `${accessMethod ? ` using ${accessMethod}` : ''}${options ? ` with (${options})` : ''}`;
+  const changes = clauses.map((clause) => `alter table ${as} ${clause}`);
+  return [`create table ${as} (${parts.join(', ')})${storage}`, ...changes].join(';');
 }
 
 function columnText(column: Column): string {
@@ -414,11 +438,21 @@ function isSerial({ type, sequence, identity, default: value }: Column): boolean
 
 /** Creates the objects that are faster to make, or only possible, after the copy. Throws SQL_FAILED. */
 async function finishTable(wire: Wire, table: TableDefinition, as: string): Promise<void> {
-  const { columns, constraints, indexes, owner, comment, hasRowSecurity } = table;
-  for (const { type, definition } of constraints)
-    if (isKey(type)) await sql(wire, `alter table ${as} add ${definition}`);
-  for (const { isUnique, on } of indexes)
-    await sql(wire, `create ${isUnique ? 'unique ' : ''}index on ${as}${on}`);
+  const { columns, constraints, indexes, owner, comment } = table;
+  const made = ['0'];
+  const index = async (statement: string, uses: IndexUses): Promise<void> => {
+    const [row] = await sql(
+      wire,
+      `${statement}; select indexrelid, quote_ident(relname) from pg_index join pg_class on oid = indexrelid
+       where indrelid = ${literal(as)}::regclass and indexrelid not in (${made.join()})`,
+    );
+    made.push(row![0]!);
+    for (const use of uses ?? []) await sql(wire, `alter table ${as} ${use} ${row![1]}`);
+  };
+  for (const { type, definition, uses } of constraints)
+    if (isKey(type)) await index(`alter table ${as} add ${definition}`, uses);
+  for (const { isUnique, on, uses } of indexes)
+    await index(`create ${isUnique ? 'unique ' : ''}index on ${as}${on}`, uses);
   for (const { name, type, definition, isValid } of constraints)
     if ((type === 'c' || type === 'n') && !isValid)
       await sql(wire, `alter table ${as} add constraint ${name} ${definition}`);
@@ -428,8 +462,6 @@ async function finishTable(wire: Wire, table: TableDefinition, as: string): Prom
     if (about !== null) await sql(wire, `comment on column ${as}.${name} is ${literal(about)}`);
   }
   if (comment !== null) await sql(wire, `comment on table ${as} is ${literal(comment)}`);
-  // Policies are not copied. Enabling row security shows rows to the owner only, rather than to every role.
-  if (hasRowSecurity) await sql(wire, `alter table ${as} enable row level security`);
   const [role] = await sql(wire, `select to_regrole(${literal(owner)}) is not null`);
   if (role![0] === 't') await sql(wire, `alter table ${as} owner to ${owner}`);
 }

@@ -72,10 +72,19 @@ export async function changeBranch(
   await copyComputes(oldRoot, made.root);
 
   const lineId = isOwnHistory ? (old.lineId ?? old.volumeId) : undefined;
-  const { name, settings, expiresAt, hosts } = old;
+  const { name, settings, expiresAt, hosts, allowedDestinations } = old;
   const existsSince =
     old.existsSince ?? BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, old).createdAt);
-  const takenOver = { name, lineId, identity: identityOf(old), existsSince, settings, expiresAt, hosts };
+  const takenOver = {
+    name,
+    lineId,
+    identity: identityOf(old),
+    existsSince,
+    settings,
+    expiresAt,
+    hosts,
+    allowedDestinations,
+  };
   await changeBranches(home, (registry) =>
     registry.change([
       {
@@ -86,6 +95,7 @@ export async function changeBranch(
         existsSince: new Date().toISOString(),
         isPutAside: true,
         hosts: undefined,
+        allowedDestinations: undefined,
         formerly: [...(old.formerly ?? []), { identity: identityOf(old), until: new Date().toISOString() }],
       },
       { volumeId: made.branch.volumeId, ...takenOver },

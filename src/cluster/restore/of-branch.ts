@@ -21,8 +21,10 @@ import {
   type Lasting,
 } from '../branches/registry/registry.js';
 import { shownBranch, type ShownBranch } from '../branches/registry/shown.js';
+import { hasMask, isMasked } from '../directory/branch-rules.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
+import { nodeSettingsOf } from '../hosts/members/node-settings.js';
 import { shellWord } from '../shell-word.js';
 import { changeBranch, type BranchChangeOptions } from './change-branch.js';
 import { Journal } from './journal.js';
@@ -77,6 +79,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
       await whileChanging(layout, () => finishReplacements(cluster, { timeoutMs, progress }));
     const first = planOf(home, options);
     await options.onDirectory?.(first.oldRoot);
+    await assertNoBackupsOfMask(home, first, options);
     const temporary = withSuffix(first.old.name, `_new_${randomUUID().slice(0, 8)}`);
     const planned = { identity: identityOf(first.old), temporary };
     return replaceVolume(cluster, planned, { timeoutMs, progress, isLocked: false }, async (journal) => {
@@ -114,6 +117,23 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
   });
 }
 
+/** The new volume would take over the branch's backups, and send its pages there. Throws BRANCH_MASKED. */
+async function assertNoBackupsOfMask(
+  home: string,
+  { old, oldRoot, from }: Plan,
+  { initSql }: RestoreBranchOptions,
+): Promise<void> {
+  const willBeMasked =
+    hasMask(initSql === undefined ? old : { initSqlDigest: digestOf(initSql) }) ||
+    BranchRegistry.use(home, (registry) => isMasked(registry.volumes, registry.find(from.name)));
+  if (!willBeMasked || !(await nodeSettingsOf(oldRoot, old.volumeId)).backups?.place) return;
+  throw new DbError(
+    'BRANCH_MASKED',
+    `the backups of branch "${old.name}" would contain the rows from before the init SQL that masks it`,
+    { hint: `End them first, with: aurora backup configure --off --branch ${shellWord(old.name)}` },
+  );
+}
+
 /** The set-up was chosen by the first plan, without the lock. Throws CLUSTER_CHANGED. */
 function assertSameBranch(first: Plan, now: Plan): void {
   const essence = ({ old, isOwnHistory }: Plan): string =>
@@ -130,9 +150,9 @@ function wishesOf(
   name: string,
   options: RestoreBranchOptions,
 ): CreateBranchOptions {
-  const { database, password } = old;
+  const { database, password, allowedDestinations } = old;
   const initSqlDigest = options.initSql === undefined ? old.initSqlDigest : digestOf(options.initSql);
-  const lasting: Lasting = { database, password, initSqlDigest };
+  const lasting: Lasting = { database, password, initSqlDigest, allowedDestinations };
   return {
     root: home,
     name,
@@ -171,6 +191,7 @@ async function prepare(
       initSql,
       initSqlSignal,
       formerPasswords,
+      isOwnHistory: plan.isOwnHistory,
       timeoutMs,
       cancellation,
     });

@@ -37,6 +37,8 @@ export interface Controlled {
   checkMain(): Promise<void>;
   /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
   forget?(name: string): void;
+  /** Replaces the destinations that a branch may connect to. Absent from point-in-time computes. */
+  allow?(destinations: readonly string[]): Promise<void>;
   /** Has a primary log the exact values of its sequences within `ms`. Absent from point-in-time computes. */
   logSequences?(ms: number): Promise<void>;
   /** Lists the blocks that a primary has in use, for `ms` at most. Absent from point-in-time computes. */
@@ -90,7 +92,7 @@ const SOCKET_CHECK_MS = 1000;
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /source, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
- * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN&prepare, /forget?name=, /source/restart, /source/forget,
+ * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN&prepare, /forget?name=, /destinations?to=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/compare?ms=&missing, /logical/promote?ms=&force&missing, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
@@ -231,6 +233,10 @@ export class ControlServer {
       const from = new URLSearchParams(query).get('from');
       const at = await this.daemon.reload(from === null ? INVALID_LSN : parseLsn(from));
       return json(200, { reloaded: true, lsn: formatLsn(at) });
+    }
+    if (control && route === 'POST /destinations' && this.daemon.allow) {
+      await this.daemon.allow(new URLSearchParams(query).getAll('to'));
+      return json(200, { allowed: true });
     }
     if (control && route === 'POST /promote') {
       this.daemon.promote();

@@ -4,15 +4,11 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { splitPages } from '../../engine/copies/catalog.js';
-import { withoutCronJobs } from '../../engine/copies/inherited.js';
 import { logicalStateOf } from '../../engine/copies/logical-state.js';
-import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { assertNotRefused } from '../replication/refusal.js';
 import { majorOf } from '../../engine/majors.js';
-import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { ComputeConfig, PointInTimeConfig } from '../config.js';
@@ -100,10 +96,9 @@ export async function startPointInTime(
     );
     const readMs = sinceMs();
     const point = makeStartPoint(state, lsn, Math.floor(Date.now() / 1000));
-    const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main, state);
     // The last session's reads may be of any table, and each could cost an object of the backups.
     const readsDir = past.session && !past.backups ? config.socketDir : null;
-    const source = new PointInTimeSource(reader, lsn, past.scratch, subscriptions, onGone, readsDir);
+    const source = new PointInTimeSource(reader, lsn, past.scratch, onGone, readsDir);
     const kept: VolumeContents = {
       frame: contents.frame,
       relations: (place) => source.whileKept(() => contents.relations(place)),
@@ -175,13 +170,12 @@ async function makeDataDir(
   const { config, install, reader } = context;
   const { lsn, point, contents, isStandby } = at;
   const { frame, relations } = contents;
-  const files = isStandby ? frame.files : withoutCronJobs({ files: frame.files, state: point.state });
   const signal = isStandby ? [{ name: 'standby.signal', content: Buffer.alloc(0) }] : [];
   const directories = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
       install,
-      manifest: { ...frame, files: [...singleFiles(files), ...signal] },
+      manifest: { ...frame, files: [...singleFiles(frame.files), ...signal] },
       relations,
       state: point.state,
       controlFile: point.controlFile,
@@ -292,8 +286,6 @@ class PointInTimeSource implements PageSource {
     reader: ReadRouter,
     private readonly lsn: Lsn,
     private readonly scratch: boolean,
-    /** The file of pg_subscription: no copy runs the original's subscriptions. */
-    private readonly subscriptions: string,
     private readonly onGone: (err: DbError) => void,
     readsDir: string | null,
   ) {
@@ -307,9 +299,7 @@ class PointInTimeSource implements PageSource {
     return this.whileKept(async () => {
       const ahead = await this.first?.take(path, firstBlock, count);
       if (ahead) timing?.tookAhead(firstBlock, count, timing.beginMs);
-      const pages = ahead ?? (await this.volume.fetch(path, firstBlock, count, timing));
-      if (path === this.subscriptions) splitPages(pages).forEach(disableOnPage);
-      return pages;
+      return ahead ?? this.volume.fetch(path, firstBlock, count, timing);
     });
   }
 

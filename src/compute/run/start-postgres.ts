@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { type RunDirs, activatorSocketPath, certificateCopyPath } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
+import { outboundEnvironment } from '../outbound.js';
 import { pageinEnvironment, probePagein } from '../pagein/build.js';
 import { createSweepCounter, type DiskCache } from '../pagein/disk-cache.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
@@ -33,7 +34,7 @@ export async function startPostgres(
   const { walGate, cache, stop } = options;
   // Files need maps even if no block is ever evicted, or the next start could not adopt them.
   const sweeps = cache?.sweeps ?? (await onDisk(context, () => createSweepCounter(dirs.maps, install)));
-  const env = pageinEnvironment({
+  const paging = pageinEnvironment({
     ...pageinOf(context, dirs),
     gatewayKey: context.gatewayKey,
     superuser: config.superuser,
@@ -47,6 +48,11 @@ export async function startPostgres(
           certificate: certificateCopyPath(config.socketDir, config.name),
         }),
   });
+  const env = {
+    ...paging,
+    ...outboundEnvironment(config, wanted['listen_addresses'] ?? ''),
+    ...(config.isMasked && { AURORA_PAGEIN_MASKED: '1' }),
+  };
   const logFile = config.postgresLog ?? dirs.postgresLog;
   const values = await settingValues(dirs.data);
   const settings = { ...insteadOfRefused(values, context.log), ...wanted };

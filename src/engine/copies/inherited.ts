@@ -1,5 +1,6 @@
 /**
- * Disables what would make a copy of a cluster act on other servers unasked: subscriptions and pg_cron jobs.
+ * Disables what would make a copy of a cluster act on other servers unasked: subscriptions and pg_cron jobs. A branch
+ * needs that too, although it connects to no other server by default: a destination may be allowed for another purpose.
  */
 import type { NewRecord } from '../control/append.js';
 import type { ControlState } from '../control/state.js';
@@ -70,10 +71,14 @@ export async function inheritedNotice(copy: Copy): Promise<string[]> {
   const subscriptions = (await listSubscriptions(copy.catalogs)).filter(
     ({ name }) => logical === null || name !== LOGICAL_SUBSCRIPTION,
   );
+  return contentsNotice(copy, [...subscriptionNotice(subscriptions), ...(hasCron(copy) ? cron : [])]);
+}
+
+/** The lines about what a copy lacks, around those about what is disabled in it. */
+export async function contentsNotice(copy: Copy, disabled: readonly string[] = []): Promise<string[]> {
   return [
-    ...logicalNotice(logical, Date.now()),
-    ...subscriptionNotice(subscriptions),
-    ...(hasCron(copy) ? cron : []),
+    ...logicalNotice(logicalStateOf(copy.files), Date.now()),
+    ...disabled,
     ...emptiedNotice((await copy.emptied?.()) ?? [], 'here'),
   ];
 }

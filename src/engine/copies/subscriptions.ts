@@ -72,6 +72,7 @@ export function subscriptionNotice(subscriptions: readonly Subscription[]): stri
     "warning: subscriptions are disabled here: they use the original's replication slots, which send each change only once.",
     '  Enable one only if no other server uses its slot. Changes that the slot has sent since this state will not be sent again:',
     ...each((name) => `ALTER SUBSCRIPTION ${name} ENABLE;`),
+    '  In a branch, the publisher must also be allowed, with "aurora branch allow".',
     "  DROP SUBSCRIPTION alone would drop the original's slot on the publisher. To drop one and keep the slot:",
     ...each((name) => `ALTER SUBSCRIPTION ${name} SET (slot_name = NONE); DROP SUBSCRIPTION ${name};`),
   ];

@@ -1,11 +1,13 @@
 /** The whole of `branch create`: makes the branch or finds the existing one, and starts its server. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkedDestinations } from '../../../compute/outbound.js';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import { computeStatus } from '../../daemons/control-client.js';
 import { spawnSpare } from '../../daemons/daemon-process.js';
 import { startOrUndo, type Cancellation } from '../../daemons/interrupt.js';
+import { isMasked } from '../../directory/branch-rules.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout, daemonLogFile } from '../../directory/layout.js';
 import { isBeingSetUp } from '../../directory/lock.js';
@@ -20,7 +22,16 @@ import { deleteBranch } from '../delete/delete.js';
 import { syncBranches } from '../registry/hosts.js';
 import { assertInitSql, digestOf } from '../init-sql/stored-script.js';
 import { assertIdentifier, openPassword, sealPassword } from '../passwords/own-password.js';
-import { BranchRegistry, MAIN, needsSetUp, type Branch, type Lasting } from '../registry/registry.js';
+import {
+  BranchRegistry,
+  isOfLine,
+  MAIN,
+  needsSetUp,
+  parentOf,
+  withoutInitVolume,
+  type Branch,
+  type Lasting,
+} from '../registry/registry.js';
 import type { VolumeUpgrade } from './set-up.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import { ensureRunning } from '../start.js';
@@ -42,6 +53,9 @@ export interface WantedBranch {
   /** True: a random one. False: none. */
   readonly password: boolean | string;
   readonly role: string | undefined;
+  /** See NewBranchOptions. */
+  readonly withholdsPassword: boolean;
+  readonly allowedDestinations: readonly string[];
   readonly initSql: string | null;
   readonly initSqlSignal: AbortSignal | undefined;
   readonly upgrade: VolumeUpgrade | undefined;
@@ -77,13 +91,16 @@ export async function newBranch(wanted: WantedBranch): Promise<NewBranch> {
   }
 }
 
-function lastingOf(home: string, { database, password, role, initSql }: WantedBranch): Lasting {
+function lastingOf(home: string, wanted: WantedBranch): Lasting {
+  const { database, password, role, initSql, allowedDestinations } = wanted;
+  const choice = role === undefined ? (wanted.withholdsPassword ? 'withheld' : undefined) : 'named';
   if (database !== undefined) assertIdentifier('database', database);
   if (password === false && role !== undefined)
     throw new DbError('USAGE_PASSWORD', 'a role can be named only together with a password for it');
   return {
     ...(database !== undefined && { database }),
-    ...(password !== false && { password: sealPassword(home, password, role) }),
+    ...(password !== false && { password: { ...sealPassword(home, password, role), choice } }),
+    ...(allowedDestinations.length > 0 && { allowedDestinations: checkedDestinations(allowedDestinations) }),
     ...(initSql !== null && { initSqlDigest: digestOf(initSql) }),
   };
 }
@@ -191,14 +208,24 @@ async function useExisting(
     await untilStarted(root, wanted);
   }
   const here = addressHere(root)!;
-  const access = accessAt(root, elsewhere ?? here, { database: wanted.database });
+  const access = accessAt(root, elsewhere ?? here, { database: wanted.database, role: wanted.role });
   const nothingNew = { isNew: false, clockWarning: null, notice: [] };
   return { branch: shown(home, branch), root, port: here.port, ...access, ...nothingNew };
 }
 
-/** A caller that asks for a version, masking or a password must not get a branch without them. Throws BRANCH_DIFFERS. */
+/** A caller that asks for a parent, a version, masking or a password must not get a branch without them. Throws BRANCH_DIFFERS. */
 function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, lasting: Lasting): void {
   const name = shellWord(branch.name);
+  const origin = BranchRegistry.use(home, (registry) => otherOrigin(registry, branch, wanted.from));
+  if (origin !== null)
+    throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but was made from ${origin}`, {
+      hint: `Replace its data with: aurora branch restore ${name} ${shellWord(wanted.from.name)}`,
+    });
+  const lacking = wanted.allowedDestinations.filter((one) => !branch.allowedDestinations?.includes(one));
+  if (lacking.length > 0)
+    throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with these destinations`, {
+      hint: `Add them with: aurora branch allow ${name} ${lacking.map(shellWord).join(' ')}`,
+    });
   const { postgresMajor } = majorOf(branch);
   if (wanted.upgrade && wanted.upgrade.postgresMajor !== postgresMajor)
     throw new DbError(
@@ -214,11 +241,30 @@ function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, last
     });
   if (!lasting.password) return;
   const { password } = branch;
-  const hasRole = password !== undefined && password.role === lasting.password.role;
+  const isDefault = wanted.role === undefined && password?.choice === 'owner';
+  const hasRole = password !== undefined && (isDefault || password.role === lasting.password.role);
   if (hasRole && (wanted.password === true || wanted.password === openPassword(home, password))) return;
   throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with this role and password`, {
     hint: `Delete it first: aurora branch delete ${name}`,
   });
+}
+
+/** Describes what a branch was made from; null if that is `from`, at any moment. */
+function otherOrigin(registry: BranchRegistry, branch: Branch, from: BranchAt): string | null {
+  const { volumes, main, history } = registry;
+  const wanted = from.name === MAIN ? main : registry.get(from.name);
+  const parent = parentOf(volumes, branch, main.volumeId);
+  const { parentId } = withoutInitVolume(volumes, branch);
+  const isFormerState =
+    wanted === main
+      ? history.some(({ volumeId }) => volumeId === parentId)
+      : volumes.some((one) => one.volumeId === parentId && isOfLine(one, wanted));
+  // An earlier moment may be in a former state of the parent, and that may have been given up since.
+  if (parent !== from.name && !(isFormerState && (from.moment !== null || parent === null)))
+    return `${parent === null ? 'a branch that is gone' : `"${parent}"`}, not from "${from.name}"`;
+  return isMasked(volumes, wanted) && !isMasked(volumes, branch)
+    ? `"${from.name}" before that was masked`
+    : null;
 }
 
 /** Another command, perhaps one that was killed, may have started the server a moment ago. */

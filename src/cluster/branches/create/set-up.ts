@@ -8,12 +8,13 @@
  */
 import { promises as fs } from 'node:fs';
 import { DbError, errorMessage } from '../../../engine/errors.js';
-import { parseLsn, type Lsn } from '../../../engine/lsn.js';
+import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
 import { inSession } from '../../computes/own-session.js';
 import { Interrupt, startOrUndo, type Cancellation } from '../../daemons/interrupt.js';
 import { defaultServer } from '../../default-server.js';
+import { branchRules, hasMask } from '../../directory/branch-rules.js';
 import { Cluster } from '../../directory/cluster.js';
 import { assertUnassigned } from '../../directory/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -23,6 +24,7 @@ import { firstOf, homeOf } from '../registry/branch-directory.js';
 import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { removeBranch } from '../delete/delete.js';
 import { changeBranches } from '../registry/hosts.js';
+import { refreshMaterializedViews } from '../init-sql/materialized-views.js';
 import { revokeReplication, warnIfPrivileged } from '../init-sql/rights.js';
 import { flushCommits, runInitSql } from '../init-sql/run.js';
 import { removeSavedStatistics, renewStatistics, resetStatementTexts } from '../init-sql/statistics.js';
@@ -30,7 +32,9 @@ import { storeInitSql } from '../init-sql/stored-script.js';
 import { withSuffix } from '../registry/names.js';
 import { withPrivateServer } from '../private-server.js';
 import { BranchRegistry, type Branch, type OwnPassword } from '../registry/registry.js';
-import { removeInheritedPasswords, setOwnPassword } from '../passwords/set-password.js';
+import { removeInheritedPasswords } from '../passwords/inherited.js';
+import { chooseMaskedRole, type MaskedRole } from '../passwords/masked-role.js';
+import { setOwnPassword } from '../passwords/set-password.js';
 import { DEFAULT_DATABASE } from '../url.js';
 
 /** See upgrade/upgrade-volume.ts. */
@@ -49,6 +53,8 @@ export interface SetUpOptions extends CreateBranchOptions {
   readonly initSqlSignal: AbortSignal | undefined;
   /** The passwords of the branch's former states, by which the source is known for its own history. */
   readonly formerPasswords?: readonly OwnPassword[];
+  /** The source is the branch itself, or one of its former states. */
+  readonly isOwnHistory?: boolean;
   /** For each start and stop of its server. */
   readonly timeoutMs: number;
   readonly cancellation: Cancellation | undefined;
@@ -97,29 +103,32 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
 async function withPassword(
   home: string,
   made: CreatedBranch,
-  { name, timeoutMs, isAwaited, formerPasswords = [] }: SetUpOptions,
+  { name, timeoutMs, isAwaited, formerPasswords = [], isOwnHistory }: SetUpOptions,
   interrupt: Interrupt,
 ): Promise<CreatedBranch> {
   const { root, branch } = made;
   const { signal } = interrupt;
-  const setPassword = (server: DefaultServer): Promise<void> =>
+  const choosesRole = !isOwnHistory && branchRules(root).isMasked;
+  const setPassword = (server: DefaultServer): Promise<MaskedRole> =>
     inSession(server, branch.database ?? null, async (wire) => {
-      await removeInheritedPasswords(wire, [branch.password!, ...formerPasswords]);
+      const chosen = choosesRole ? await chooseMaskedRole(wire, branch, server.user) : {};
+      await removeInheritedPasswords(server, wire, [branch.password!, ...formerPasswords]);
       await resetStatementTexts(wire);
-      await setOwnPassword(wire, home, branch.password!);
+      await setOwnPassword(wire, home, chosen.password ?? branch.password!);
+      return chosen;
     });
-  if (isAwaited) {
-    await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, signal);
-    await setPassword(defaultServer(root)!);
-  } else await withPrivateServer(root, { timeoutMs, signal }, setPassword);
+  if (isAwaited) await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, signal);
+  const chosen = await (isAwaited
+    ? setPassword(defaultServer(root)!)
+    : withPrivateServer(root, { timeoutMs, signal }, setPassword));
   await whileChanging(clusterLayout(home), async () => {
     interrupt.check();
     assertUndisturbed(home, made);
     await changeBranches(home, (registry) =>
-      registry.change([{ volumeId: branch.volumeId, name, state: 'ready' }]),
+      registry.change([{ volumeId: branch.volumeId, name, state: 'ready', ...chosen }]),
     );
   });
-  return { ...made, branch: { ...branch, state: 'ready' } };
+  return { ...made, branch: { ...branch, state: 'ready', ...chosen } };
 }
 
 async function withInitVolume(
@@ -132,20 +141,24 @@ async function withInitVolume(
   const { password, database = DEFAULT_DATABASE } = init.branch;
   const signal = AbortSignal.any([interrupt.signal, ...(initSqlSignal ? [initSqlSignal] : [])]);
   if (options.upgrade) await upgradeIn(home, init, options.upgrade, signal);
-  const end = await withPrivateServer(init.root, { timeoutMs, signal }, async (server): Promise<Lsn> => {
+  const { isMasked } = branchRules(init.root);
+  const { end, chosen } = await withPrivateServer(init.root, { timeoutMs, signal }, async (server) => {
     // In this order the script can create the password's role, and give passwords to other roles.
-    if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, [password]));
+    if (password) await inSession(server, null, (wire) => removeInheritedPasswords(server, wire, [password]));
     if (initSql !== null) {
       await inSession(server, null, (wire) => revokeReplication(wire, progress));
       await runInitSql(server, database, initSql);
+      if (hasMask(init.branch)) await refreshMaterializedViews(server, progress);
       await renewStatistics(server, progress);
       await removeSavedStatistics(init.root);
     }
     return inSession(server, null, async (wire) => {
-      if (password) await setOwnPassword(wire, home, password);
-      if (password && initSql !== null) await warnIfPrivileged(wire, password.role, progress);
+      const chosen = isMasked ? await chooseMaskedRole(wire, init.branch, server.user) : {};
+      const own = chosen.password ?? password;
+      if (own) await setOwnPassword(wire, home, own);
+      if (own && isMasked) await warnIfPrivileged(wire, own.role, progress);
       await resetStatementTexts(wire);
-      return flushCommits(wire);
+      return { end: await flushCommits(wire), chosen };
     });
   });
   // Its cache has pages from before the script, and its log may quote them.
@@ -164,7 +177,7 @@ async function withInitVolume(
       throw new DbError('QUORUM_LOST', 'the storage nodes that answer lack the end of its set-up', {
         hint: 'Check them with "aurora storage status", and run the command again.',
       });
-    const branch: Branch = { ...made.branch, name, state: 'ready' };
+    const branch: Branch = { ...made.branch, name, state: 'ready', ...chosen };
     await changeBranches(home, (registry) => registry.finishAfterInit(init.branch.volumeId, branch));
     return { ...made, branch, clockWarning: init.clockWarning, sourceNotice: init.sourceNotice };
   });

@@ -5,21 +5,16 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import pg from 'pg';
 import { computeDirs } from '../../../compute/dirs.js';
 import { isDbError } from '../../../engine/errors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
-import { inSession } from '../../computes/own-session.js';
-import { serverMajor, sql, stopConverting } from '../../computes/wire-sql.js';
+import { inEachDatabase } from '../../computes/each-database.js';
+import { serverMajor, sql } from '../../computes/wire-sql.js';
 import { Cluster } from '../../directory/cluster.js';
 
 /** A sample of 3,000 rows, as in the second stage of `vacuumdb --analyze-in-stages`. Storage must send its pages. */
 const QUICK_TARGET = 10;
-
-/** A connection limit of -2 marks a database whose DROP was interrupted. */
-const DATABASES = `select datname, datallowconn from pg_database
-  where datconnlimit <> -2 and (datallowconn or datname <> 'template0')`;
 
 /**
  * The tables that have statistics, and whether the script has analyzed them. A foreign table and its ancestors
@@ -35,16 +30,9 @@ const TABLES = `with recursive remote(oid) as (
 
 /** For all databases, since a script can reach any through dblink. Autovacuum must be off. Throws SQL_FAILED. */
 export function renewStatistics(server: DefaultServer, warn: (line: string) => void): Promise<void> {
-  return inSession(server, null, async (wire) => {
-    await stopConverting(wire);
-    for (const [database, isOpen] of await sql(wire, DATABASES)) {
-      const allow = `alter database ${pg.escapeIdentifier(database!)} allow_connections`;
-      // Its owner can open it again.
-      if (isOpen === 'f') await sql(wire, `${allow} true`);
-      for (const table of await inSession(server, database!, renewInDatabase))
-        warn(`warning: table ${table} in database "${database}" has no statistics, because ANALYZE failed`);
-      if (isOpen === 'f') await sql(wire, `${allow} false`);
-    }
+  return inEachDatabase(server, async (wire, database) => {
+    for (const table of await renewInDatabase(wire))
+      warn(`warning: table ${table} in database "${database}" has no statistics, because ANALYZE failed`);
   });
 }
 

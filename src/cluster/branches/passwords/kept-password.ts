@@ -22,7 +22,7 @@ export async function replacePasswords(
   timeoutMs: number,
 ): Promise<void> {
   const root = BranchRegistry.use(home, (registry) => registry.directory({ volumeId }));
-  const password = sealPassword(home, true, former.role);
+  const password = { ...sealPassword(home, true, former.role), choice: former.choice };
   const roles = [former, ...(former.others ?? [])].map(({ role }) => pg.escapeLiteral(role));
   await withPrivateServer(root, { timeoutMs }, (server) =>
     inSession(server, null, async (wire) => {

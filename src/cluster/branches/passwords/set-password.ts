@@ -1,4 +1,4 @@
-/** The statements that give a branch its own password, in place of all that it has inherited. */
+/** The statements that give a branch its own password. */
 import { createHash } from 'node:crypto';
 import pg from 'pg';
 import { DbError } from '../../../engine/errors.js';
@@ -28,21 +28,8 @@ export const IS_PRIVILEGED = `exists (select from pg_authid p where pg_has_role(
   or p.rolname in ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')))`;
 
 /** The salt is the same at each reset, so a verifier shows whether it is this branch's. */
-function saltOf({ sealed }: OwnPassword): Buffer {
+export function saltOf({ sealed }: OwnPassword): Buffer {
   return createHash('sha256').update(sealed).digest().subarray(0, 16);
-}
-
-/**
- * Removes the passwords of all roles, because they also open the source, and a superuser can read their
- * hashes. Data that already has one of the branch's passwords comes from its own history, and stays as it is.
- */
-export async function removeInheritedPasswords(wire: Wire, own: readonly OwnPassword[]): Promise<void> {
-  const patterns = own.map((one) => pg.escapeLiteral(`%:${saltOf(one).toString('base64')}$%`));
-  await sql(
-    wire,
-    `update pg_catalog.pg_authid set rolpassword = null where rolpassword is not null
-     and not exists (select from pg_catalog.pg_authid where rolpassword like any (array[${patterns.join()}]))`,
-  );
 }
 
 /** A write quorum has it, and all earlier commits, on return. Throws USAGE_PASSWORD, SQL_FAILED. */

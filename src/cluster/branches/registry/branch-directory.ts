@@ -5,6 +5,7 @@
 import { existsSync, lstatSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { spreadDirectories } from '../../../compute/dirs.js';
+import { writeDestinations } from '../../../compute/outbound.js';
 import { copyFirstReads } from '../../../compute/pagein/first-reads.js';
 import { postgresOf } from '../../../compute/postgres/install.js';
 import { copyTried, lastInstall } from '../../../compute/run/tried-postgres.js';
@@ -12,6 +13,7 @@ import { DbError } from '../../../engine/errors.js';
 import type { Moment } from '../../../engine/moment.js';
 import { votersOf, type Configuration } from '../../../engine/quorum/index.js';
 import { stopCluster } from '../../daemons/stop.js';
+import { branchRules } from '../../directory/branch-rules.js';
 import { Cluster } from '../../directory/cluster.js';
 import { unassignedPort } from '../../directory/cluster-ports.js';
 import { makeComputeDirectories } from '../../directory/compute-directories.js';
@@ -181,6 +183,14 @@ export async function removeDirectory(root: string): Promise<void> {
     if (sockets !== clusterLayout(root).root) await fs.rm(sockets, { recursive: true, force: true });
   }
   await fs.rm(root, { recursive: true, force: true });
+}
+
+/** Gives a branch's computes on this host the destinations that the registry has now. */
+export async function applyDestinations(root: string): Promise<void> {
+  if (!existsSync(clusterLayout(root).manifest)) return;
+  const { socketDir } = Cluster.use(root, ({ manifest }) => manifest.volume);
+  // Without that directory no compute runs.
+  if (existsSync(socketDir)) await writeDestinations(socketDir, branchRules(root).allowed);
 }
 
 /** Stops a branch's computes, if any run. Its directory may be unfinished. */

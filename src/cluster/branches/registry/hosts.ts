@@ -16,11 +16,11 @@ import {
   type DocumentAccess,
 } from '../../hosts/document.js';
 import { Cluster } from '../../directory/cluster.js';
-import { clusterLayout } from '../../directory/layout.js';
+import { branchDirectory, clusterLayout } from '../../directory/layout.js';
 import { whileNaming } from '../../directory/lock.js';
 import { sameMembers } from '../../directory/members-document.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
-import { ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
+import { applyDestinations, ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { recordNextExpiry } from './expiry.js';
 import { withSuffix } from './names.js';
@@ -49,6 +49,12 @@ export async function syncBranches(home: string): Promise<void> {
       if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
     }
   });
+}
+
+/** After a start: another host may have taken destinations from a branch while this one was down. */
+export async function syncDestinations(home: string): Promise<void> {
+  if (BranchRegistry.use(home, ({ all }) => all.some((one) => one.allowedDestinations)))
+    await syncBranches(home);
 }
 
 /** As syncBranches(), which it spares the storage nodes if this host agrees with a document that was just seen. */
@@ -166,6 +172,7 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
   const change = differenceOf(here, [...announced.map((branch) => ({ ...branch, isTold: true })), ...own]);
   if (change.put.length + change.gone.length > 0)
     BranchRegistry.use(home, (registry) => registry.apply(change));
+  for (const { volumeId } of change.put) await applyDestinations(branchDirectory(access.layout, volumeId));
   recordNextExpiry(home);
   await announce(home, access, { put: own, gone: [] });
 }

@@ -6,6 +6,7 @@ import type Database from 'better-sqlite3';
 import { DbError } from '../../../engine/errors.js';
 import type { MainPeriod, MainReason } from '../../../engine/main-periods.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../../../engine/majors.js';
+import { hasMask } from '../../directory/branch-rules.js';
 import { connect } from '../../directory/connections.js';
 import { MAIN } from '../../../storage/branch-row.js';
 import type { ComputeOptions, VolumeInfo } from '../../directory/cluster-info.js';
@@ -23,11 +24,16 @@ export interface OwnPassword {
   readonly role: string;
   /** The encrypted password, in base64. */
   readonly sealed: string;
+  /**
+   * How it came to its role: the user named that; it is the owner of a masked branch's database; or it is the superuser,
+   * and the caller hands out other roles' passwords. Absent: it is the superuser by default, or of an earlier release.
+   */
+  readonly choice?: 'named' | 'owner' | 'withheld' | undefined;
   /** The passwords that further roles were given later (catalog/roles.ts). */
   readonly others?: readonly RolePassword[] | undefined;
 }
 
-export interface RolePassword extends Omit<OwnPassword, 'others'> {
+export interface RolePassword extends Omit<OwnPassword, 'others' | 'choice'> {
   /** The role was not privileged when it got the password, which therefore is never set for one that is. */
   readonly isOrdinary: boolean;
 }
@@ -40,6 +46,8 @@ export interface Lasting {
   readonly password?: OwnPassword | undefined;
   /** SHA-256 of its init SQL; absent: it has none. */
   readonly initSqlDigest?: string | undefined;
+  /** The servers outside the branch that its PostgreSQL may connect to; absent: none. */
+  readonly allowedDestinations?: readonly string[] | undefined;
 }
 
 /** How a branch runs on one host. */
@@ -96,6 +104,10 @@ export interface Branch extends Lasting, OfMajorVersion {
   readonly isGivenUp?: boolean;
   /** It was given up after its only child's init SQL or upgrade had run in it (set-up.ts). */
   readonly isInitVolume?: boolean;
+  /** It had init SQL when it was given up. */
+  readonly wasMasked?: boolean | undefined;
+  /** The owner of its database at its set-up, if it is masked; null: that role was privileged, or is not known. */
+  readonly ordinaryOwner?: string | null | undefined;
   /** In main's entry, so that it changes with main and reaches all hosts with it. Read it with mainHistory(). */
   readonly history?: readonly MainPeriod[] | undefined;
   /** Main has yet to get the settings of history and backups from the volume that it has replaced. */
@@ -110,7 +122,12 @@ export interface Difference {
 
 type Change = Partial<Omit<Branch, 'volumeId'>>;
 
-const NOTHING_LASTING: Lasting = { database: undefined, password: undefined, initSqlDigest: undefined };
+const NOTHING_LASTING: Lasting = {
+  database: undefined,
+  password: undefined,
+  initSqlDigest: undefined,
+  allowedDestinations: undefined,
+};
 
 export class BranchRegistry {
   private constructor(
@@ -297,6 +314,7 @@ export class BranchRegistry {
         ...branch,
         ...NOTHING_LASTING,
         ...more,
+        wasMasked: hasMask(branch) || undefined,
         name: `given up: ${volumeId}`,
         state: 'ready',
         keptAt: undefined,

@@ -1,10 +1,18 @@
 /** A branch as callers see it: without its encrypted password, and without the init volume behind it. Pure. */
 import { UNRECORDED_MAJOR } from '../../../engine/majors.js';
+import { isMasked } from '../../directory/branch-rules.js';
 import { labelOf, withoutInitVolume, type Branch } from './registry.js';
 
 export interface ShownBranch extends Omit<
   Branch,
-  'password' | 'isInitVolume' | 'timeline' | 'formerly' | 'history' | 'awaitsSettings'
+  | 'password'
+  | 'isInitVolume'
+  | 'timeline'
+  | 'formerly'
+  | 'history'
+  | 'awaitsSettings'
+  | 'wasMasked'
+  | 'ordinaryOwner'
 > {
   /** Its major version of PostgreSQL. */
   readonly postgresMajor: number;
@@ -12,6 +20,8 @@ export interface ShownBranch extends Omit<
   readonly label: string;
   /** The role that has the branch's own password; null: it has none. */
   readonly passwordRole: string | null;
+  /** Its data has been through init SQL, its own or an ancestor's. */
+  readonly isMasked: boolean;
 }
 
 export function shownBranch(volumes: readonly Branch[], branch: Branch): ShownBranch {
@@ -20,10 +30,12 @@ export function shownBranch(volumes: readonly Branch[], branch: Branch): ShownBr
   delete rest.formerly;
   delete rest.history;
   delete rest.awaitsSettings;
+  delete rest.ordinaryOwner;
   return {
     ...rest,
     postgresMajor: branch.postgresMajor ?? UNRECORDED_MAJOR,
     label: labelOf(branch),
     passwordRole: password?.role ?? null,
+    isMasked: isMasked(volumes, branch),
   };
 }

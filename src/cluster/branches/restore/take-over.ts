@@ -154,7 +154,7 @@ function slotsFileOf(files: DataDirFrame['files']): Buffer | undefined {
 /**
  * Disables the subscriptions and jobs of a replaced volume that is kept as a branch, whose computes are
  * stopped. A failure is a warning: a restore must also get away from a volume that cannot be read or written
- * any more.
+ * any more. A kept state may connect to no other server, and destinations.ts keeps it so until they are disabled.
  */
 export async function putAside(root: string, timeoutMs: number, warn: (line: string) => void): Promise<void> {
   try {
@@ -173,7 +173,7 @@ export async function putAside(root: string, timeoutMs: number, warn: (line: str
     warn("the previous state's subscriptions and pg_cron jobs are disabled");
   } catch (err) {
     warn(
-      `warning: if the previous state has subscriptions, they run when it is started: ${errorMessage(err)}`,
+      `warning: any subscriptions of the previous state are still enabled, but cannot connect: ${errorMessage(err)}`,
     );
   }
 }

@@ -175,7 +175,7 @@ static int connect_agent(char *why, size_t why_size)
     if (connection < 0) return fail(why, why_size, "socket");
     connection_pid = getpid();
     /* A unix socket connects at once or not at all. After EAGAIN, a full backlog, the caller retries. */
-    if (connect(connection, (struct sockaddr *) &addr, sizeof addr) < 0)
+    if (real.connect(connection, (struct sockaddr *) &addr, sizeof addr) < 0)
         return fail(why, why_size, "connect");
     return 0;
 }

@@ -234,6 +234,11 @@ struct setting {
     } boot;
 };
 
+/* The beginning of ErrorData, elog.h */
+struct report {
+    int level;
+};
+
 /* MemoryContextCallback, palloc.h */
 struct reset_callback {
     void (*call)(void *arg);

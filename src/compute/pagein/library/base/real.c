@@ -15,7 +15,7 @@ void real_bind(void)
         BIND(posix_fadvise), BIND(posix_fallocate);
     BIND(dup), BIND(dup2), BIND(fopen), BIND(mkdir), BIND(opendir), BIND(readdir), BIND(closedir),
         BIND(listen), BIND(send), BIND(recv), BIND(epoll_wait), BIND(strerror_r);
-    BIND(bind), BIND(accept), BIND(epoll_ctl), BIND(waitpid);
+    BIND(bind), BIND(accept), BIND(connect), BIND(epoll_ctl), BIND(waitpid);
 #undef BIND
     real_bound = true;
 }

@@ -38,6 +38,7 @@ struct real_calls {
     struct dirent *(*readdir)(DIR *);
     int (*closedir)(DIR *);
     int (*bind)(int, const struct sockaddr *, socklen_t);
+    int (*connect)(int, const struct sockaddr *, socklen_t);
     int (*listen)(int, int);
     int (*accept)(int, struct sockaddr *, socklen_t *);
     ssize_t (*send)(int, const void *, size_t, int);

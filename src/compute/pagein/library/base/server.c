@@ -66,6 +66,8 @@ const char *server_find_symbols(void)
     FIND(XLogSetAsyncXactLSN), FIND(GetOldestActiveTransactionId), FIND(RecoveryInProgress);
     FIND(fullPageWrites), FIND(UpdateFullPageWrites), FIND(RequestCheckpoint), FIND(CheckPointTimeout);
     FIND(GetRedoRecPtr), FIND(wal_segment_size), FIND(InvalidateObsoleteReplicationSlots);
+    FIND(ClientAuthInProgress), FIND(emit_log_hook), FIND(GetCurrentStatementStartTimestamp),
+        FIND(debug_query_string);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
     if (missing) return missing;

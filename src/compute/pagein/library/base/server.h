@@ -17,6 +17,7 @@ typedef void (*utility_hook)(void *statement, const char *query, bool read_only,
                              void *env, void *dest, void *completion);
 typedef void (*executor_hook)(void *query, int flags);
 typedef void (*authentication_hook)(void *port, int status);
+typedef void (*log_hook)(struct report *report);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
 
 struct server {
@@ -57,6 +58,10 @@ struct server {
     uint64_t (*GetRedoRecPtr)(void);
     bool (*InvalidateObsoleteReplicationSlots)(uint32_t cause, uint64_t oldest_segment, uint32_t database,
                                                uint32_t horizon);
+    bool *ClientAuthInProgress;
+    log_hook *emit_log_hook;
+    const char **debug_query_string;
+    int64_t (*GetCurrentStatementStartTimestamp)(void);
     void (*ReserveExternalFD)(void);
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);

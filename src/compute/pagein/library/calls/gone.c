@@ -11,11 +11,12 @@
 #include "../agent/agent.h"
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "outbound.h"
 
 char *strerror_r(int number, char *buffer, size_t size)
 {
     ready();
-    char *failure = number == EIO ? agent_failure() : NULL;
+    char *failure = number == EIO ? agent_failure() : outbound_refusal(number);
     if (failure) return failure;
     if (number != HISTORY_GONE || !maps_active) return real.strerror_r(number, buffer, size);
     return "the storage nodes do not keep the history of this moment any more";

@@ -22,6 +22,7 @@
 #include "../files/late.h"
 #include "../wal/slots.h"
 #include "names.h"
+#include "refusals.h"
 
 struct listing {
     struct listing *next;
@@ -61,6 +62,7 @@ DIR *opendir(const char *path)
 {
     ready();
     slots_listing(path);
+    refuse_masked_backup();
     struct listing *found = NULL;
     if (check_directory(path) < 0 || record_pending(path, &found) < 0) return NULL;
     DIR *dir = real.opendir(path);

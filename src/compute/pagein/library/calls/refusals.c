@@ -2,6 +2,7 @@
 #include "refusals.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -25,6 +26,19 @@ static void on_access(int access, unsigned class_id, unsigned object_id, int sub
                 "a copy of the data directory is not a backup here: most pages are in storage and read as "
                 "zeros in the files",
                 "Use pg_basebackup -X stream, which reads them through the server, or pg_dump.");
+}
+
+void refuse_masked_backup(void)
+{
+    static const char command[] = "BASE_BACKUP";
+    if (!server_joined || !*server.am_walsender || !getenv("AURORA_PAGEIN_MASKED")) return;
+    const char *query = *server.debug_query_string;
+    if (!query || strncmp(query + strspn(query, " \t\n\r\f\v"), command, sizeof command - 1) != 0) return;
+    /* The cleanup after the error may list directories, too. */
+    *server.debug_query_string = NULL;
+    raise_error(LEVEL_ERROR, NOT_SUPPORTED,
+                "a base backup of a masked branch would contain the rows from before its init SQL",
+                "Use pg_dump, which reads only the present rows.");
 }
 
 void refusals_join(void)

@@ -48,6 +48,7 @@
 #include "../clients/forwarded.h"
 #include "last-buffers.h"
 #include "../clients/logins.h"
+#include "outbound.h"
 #include "own-reads.h"
 #include "prewarm.h"
 #include "read-only.h"
@@ -82,6 +83,7 @@ __attribute__((constructor)) static void start(void)
         _exit(real.write(1, hello, sizeof hello - 1) == (ssize_t) sizeof hello - 1 ? 0 : 1);
     }
     end_with_parent();
+    outbound_configure();
     const char *maps = getenv("AURORA_PAGEIN_MAPS"), *data = getenv("AURORA_PAGEIN_DATA");
     const char *agent = getenv("AURORA_PAGEIN_SOCKET"), *timeout = getenv("AURORA_PAGEIN_TIMEOUT_MS");
     if (!maps || !data || !agent) return;
@@ -164,6 +166,7 @@ static void join(void)
     lending_join();
     discards_join();
     refusals_join();
+    outbound_join();
     read_only_join();
     tablespaces_join();
     logins_join();

@@ -48,7 +48,7 @@ static struct reader *connect_reader(uint32_t source)
     reader->socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (reader->socket < 0) return NULL;
     reader->source = source;
-    if (connect(reader->socket, (struct sockaddr *) &name, sizeof name) == 0) return reader;
+    if (real.connect(reader->socket, (struct sockaddr *) &name, sizeof name) == 0) return reader;
     disconnect(reader);
     return NULL;
 }

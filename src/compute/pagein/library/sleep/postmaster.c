@@ -80,7 +80,7 @@ static char call(char letter, const struct passed *brought, struct passed *got)
     if (fd < 0) return 0;
     struct timeval patience = {.tv_sec = ANSWER_SECONDS};
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    if (connect(fd, (struct sockaddr *) &activator, sizeof activator) == 0 &&
+    if (real.connect(fd, (struct sockaddr *) &activator, sizeof activator) == 0 &&
         (!passing_send(fd, letter, brought) || passing_receive(fd, &answer, 1, got) != 1))
         complain("the activator at %s does not answer", activator.sun_path);
     real.close(fd);

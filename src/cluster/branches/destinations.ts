@@ -1,0 +1,87 @@
+/** Changes the destinations outside a branch that its PostgreSQL may connect to (compute/outbound.ts). */
+import { checkedDestinations } from '../../compute/outbound.js';
+import { isolatingRecords } from '../../engine/copies/inherited.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { loadFileSecret } from '../../net/security/secret.js';
+import { wakeComputes } from '../computes/sleep.js';
+import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileChanging } from '../directory/lock.js';
+import { shellWord } from '../shell-word.js';
+import { withComputes } from '../status/all-computes.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { newest, readCopy } from './copy-notice.js';
+import { applyDestinations, homeOf } from './registry/branch-directory.js';
+import { changeBranches, syncBranches } from './registry/hosts.js';
+import { BranchRegistry, MAIN, type Branch } from './registry/registry.js';
+
+/**
+ * Replaces the list, for all connections from now on. It may be repeated after a failure. Throws USAGE_DESTINATION,
+ * BRANCH_PROTECTED, BRANCH_SUBSCRIBED, NET_CONTROL.
+ */
+export async function setDestinations(root: string, name: string, wanted: readonly string[]): Promise<void> {
+  if (name === MAIN)
+    throw new DbError('BRANCH_PROTECTED', 'the main branch may always connect to other servers');
+  const destinations = checkedDestinations(wanted);
+  const home = homeOf(root);
+  await syncBranches(home);
+  await whileChanging(clusterLayout(home), async () => {
+    const { branch, directory } = BranchRegistry.use(home, (registry) => {
+      const branch = registry.getReady(name);
+      return { branch, directory: registry.directory(branch) };
+    });
+    const allowedDestinations = destinations.length > 0 ? destinations : undefined;
+    if (allowedDestinations && !branch.allowedDestinations) await assertPutAside(directory, branch);
+    await changeBranches(home, (registry) =>
+      registry.change([
+        { volumeId: branch.volumeId, allowedDestinations, updatedAt: new Date().toISOString() },
+      ]),
+    );
+    await applyDestinations(directory);
+    await tellOtherHosts(directory, destinations);
+  });
+}
+
+/**
+ * A restore goes ahead even if it cannot disable the subscriptions and jobs of the state that it keeps. Then only the
+ * lack of destinations keeps them from doing the work of the branch that took its place. Throws BRANCH_SUBSCRIBED.
+ */
+async function assertPutAside(root: string, { name, keptAt, isPutAside }: Branch): Promise<void> {
+  if (keptAt === undefined && !isPutAside) return;
+  const enabled = await withNodes(root, 'branch allow', async (nodes) =>
+    isolatingRecords(
+      await readCopy(nodes, await newest(nodes, 'commitLsn')),
+      loadFileSecret(nodes.layout.secret),
+    ),
+  );
+  if (enabled.length === 0) return;
+  throw new DbError(
+    'BRANCH_SUBSCRIBED',
+    `branch "${name}" is a kept state with enabled subscriptions or pg_cron jobs, which would act for its original`,
+    {
+      hint: `First run ALTER SUBSCRIPTION name DISABLE in it for each row of pg_subscription. If it has pg_cron, also run: aurora config set --branch ${shellWord(name)} cron.launch_active_jobs=off`,
+    },
+  );
+}
+
+/** Another host reads the registry only when a command runs there, or under `aurora serve`. Throws NET_CONTROL. */
+function tellOtherHosts(root: string, destinations: readonly string[]): Promise<void> {
+  const query = destinations.map((one) => `to=${encodeURIComponent(one)}`).join('&');
+  return Cluster.use(root, async (cluster) => {
+    if (!cluster.manifest.volume.network) return;
+    await withComputes(cluster, async (computes, all) => {
+      for (const compute of all.filter(({ isHere }) => !isHere))
+        try {
+          if (compute.isRunning || (await wakeComputes(cluster, computes, [compute])))
+            await computes.ask(compute, 'POST', `/destinations?${query}`, ASK_TIMEOUT_MS);
+        } catch (cause) {
+          if (!isDbError(cause)) throw cause;
+          throw new DbError(
+            'NET_CONTROL',
+            `the destinations are stored, but compute "${compute.name}" on ${compute.host} does not have them yet: ${errorMessage(cause)}`,
+            { hint: 'Run the command again, or run "aurora branch list" on that host.', cause },
+          );
+        }
+    });
+  });
+}
