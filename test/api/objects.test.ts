@@ -19,6 +19,7 @@ const DEV: BranchEntry = {
   isProtected: false,
   state: 'ready',
   passwordRole: null,
+  isMasked: false,
 };
 
 describe("the API's objects", () => {

@@ -198,6 +198,8 @@ describe('the API server', function () {
       [create, 'dev', { aurora: { init_sql: 'select 1' } }],
       [create, 'dev', { aurora: { password: 'known' } }],
       [create, 'dev', { aurora: { port: 5432 } }],
+      [create, 'dev', { aurora: { allowed_destinations: ['all'] } }],
+      [`PATCH ${BRANCH}`, 'dev', { branch: {}, aurora: { allowed_destinations: ['all'] } }],
       [`PATCH ${BRANCH}`, 'dev', { branch: { protected: true } }],
       [`PATCH ${BRANCH}`, 'dev', { branch: { name: 'main' } }, '409 BRANCH_EXISTS'],
       [`PATCH ${BRANCH}`, 'dev', { branch: { name: 'kept' } }, '409 BRANCH_EXISTS'],

@@ -273,6 +273,34 @@ describe('among the point-in-time commands,', function () {
     await tidy();
   });
 
+  it('table restore makes a table no more open than its original, and keeps its other properties', async () => {
+    await cluster.sql(`create role keeper; create role reader;
+      create table guarded (id serial primary key, code text not null, note text compression pglz)
+        with (toast.autovacuum_enabled = false);
+      create unique index guarded_code on guarded (code);
+      alter table guarded owner to keeper, enable row level security, force row level security, cluster on guarded_pkey,
+        replica identity using index guarded_code, alter note set storage main, alter note set statistics 0,
+        alter code set (n_distinct = 5);
+      revoke delete, truncate on guarded from keeper; grant select (id) on guarded to reader`);
+    const properties = (name: string): Promise<unknown> =>
+      cluster.sql(`select relowner, relacl, relrowsecurity, relforcerowsecurity, relreplident,
+        (select reloptions from pg_class where oid = c.reltoastrelid),
+        has_sequence_privilege('reader', '${name}_id_seq', 'usage'),
+        array(select (attstorage, attcompression, attstattarget, attoptions)::text from pg_attribute where attrelid = c.oid order by attnum) as columns,
+        array(select (indkey, indisclustered, indisreplident)::text from pg_index where indrelid = c.oid order by 1) as indexes
+        from pg_class c where relname = '${name}'`);
+    const defaults = (change: string): string =>
+      ['tables', 'sequences']
+        .map((kind) => `alter default privileges ${change.replace('KIND', kind)}`)
+        .join(';');
+    const at = await momentBefore(defaults('grant all on KIND to reader, public'));
+    const told = await said(run(['table', 'restore', 'postgres', 'guarded', '--as-of', at]));
+    await cluster.sql(defaults('revoke all on KIND from reader, public'));
+    assert.match(told, /1 column privilege/);
+    assert.deepEqual(await properties('guarded_restored'), await properties('guarded'));
+    await tidy();
+  });
+
   it('table restore accepts long names, parents and partitions, and refuses parts without history', async () => {
     const long = `${'long'.repeat(15)}est`;
     await cluster.sql(`create table ${long} (id int primary key, check (id < 2) no inherit);

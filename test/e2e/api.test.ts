@@ -120,6 +120,15 @@ describe('the HTTP API', function () {
     assert.doesNotMatch(sql, /of main/);
   });
 
+  it('sets the destinations that a branch may connect to', async () => {
+    const remote = new RemoteBranches({ url: api, key: full });
+    await remote.setDestinations(NAME, ['db.example.org:5432']);
+    assert.match(await command('allow', NAME), /may connect to: db\.example\.org:5432$/m);
+    await assert.rejects(remote.setDestinations(NAME, ['a b']), { code: 'USAGE_DESTINATION' });
+    await remote.setDestinations(NAME, []);
+    assert.equal((await remote.get(NAME)).allowedDestinations, undefined);
+  });
+
   it('gives a restricted key no role with rights on the host', async () => {
     for (const role of [cluster.superuser, 'operator', 'deputy']) {
       await ask(restricted, `GET ${branch}/roles/${role}/reveal_password`, 403);

@@ -1,5 +1,7 @@
 /** A masked branch shows none of its parent's values: not in statistics, errors, or through an earlier state. */
 import assert from 'node:assert/strict';
+import { existsSync, mkdirSync } from 'node:fs';
+import path from 'node:path';
 import pg from 'pg';
 import { runInitSql } from '../../src/cluster/branches/init-sql/run.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
@@ -82,11 +84,24 @@ describe('a masked branch', function () {
     const warnings: string[] = [];
     const warn = (line: string): void => void warnings.push(line);
     await branches.create('masked', { initSql: MASK, password: true, role: 'app', warn });
-    await branches.create('unmasked', { password: true });
+    await branches.create('unmasked', { password: true, role: 'app' });
 
     for (const name of ['masked', 'unmasked'])
       assert.doesNotMatch(String(await on(name, 'select query from pg_stat_statements')), /secret/);
-    await branches.delete('unmasked');
+    const { stdout } = await aurora([
+      'branch',
+      'create',
+      'bare',
+      '--parent',
+      'unmasked',
+      '-D',
+      cluster.layout.root,
+    ]);
+    assert.match(
+      stdout,
+      /^password: the URL needs one, .* aurora psql --branch bare -c '\\password' postgres$/m,
+    );
+    for (const name of ['bare', 'unmasked']) await branches.delete(name);
     const others = `${STATISTICS} except select s::text from pg_stats s where tablename = 'failing'`;
     assert.doesNotMatch(String(await on('masked', others)), /secret/);
     assert.match(String(warnings), /^warning: table public.failing in database "postgres" has no statistics/);
@@ -99,6 +114,120 @@ describe('a masked branch', function () {
     await on('masked', 'alter database closed allow_connections true');
     assert.deepEqual(await on('masked', STATISTICS, 'closed'), []);
     await cluster.sql('drop database closed');
+  });
+
+  it('has no password of main for other servers, and keeps those that were set in it', async () => {
+    await cluster.sql('create database linked template postgres');
+    const call = (connection: string): string =>
+      `select * from dblink('${connection}', 'select 1') t (n int)`;
+    const subscribe = (name: string, connection: string): string =>
+      `create subscription ${name} connection '${connection}' publication p with (connect = false)`;
+    await on(
+      'main',
+      `create extension dblink; create foreign data wrapper w options (api_key 'hush', region 'here');
+       create server s foreign data wrapper w options (host 'h', url 'mysql://u:hush@h', client_secret 'hush');
+       create user mapping for app server s options (user 'u', password 'hush', anything 'hush');
+       create foreign table f () server s options (token 'hush', table_name 't');
+       create view v with (security_barrier) as ${call('host=h password=hush dbname=d')};
+       create function f() returns int language sql as $$ ${call(`password=''hush hush'' host=h`)} $$;
+       create function g() returns int language sql as $$ ${call('postgres://u:hush@h/d')} $$;
+       create table login (host text, password text);
+       create function stays(p text) returns void language sql as 'update login set host=p, password=p';
+       alter role app set app.link = 'dbname=d password=hush';
+       ${subscribe('a', `host=h password = ''hush \\'' hush'' sslpassword=hush user=u`)};
+       ${subscribe('b', 'postgresql://u:hush@h/d?password=hush&sslmode=require')}`,
+      'linked',
+    );
+    const everything = `select concat_ws(' ', (select string_agg(subconninfo, ' ' order by subname) from pg_subscription),
+      (select umoptions from pg_user_mapping), (select srvoptions from pg_foreign_server), (select ftoptions from pg_foreign_table),
+      (select fdwoptions from pg_foreign_data_wrapper where fdwname = 'w'), (select reloptions from pg_class where relname = 'v'),
+      (select string_agg(prosrc, ' ') from pg_proc where oid > 16383), pg_get_viewdef('v'),
+      (select string_agg(setconfig::text, ' ') from pg_db_role_setting))`;
+    await branches.create('own', { password: true });
+    const seen = String(await on('own', everything, 'linked'));
+    assert.doesNotMatch(seen, /hush/);
+    assert.match(seen, /^host=h +user=u postgresql:\/\/u@h\/d\?sslmode=require \{user=u\} \{host=h\} /);
+    assert.match(seen, /\{table_name=t\} \{region=here\} \{security_barrier=true\} .*host=p, password=p/);
+
+    await on('own', `alter user mapping for app server s options (password 'of the branch')`, 'linked');
+    await branches.restore('own', `^self@${String(await on('own', 'select pg_current_wal_flush_lsn()'))}`, {
+      preserveAs: 'before',
+    });
+    assert.match(String(await on('own', everything, 'linked')), /password=of the branch/);
+    for (const name of ['own', 'before']) await branches.delete(name);
+    for (const name of ['a', 'b'])
+      await on(
+        'main',
+        `alter subscription ${name} set (slot_name = none); drop subscription ${name}`,
+        'linked',
+      );
+    await cluster.sql('drop database linked');
+    await cluster.sql('alter role app reset all');
+  });
+
+  it('is safe by default: in its URL, its materialized views, copies of its pages, and when it exists already', async () => {
+    await cluster.sql('create database shop template postgres owner app');
+    await on(
+      'main',
+      `set role app; create table customer as select 'secret' || g as email from generate_series(1, 2) g;
+       create function emails() returns setof text language sql as 'select email from public.customer';
+       create materialized view first as select emails();
+       create materialized view second as table customer;
+       create or replace function emails() returns setof text language sql as 'table public.second';
+       create materialized view keyed as table customer; create unique index on keyed (email)`,
+      'shop',
+    );
+    const warnings: string[] = [];
+    const wanted = { database: 'shop', password: true, warn: (line: string) => void warnings.push(line) };
+    const initSql = `update customer set email = 'masked'`;
+    const { url, connection, root } = await branches.create('safe', { ...wanted, initSql });
+    assert.equal(connection.role, 'app');
+    assert.deepEqual(await query(url, 'table first union table second'), ['masked']);
+    await assert.rejects(query(url, 'table keyed'), { code: '55000' });
+    assert.match(String(warnings), /materialized view public\.keyed in database "shop" is not populated/);
+    assert.equal((await branches.create('safe', { ...wanted, initSql, ifNotExists: true })).url, url);
+
+    const child = { parent: 'safe', start: false };
+    await assert.rejects(branches.create('child', { ...child, password: true }), { hint: /--role/ });
+    const named = await branches.create('child', { ...child, password: true, role: cluster.superuser });
+    assert.equal(named.connection.role, cluster.superuser);
+    assert.equal((await branches.create('plain', child)).connection.role, 'app');
+    const unowned = await branches.create('unowned', { initSql: 'select', start: false });
+    assert.match(unowned.url, /^postgresql:\/\/127\.0\.0\.1:\d+\/postgres$/);
+
+    const place = path.join(path.dirname(cluster.layout.root), 'pages');
+    for (const command of [
+      ['export', '--branch', 'plain', '-D', place],
+      ['pg_basebackup', '--branch', 'safe', '-c', 'fast', '-D', place],
+      ['backup', 'configure', '--branch', 'safe', '--to', `file://${path.dirname(place)}`],
+    ]) {
+      const { status, stderr } = await aurora(command, { env: { AURORA_HOME: cluster.layout.root } });
+      assert.match(stderr, /rows from before [^]*pg_dump/);
+      assert.deepEqual([status === 0, existsSync(place)], [false, false]);
+    }
+    assert.deepEqual(await query({ ...defaultServer(root)!, database: 'shop' }, 'select 1'), [1]);
+
+    const open = await branches.create('open', { ...wanted, start: false });
+    for (const [name, parent] of [
+      ['open', 'safe'],
+      ['plain', 'main'],
+      ['plain', 'unowned'],
+    ] as const)
+      await assert.rejects(branches.create(name, { parent, ifNotExists: true }), { code: 'BRANCH_DIFFERS' });
+    const { backups } = await manager.forBranch('open');
+    mkdirSync(place);
+    await backups.configure({ to: `file://${place}` });
+    await assert.rejects(branches.restore('open', 'safe'), { code: 'BRANCH_MASKED' });
+    await backups.disable();
+    await branches.restore('open', 'safe');
+    const again = await branches.create('open', { ...wanted, parent: 'safe', ifNotExists: true });
+    assert.deepEqual(await query(again.url, 'select distinct current_user, email from customer'), [
+      'app',
+      'masked',
+    ]);
+    await assert.rejects(query(open.url, 'select'), { code: '28P01' }, "the superuser's URL has ended");
+    for (const name of ['open', 'unowned', 'plain', 'child', 'safe']) await branches.delete(name);
+    await cluster.sql('drop database shop');
   });
 
   it('is set up with the settings and libraries that psql would have, but without limits', async () => {
@@ -159,10 +288,7 @@ describe('a masked branch', function () {
       '-D',
       cluster.layout.root,
     ]);
-    assert.match(
-      stdout,
-      /^password: the URL needs one, .* aurora psql --branch preview -c '\\password' postgres$/m,
-    );
+    assert.match(stdout, /^role: the URL of a masked branch names no superuser; .* preview --role ROLE$/m);
     // As an earlier release has allowed.
     BranchRegistry.use(cluster.layout.root, (registry) =>
       registry.apply({ put: [{ ...registry.get('preview'), name: 'Main' }], gone: [] }),
@@ -181,7 +307,7 @@ describe('a masked branch', function () {
 
     assert.equal((await branches.reset('Main')).from, 'masked');
     assert.deepEqual(await on('Main', 'table person'), ['masked']);
-    assert.equal((await branches.create('Main', { ifNotExists: true })).isNew, false);
+    assert.equal((await branches.create('Main', { parent: 'masked', ifNotExists: true })).isNew, false);
     await assert.rejects(branches.rename('Main', 'MAIN'), { code: 'USAGE_BRANCH_NAME' });
     for (const name of ['former', 'Main']) await branches.delete(name);
   });

@@ -103,6 +103,7 @@ describe('on copies and rewinds, the cluster', function () {
     await whileWritten(directory, PATIENCE_MS, () => Promise.resolve());
     assert.equal(await value(ENABLED, '--branch', 'dev'), 'f');
     assert.equal(connections.length, 1);
+    await ok('branch', 'allow', 'dev', 'all');
     await ok('psql', 'other db', '--branch', 'dev', '-c', ENABLE);
     await eventually('the branch has connected', async () => connections.length === 2);
     await ok('restart', '--branch', 'dev');
@@ -120,21 +121,7 @@ describe('on copies and rewinds, the cluster', function () {
     await ok('branch', 'delete', 'dev');
   });
 
-  it('disables them in a scratch compute, and in an export', async () => {
-    const port = await freePort();
-    const scratch = await ok(
-      'compute',
-      'start',
-      'try',
-      '--as-of',
-      await flushed(),
-      '--scratch',
-      '-p',
-      String(port),
-    );
-    assert.ok(scratch.includes(ENABLE), scratch);
-    assert.equal(await value(ENABLED, '-h', '127.0.0.1', '-p', String(port), '-U', cluster.superuser), 'f');
-    await ok('compute', 'stop', 'try');
+  it('disables them in an export', async () => {
     const copyOf = path.join(dir, 'exported');
     const exported = await ok('export', '-D', copyOf, '--data-checksums');
     assert.ok(exported.includes(ENABLE), exported);

@@ -1,6 +1,6 @@
 /** Three hosts, one command each; clients and commands continue when the first one is cut off. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
@@ -82,6 +82,15 @@ describe('a cluster on three hosts', function () {
     assert.match(await hosts!.aurora(3, 'controldata', '--branch', 'dev'), /^Branch: +dev$/m);
     await assert.rejects(hosts!.aurora(2, 'branch', 'create', 'dev'), /branch "dev" already exists/);
     await assert.rejects(hosts!.aurora(2, 'branch', 'delete', 'dev'), /is on another host/);
+    // No command on the branch's own host fetches the change.
+    const { directory } = JSON.parse(await hosts!.aurora(3, 'branch', 'get', 'dev', '--json')) as {
+      directory: string;
+    };
+    const allowed = (): string => readFileSync(`${directory}/sockets/allowed-destinations`, 'utf8');
+    await hosts!.aurora(2, 'branch', 'allow', 'dev', 'db.example.org:5432');
+    assert.equal(allowed(), '5432 db.example.org\n');
+    await hosts!.aurora(2, 'branch', 'allow', 'dev', '--none');
+    assert.equal(allowed(), '');
     await hosts!.aurora(3, 'stop', '--branch', 'dev');
     await hosts!.aurora(2, 'branch', 'rename', 'dev', 'tried');
     const found = `select to_regclass('only_dev') is not null`;
@@ -101,7 +110,17 @@ describe('a cluster on three hosts', function () {
     writeFileSync(file, mask);
     const gateway = hosts!.spawn(2, process.execPath, [PROGRAM, 'gateway', '--branches', '--silent']);
     try {
-      await hosts!.aurora(1, 'branch', 'create', 'fix/#1', '--password', '--init-sql', file);
+      await hosts!.aurora(
+        1,
+        'branch',
+        'create',
+        'fix/#1',
+        '--password',
+        '--role',
+        'postgres',
+        '--init-sql',
+        file,
+      );
       const { url, label } = JSON.parse(await hosts!.aurora(3, 'branch', 'get', 'fix/#1', '--json')) as {
         url: string;
         label: string;

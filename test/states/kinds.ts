@@ -9,7 +9,7 @@ import { computeDaemonName, configFile } from '../../src/cluster/directory/runni
 import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
 import { eventually } from '../helpers/cluster.js';
 import { primaryOf, sql, type Branch, type Server, type Site } from './site.js';
-import { DISABLED, EMPTY, NONE, RESET, UNREADABLE } from './table.js';
+import { DISABLED, EMPTY, NONE, OPEN, RESET, UNREADABLE } from './table.js';
 
 export interface Place {
   readonly site: Site;
@@ -41,6 +41,7 @@ export const SCHEMA = [
   'create sequence invoice',
   'create unlogged sequence ticket',
   'create role clerk login',
+  'create extension dblink',
 ];
 
 const LEDGER = "select count(*) || ' rows, sum ' || coalesce(sum(id), 0) from ledger";
@@ -182,6 +183,16 @@ export const KINDS: Record<string, Kind> = {
   'committed rows': {
     change: ({ site, server }) => sql(server, `insert into ledger values (${site.next()})`),
     read: ({ server }) => valueOf(server, LEDGER),
+  },
+  'access to other servers': {
+    read: ({ site, server }) =>
+      valueOf(
+        server,
+        `select * from dblink('${site.publisher.directConninfo}', $$select '${OPEN}'$$) t (v text)`,
+      ).catch((err: Error & { detail?: string }) => {
+        if (!err.detail?.includes('may not connect to other servers')) throw err;
+        return NONE;
+      }),
   },
   timeline: {
     read: ({ server }) => valueOf(server, 'select timeline_id from pg_control_checkpoint()'),

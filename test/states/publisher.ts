@@ -27,6 +27,16 @@ export class Publisher {
     return `host=127.0.0.1 port=${port} user=postgres dbname=postgres sslmode=disable`;
   }
 
+  /** Reaches the server itself, so that it is not counted. */
+  get directConninfo(): string {
+    return `host=${this.server.socketDir} port=${this.server.port} user=postgres dbname=postgres`;
+  }
+
+  /** Both ways, as "aurora branch allow" takes them. */
+  get destinations(): string[] {
+    return [`127.0.0.1:${(this.relay.address() as net.AddressInfo).port}`, this.server.socketDir];
+  }
+
   /** Publishes the next number, and returns it. */
   async publish(): Promise<number> {
     const id = ++this.newest;

@@ -105,6 +105,7 @@ export class Site {
     await this.run(['start']);
     await sql({ port }, ...schema);
     await this.run(['branch', 'create', 'dev']);
+    await this.run(['branch', 'allow', 'dev', ...this.publisher.destinations]);
     for (const name of [MAIN, 'dev']) {
       const backups = path.join(this.dir, `backups-${name}`);
       const branch: Branch = { name, backups, gatewayPort: await freePort(), gateway: null, slot: 'none' };

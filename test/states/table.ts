@@ -9,6 +9,7 @@ export const NONE = 'none';
 export const DISABLED = 'disabled';
 export const UNREADABLE = 'unreadable';
 export const EMPTY = 'empty';
+export const OPEN = 'open';
 export const RESET = 'reset';
 
 /** Sequences write WAL for this many values in advance. */
@@ -36,6 +37,7 @@ const RULES: Record<string, (values: Values) => boolean> = {
   disabled: ({ source, after }) => after === (source === NONE ? NONE : DISABLED),
   none: is(NONE),
   unlisted: is(NONE),
+  open: is(OPEN),
   empty: is(EMPTY),
   reset: is(RESET),
   unreadable: is(UNREADABLE),

@@ -1,8 +1,7 @@
 /** Changes the destinations outside a branch that its PostgreSQL may connect to (compute/outbound.ts). */
 import { checkedDestinations } from '../../compute/outbound.js';
-import { isolatingRecords } from '../../engine/copies/inherited.js';
+import { hasEnabled } from '../../engine/copies/inherited.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { loadFileSecret } from '../../net/security/secret.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
@@ -48,13 +47,10 @@ export async function setDestinations(root: string, name: string, wanted: readon
  */
 async function assertPutAside(root: string, { name, keptAt, isPutAside }: Branch): Promise<void> {
   if (keptAt === undefined && !isPutAside) return;
-  const enabled = await withNodes(root, 'branch allow', async (nodes) =>
-    isolatingRecords(
-      await readCopy(nodes, await newest(nodes, 'commitLsn')),
-      loadFileSecret(nodes.layout.secret),
-    ),
+  const isEnabled = await withNodes(root, 'branch allow', async (nodes) =>
+    hasEnabled(await readCopy(nodes, await newest(nodes, 'commitLsn'))),
   );
-  if (enabled.length === 0) return;
+  if (!isEnabled) return;
   throw new DbError(
     'BRANCH_SUBSCRIBED',
     `branch "${name}" is a kept state with enabled subscriptions or pg_cron jobs, which would act for its original`,

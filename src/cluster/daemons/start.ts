@@ -203,6 +203,7 @@ async function startMissing(
     const name = computeDaemonName(compute.name);
     const tls = await memberTls(layout, volume, `compute:${compute.name}`);
     const config = computeConfig(layout, manifest, volume, { ...compute, port }, tls, options);
+    await giveDestinations(layout, volume);
     const spec = {
       kind: 'compute',
       name,
@@ -290,10 +291,7 @@ export async function startCompute(
   manifest: Manifest,
   volume: VolumeInfo,
   compute: ComputeInfo,
-  options: Pick<
-    StartOptions,
-    'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore' | 'isTrial'
-  > & {
+  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore'> & {
     isPrivate?: boolean;
     isRestart?: boolean;
   },
@@ -309,9 +307,8 @@ export async function startCompute(
   const config = {
     ...computeConfig(layout, manifest, volume, compute, tls, options),
     ...(options.isPrivate && { tcp: false, suspendAfterMs: null }),
-    ...(options.isTrial && { isTrial: true }),
   };
-  if (volume.isBranch) await writeDestinations(volume.socketDir, branchRules(layout.root).allowed);
+  await giveDestinations(layout, volume);
   const isUnrecorded = options.isPrivate ?? options.isRestart;
   const { pid } = await startDaemon(
     { kind: 'compute', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config, isUnrecorded },
@@ -320,6 +317,10 @@ export async function startCompute(
     options.enough,
   );
   return pid;
+}
+
+async function giveDestinations({ root }: ClusterLayout, { isBranch, socketDir }: VolumeInfo): Promise<void> {
+  if (isBranch) await writeDestinations(socketDir, branchRules(root).allowed);
 }
 
 /**
@@ -462,7 +463,7 @@ export function computeConfig(
   volume: VolumeInfo,
   compute: ComputeInfo,
   tls: TlsFiles | null,
-  options: Pick<StartOptions, 'timeoutMs' | 'logFile' | 'settings' | 'asBefore'>,
+  options: Pick<StartOptions, 'timeoutMs' | 'logFile' | 'settings' | 'asBefore' | 'isTrial'>,
 ): Record<string, unknown> {
   const own = manifest.computeOptions(compute.name);
   const isAsBefore = options.asBefore?.some(({ name }) => name === compute.name);
@@ -481,6 +482,7 @@ export function computeConfig(
       isMasked: branchRules(layout.root).isMasked,
       lenders: lendersOf(homeOfBranch(layout), volume.volumeId),
     }),
+    ...(options.isTrial && { isTrial: true }),
     dir: compute.dir,
     socketDir: volume.socketDir,
     host: listenAddresses(volume.network),

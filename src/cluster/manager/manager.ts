@@ -294,6 +294,7 @@ export class ClusterManager {
     const settings = options.settings ?? (await import('../daemons/last-start.js')).runningOptions(root);
     await (await import('../daemons/restart-check.js')).checkRestart(root, options);
     await (await import('./full-disk-check.js')).assertRoomToRestart(root);
+    await this.syncDestinations();
     const { Interrupt } = await import('../daemons/interrupt.js');
     const { startCluster } = await import('../daemons/start.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');

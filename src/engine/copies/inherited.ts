@@ -10,7 +10,12 @@ import { Rmgr } from '../wal/types.js';
 import { encodeLogicalMessage } from '../wal/writer.js';
 import type { CatalogSource } from './catalog.js';
 import { LOGICAL_SUBSCRIPTION, logicalNotice, logicalStateOf } from './logical-state.js';
-import { disablingRecords, listSubscriptions, subscriptionNotice } from './subscriptions.js';
+import {
+  disablingRecords,
+  hasEnabledSubscription,
+  listSubscriptions,
+  subscriptionNotice,
+} from './subscriptions.js';
 import { emptiedNotice } from './unlogged.js';
 
 const ALTERED_FILE = 'postgresql.auto.conf';
@@ -40,6 +45,11 @@ export async function isolatingRecords(copy: Copy, secret: Buffer): Promise<NewR
     ...(await disablingRecords(copy.catalogs)),
     ...changed.map((file) => fileMessageRecord(secret, file)),
   ];
+}
+
+/** Whether a server of this copy would run a subscription or pg_cron's jobs. */
+export async function hasEnabled(copy: Copy): Promise<boolean> {
+  return withoutCronJobs(copy) !== copy.files || hasEnabledSubscription(copy.catalogs);
 }
 
 /** The WAL record that stores a file in the volume. */

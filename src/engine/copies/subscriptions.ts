@@ -46,6 +46,10 @@ export async function disablingRecords(source: CatalogSource): Promise<NewRecord
   });
 }
 
+export async function hasEnabledSubscription(source: CatalogSource): Promise<boolean> {
+  return [...(await currentRows(source, PG_SUBSCRIPTION)).values()].some((row) => row[AT.subenabled] !== 0);
+}
+
 /** Lists the subscriptions of all databases, enabled or not, ordered by database and name. */
 export async function listSubscriptions(source: CatalogSource): Promise<Subscription[]> {
   const rows = await currentRows(source, PG_SUBSCRIPTION);

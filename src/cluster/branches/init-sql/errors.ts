@@ -18,6 +18,9 @@ const PLAIN_WORDS = /^[A-Za-z_ ]+$/;
 const ABOUT_NAME =
   /^(?:[a-z]+ ){1,3}"([^"]+)"(?: of relation "([^"]+)")? (?:does not exist|already exists|is not currently accepting connections)$/;
 
+/** As compute/pagein/library/calls/outbound.c words it. */
+const NO_CONNECTIONS = 'a branch may not connect to other servers';
+
 export function scriptError(line: number, problem: string, hint?: string): DbError {
   return new DbError('USAGE_INIT_SQL', `init SQL failed at line ${line}: ${problem}`, {
     ...(hint !== undefined && { hint }),
@@ -26,7 +29,14 @@ export function scriptError(line: number, problem: string, hint?: string): DbErr
 
 /** `statement`: the text that the server has refused. */
 export function serverError(line: number, statement: string, error: ServerMessage): DbError {
-  const { code = 'XX000', message = '', hint, where } = error;
+  const { code = 'XX000', message = '', detail, hint, where } = error;
+  // The destination may come from a row.
+  if ([message, detail, hint].join().includes(NO_CONNECTIONS))
+    return scriptError(
+      line,
+      `${NO_CONNECTIONS} (SQLSTATE ${code})`,
+      'Leave foreign tables out of the script, or name the server with: aurora branch create NAME --allow HOST:PORT. For a reset, run "aurora branch allow" first.',
+    );
   if (!quotesNoRow(statement, error))
     return scriptError(
       line,

@@ -51,10 +51,9 @@ export async function syncBranches(home: string): Promise<void> {
   });
 }
 
-/** After a start: another host may have taken destinations from a branch while this one was down. */
+/** A start gives branches the destinations that this host knows, and another host may have changed them. */
 export async function syncDestinations(home: string): Promise<void> {
-  if (BranchRegistry.use(home, ({ all }) => all.some((one) => one.allowedDestinations)))
-    await syncBranches(home);
+  if (BranchRegistry.use(home, ({ all }) => all.length > 0)) await syncBranches(home);
 }
 
 /** As syncBranches(), which it spares the storage nodes if this host agrees with a document that was just seen. */
