@@ -21,7 +21,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   executor/executor common/hmac utils/resowner utils/timestamp
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
-  access/nbtxlog utils/rel postmaster/bgwriter`.split(/\s+/);
+  access/nbtxlog utils/rel postmaster/bgwriter postmaster/postmaster`.split(/\s+/);
 
 const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
 

@@ -136,7 +136,12 @@ describe('a copy of a database that uses other servers', function () {
           1,
           'it reaches its own servers',
         );
-    await ask(primary, 'drop foreign table invoice', 'create table streamed ()');
+    await ask(
+      primary,
+      'drop foreign table invoice',
+      'create foreign table invoice () server billing',
+      'create table streamed ()',
+    );
     await eventually('the replica follows', () => ask(replica, `select to_regclass('streamed')`));
     await ok('replica', 'remove', 'reader', '--branch', 'dev');
   });
@@ -213,6 +218,7 @@ describe('a copy of a database that uses other servers', function () {
     await ok('branch', 'allow', 'dev', '--remove', named);
     await assert.rejects(ask(dev, 'select bill()'), REFUSED);
     await ok('branch', 'allow', 'dev', '--none');
+    await ok('restart', '--branch', 'dev');
     await assertIsolated(dev);
     for (const name of ['child', 'allowed', 'dev']) await branches.delete(name);
 
