@@ -219,7 +219,7 @@ function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, last
   const origin = BranchRegistry.use(home, (registry) => otherOrigin(registry, branch, wanted.from));
   if (origin !== null)
     throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but was made from ${origin}`, {
-      hint: `Replace its data with: aurora branch restore ${name} ${shellWord(wanted.from.name)}`,
+      hint: `If that parent is right, name it with --parent. Otherwise replace the branch's data with: aurora branch restore ${name} ${shellWord(wanted.from.name)}`,
     });
   const lacking = wanted.allowedDestinations.filter((one) => !branch.allowedDestinations?.includes(one));
   if (lacking.length > 0)
