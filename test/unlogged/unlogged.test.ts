@@ -1,6 +1,6 @@
 /** Unlogged tables and sequences follow PostgreSQL's rules. A plain server that goes through the same is the oracle. */
 import assert from 'node:assert/strict';
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { closeSync, openSync, writeFileSync, writeSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { parseLsn } from '../../src/engine/lsn.js';
@@ -137,6 +137,14 @@ describe('unlogged relations', function () {
       '0\n',
     );
     await twins.run('branch', 'delete', 'dev');
+    const script = path.join(cluster.root, 'seed.sql');
+    writeFileSync(script, insert(3, 0));
+    await twins.run('branch', 'create', 'seeded', '--init-sql', script);
+    assert.equal(
+      (await aurora(['psql', '--branch', 'seeded', 'postgres', '-Atc', COUNT], { env })).stdout,
+      '3\n',
+    );
+    await twins.run('branch', 'delete', 'seeded');
     await twins.assertEqual('the copies');
   });
 

@@ -24,6 +24,8 @@ import { loadFileSecret } from '../../net/security/secret.js';
 import { readCopy } from '../branches/copy-notice.js';
 import { rollBackPrepared } from '../branches/init-sql/run.js';
 import { withPrivateServer } from '../branches/private-server.js';
+import type { CreatedBranch } from '../branches/create/create.js';
+import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { templateFor } from '../create/templates.js';
@@ -46,7 +48,6 @@ import {
 } from './obstacles.js';
 import { makeDataDirs, newDir, oldDir, runPgUpgrade, type Version, type Workspace } from './pg-upgrade.js';
 import { surveyOf } from './survey.js';
-import { inheritUnlogged } from './unlogged.js';
 
 export interface VolumeUpgradeOptions {
   /** The cluster's directory. */
@@ -64,11 +65,6 @@ export interface VolumeUpgradeOptions {
   readonly warn: (line: string) => void;
 }
 
-export interface MainUpgrade extends VolumeUpgrade {
-  /** The last step for a branch that will be main; `initId` is its init volume. */
-  finish(root: string, initId: string): Promise<void>;
-}
-
 const CLIENT = 'upgrade';
 /** The server of an interrupted pg_upgrade may still be writing. */
 const REMOVAL_RETRIES = 5;
@@ -76,7 +72,7 @@ const REMOVAL_RETRIES = 5;
 const DEFAULT_ORIGINS = 10;
 
 /** Finds the programs, or fetches them. Throws USAGE_PG_VERSION, and as findPostgres(). */
-export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<MainUpgrade> {
+export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<VolumeUpgrade> {
   const { home, pgBindir, progress } = options;
   const major = requestedMajor(options.postgresMajor);
   const { postgresMajor } = major;
@@ -84,39 +80,28 @@ export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<Main
   const bindir = pgBindir === undefined ? (pgBindirs?.[postgresMajor] ?? null) : path.resolve(pgBindir);
   const install = await postgresOf({ postgresMajor, pgBindir: bindir, runAs }, { progress });
   if (pgBindir !== undefined) Cluster.use(home, ({ manifest }) => manifest.cluster.setBindir(major, bindir));
-  let hasUnlogged = false;
   return {
     postgresMajor,
-    async run({ root, branch }, signal) {
-      const { parentId, lsn } = branch;
-      const copy = await withNodes(root, CLIENT, (nodes) => readCopy(nodes, parseLsn(lsn)));
-      hasUnlogged = options.purpose === 'main' && storedUnlogged(copy.files, parentId, copy.state) !== null;
-      if (hasUnlogged) await inheritUnlogged(root, parentId, options.timeoutMs);
-      await upgradeVolume({ ...copy, root, parentId }, { ...major, install }, options, signal);
-    },
-    async finish(root, initId) {
-      if (hasUnlogged) await inheritUnlogged(root, initId, options.timeoutMs);
-    },
+    run: (init, signal) => upgradeVolume(init, { ...major, install }, options, signal),
   };
 }
 
 async function upgradeVolume(
-  {
-    root,
-    parentId,
-    state,
-    files,
-  }: { root: string; parentId: string; state: ControlState; files: DataDirFrame['files'] },
+  init: CreatedBranch,
   to: Version,
   options: VolumeUpgradeOptions,
   signal: AbortSignal,
 ): Promise<void> {
+  const { root } = init;
+  const { parentId, lsn } = init.branch;
   const { purpose, cautions = [], timeoutMs, progress, warn } = options;
   const { volume, computes } = Cluster.use(root, ({ manifest: { volume, computes } }) => ({
     volume,
     computes,
   }));
   const from = { ...majorOf(volume), install: await postgresOf(volume, { progress }) };
+  const { state, files } = await withNodes(root, CLIENT, (nodes) => readCopy(nodes, parseLsn(lsn)));
+  if (purpose === 'main') await inheritUnlogged(init, timeoutMs);
   progress('reading the catalogs');
   const survey = await withPrivateServer(root, { timeoutMs, signal }, async (server) => {
     if (purpose === 'branch') await rollBackPrepared(server);

@@ -89,7 +89,7 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     const makeBranch = async (purpose: 'rehearsal' | 'main'): Promise<Branch> => {
       const step = (line: string): void => progress(`  ${line}`);
       const upgrade = await volumeUpgrade({ ...options, purpose, cautions, progress: step });
-      const { branch, root } = await whileDisksHaveRoom(home, stop, (cancellation) =>
+      const { branch } = await whileDisksHaveRoom(home, stop, (cancellation) =>
         createAndSetUp({
           root: home,
           name,
@@ -103,7 +103,6 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
           progress: warn,
         }),
       );
-      if (purpose === 'main') await upgrade.finish(root, branch.parentId);
       return branch;
     };
     const planned = { identity: MAIN, temporary: name };

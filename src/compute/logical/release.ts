@@ -8,7 +8,7 @@ import { Connections } from './sessions/connections.js';
 import type { StateKeeper } from './state-keeper.js';
 import { dropSubscription } from './subscription.js';
 
-/** For a scratch compute, whose subscription is disabled, and which has no volume to record anything in. */
+/** For a scratch compute, whose subscription cannot connect, and which has no volume to record anything in. */
 export function releaseScratch({ config, log }: RunContext, state: LogicalState): Promise<void> {
   const connections = new Connections({ main: { ...config, database: state.database } });
   return connections.during(async (inner) => resume(await inner.main(), state, log));

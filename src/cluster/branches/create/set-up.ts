@@ -22,6 +22,7 @@ import { lockSetUp, whileChanging } from '../../directory/lock.js';
 import { shellWord } from '../../shell-word.js';
 import { firstOf, homeOf } from '../registry/branch-directory.js';
 import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
+import { inheritUnlogged } from './inherit-unlogged.js';
 import { removeBranch } from '../delete/delete.js';
 import { changeBranches } from '../registry/hosts.js';
 import { refreshMaterializedViews } from '../init-sql/materialized-views.js';
@@ -177,6 +178,7 @@ async function withInitVolume(
       throw new DbError('QUORUM_LOST', 'the storage nodes that answer lack the end of its set-up', {
         hint: 'Check them with "aurora storage status", and run the command again.',
       });
+    await inheritUnlogged(made, timeoutMs);
     const branch: Branch = { ...made.branch, name, state: 'ready', ...chosen };
     await changeBranches(home, (registry) => registry.finishAfterInit(init.branch.volumeId, branch));
     return { ...made, branch, clockWarning: init.clockWarning, sourceNotice: init.sourceNotice };
