@@ -42,8 +42,9 @@ describe('a restore to a branch that cannot start', function () {
     for (let i = 0; i < 4; i++)
       await sqlOn('damaged', `select pg_logical_emit_message(true, 'filler', repeat('x', ${MIB}))`);
     await ok('stop', '--branch', 'damaged');
+    // Both stop first, or one could fetch its files from the other.
+    for (const id of ['1', '2']) await ok('storage', 'stop', id);
     for (const { id, dir } of cluster.storageNodes.slice(0, 2)) {
-      await ok('storage', 'stop', id);
       const log = path.join(dir, 'branches', volumeOf('damaged'), 'log');
       const files = readdirSync(log).filter((name) => name.endsWith('.log'));
       for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));

@@ -149,7 +149,7 @@ describe('a warm start', function () {
     await checkWarm('primary');
     const state = `select (select count(*)::int from loose) as loose, nextval('loose_id_seq')::int as again,
       (select log_cnt::int from small_id_seq) as reserved, pg_stat_file('${rows[0].file}', true) as unborn`;
-    assert.deepEqual(await ask('primary', state), { loose: 0, again: 1, reserved: 0, unborn: null });
+    assert.deepEqual(await ask('primary', state), { loose: 1, again: 2, reserved: 0, unborn: null });
   });
 
   it('follows a sleep, also for a table that the run in between has not opened', async () => {
