@@ -21,7 +21,8 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   executor/executor common/hmac utils/resowner utils/timestamp
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
-  access/nbtxlog utils/rel postmaster/bgwriter postmaster/postmaster`.split(/\s+/);
+  access/nbtxlog utils/rel postmaster/bgwriter postmaster/postmaster
+  executor/spi utils/lsyscache utils/snapmgr catalog/pg_subscription`.split(/\s+/);
 
 const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
 
@@ -77,6 +78,12 @@ const CONSTANTS: Record<string, string> = {
   CONTROL_STATE_AT: 'offsetof(ControlFileData, state)',
   IN_PRODUCTION: 'DB_IN_PRODUCTION',
   PG_DATABASE: 'DatabaseRelationId',
+  PG_CLASS: 'RelationRelationId',
+  PG_CLASS_BY_OID: 'ClassOidIndexId',
+  OID_EQUAL: 'F_OIDEQ',
+  BOOTSTRAP_SUPERUSER: 'BOOTSTRAP_SUPERUSERID',
+  STRATEGY_EQUAL: 'BTEqualStrategyNumber',
+  PRIVILEGE_SELECT: 'ACL_SELECT',
   PG_BACKUP_START: 'F_PG_BACKUP_START',
   DEFAULT_TABLESPACE: 'DEFAULTTABLESPACE_OID',
   GLOBAL_TABLESPACE: 'GLOBALTABLESPACE_OID',
@@ -185,6 +192,14 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
     'MemoryContextData',
     `tag:type is_reset:isReset allowed_in_critical_section:allowInCritSection allocated:mem_allocated methods
      parent first_child:firstchild previous:prevchild next:nextchild name identifier:ident callbacks:reset_cbs`,
+  ],
+  ['struct permission', 'RTEPermissionInfo', 'tag:type relation:relid'],
+  ['struct scan_key', 'ScanKeyData', 'value:sk_argument'],
+  [
+    'struct access_list',
+    'struct { ArrayType head; int count; int first; AclItem item; }',
+    `size:head.vl_len_ dimensions:head.ndim data_at:head.dataoffset type:head.elemtype count first
+     grantee:item.ai_grantee grantor:item.ai_grantor privileges:item.ai_privs`,
   ],
   ['struct relation', 'RelationData', 'class_row:rd_rel columns:rd_att'],
   ['struct tuple', 'HeapTupleData', 'size:t_len tid:t_self table:t_tableOid header:t_data'],
@@ -299,6 +314,7 @@ function layoutChecks(major: number): string[] {
     'sizeof(struct our_buffer_descriptor) == sizeof(BufferDescPadded)',
     'sizeof(struct our_builtin) == sizeof(FmgrBuiltin)',
     'sizeof(struct our_option *) == sizeof(ListCell)',
+    'sizeof(struct our_scan_key) == sizeof(ScanKeyData)',
     'sizeof(struct our_message) == SizeOfLogicalMessage',
   ];
   return [...constants, ...members, ...sizes, ...(hasAio ? AIO.sizes : [])].map(check);

@@ -12,7 +12,7 @@ import { withFakeLsn } from '../../engine/control/index.js';
 import { storedUnlogged } from '../../engine/copies/unlogged-file.js';
 import { emptiedNames } from '../../engine/copies/unlogged.js';
 import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
-import { logicalStateOf } from '../../engine/copies/logical-state.js';
+import { assertComplete, logicalStateOf } from '../../engine/copies/logical-state.js';
 import { subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errnoWords } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -131,6 +131,7 @@ async function fill(
   };
   const notice = await inheritedNotice(copy);
   const logical = logicalStateOf(copy.files);
+  if (!options.forRecovery) assertComplete(logical);
   // A directory that replays WAL must have the very pages that it was written for.
   if (options.forRecovery && logical?.hasSuspendedChecks) notice.push(SUSPENDED_CHECKS);
   // The WAL that it replays may enable a subscription again, or bring a new one.

@@ -67,6 +67,7 @@ export interface Controlled {
   /** The follower of a database, by logical replication. Throws COMPUTE_NOT_READY. Absent from point-in-time computes. */
   logical?(): {
     verify(patienceMs: number): Promise<object>;
+    align(patienceMs: number): Promise<object>;
     compareUnverified(patienceMs: number, allowsMissing: boolean): Promise<object>;
     promote(force: boolean, withinMs: number, allowsMissing: boolean): Promise<object>;
   };
@@ -93,7 +94,7 @@ const SOCKET_CHECK_MS = 1000;
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /source, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN&prepare, /forget?name=, /destinations?to=, /source/restart, /source/forget,
- * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/compare?ms=&missing, /logical/promote?ms=&force&missing, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
+ * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/align?ms=, /logical/compare?ms=&missing, /logical/promote?ms=&force&missing, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
 export class ControlServer {
@@ -301,6 +302,8 @@ export class ControlServer {
     const allowsMissing = (): boolean => new URLSearchParams(query).has('missing');
     if (control && route === 'POST /logical/verify' && this.daemon.logical)
       return json(200, await this.daemon.logical().verify(patienceMs()));
+    if (control && route === 'POST /logical/align' && this.daemon.logical)
+      return json(200, await this.daemon.logical().align(patienceMs()));
     if (control && route === 'POST /logical/compare' && this.daemon.logical)
       return json(200, await this.daemon.logical().compareUnverified(patienceMs(), allowsMissing()));
     if (control && route === 'POST /logical/promote' && this.daemon.logical) {

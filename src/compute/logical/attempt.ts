@@ -13,6 +13,7 @@ import { hasSuspendedChecks, RESUME_CHECKS, withChecks } from './checks.js';
 import type { Connections } from './sessions/connections.js';
 import { dumpMain } from './dump.js';
 import { readFingerprint } from './source/fingerprint.js';
+import { hasGuards } from './guards.js';
 import { reorderedChildren } from './inheritance.js';
 import { hasLargeObjects } from './large-objects.js';
 import type { Moment, Schema } from './moment.js';
@@ -24,12 +25,12 @@ import type { Session } from './sessions/session.js';
 import type { Stream } from './stream.js';
 import { subscribeTo } from './subscription.js';
 import { copyTable, forEachTable, repairTable, troubleWith, type Failure } from './tables.js';
-import { Withholding } from './withholding.js';
+import { withAncestors, Withholding } from './withholding.js';
 
 /** The state has a line for each table, so it is not written after each small one. */
 const SAVE_MS = 2000;
 const WITHOUT_CHILD =
-  'privileges on views, SECURITY DEFINER functions and tables with row security: they are withheld while a partition or child table is left out, unless you exclude it';
+  'privileges on views, SECURITY DEFINER functions, tables with row security and the parents of what is missing: they are withheld while a partition or child table is left out, unless you exclude it';
 
 export interface AttemptParts extends LinkParts {
   readonly source: Session;
@@ -48,6 +49,8 @@ export class Attempt {
   private readonly failures = new Map<number, Failure>();
   /** The tables that have been copied or compared in this snapshot. */
   private readonly current = new Set<number>();
+  /** Those of them that are new here, and so have no older statistics. */
+  private readonly analyzed = new Set<number>();
   /** Lines for LogicalState.leftOut. */
   private readonly ofRoles: string[] = [];
 
@@ -188,6 +191,7 @@ export class Attempt {
       this.parts.context.log.info({ tables: tables.length }, 'the schema has changed; copying tables');
     await this.read('copying', tables, async (table, source, main) => {
       await copyTable(table, source, main, { encoding, isNew: true });
+      this.analyzed.add(table.oid);
     });
   }
 
@@ -284,12 +288,14 @@ export class Attempt {
   private async grant(): Promise<void> {
     const { change, schema, withholding } = this;
     const { relations } = schema.rights;
+    await withholding.renewStatistics(schema.relations.filter(({ oid }) => !this.analyzed.has(oid)));
     await withholding.record(this.positions.keys());
     // A condition such as NOT EXISTS fails for a table that is missing, but takes its parent for complete.
-    if (relations.some(({ oid, hasParent }) => hasParent && this.failures.has(oid))) {
+    if (relations.some(({ oid, parents }) => parents.length > 0 && this.failures.has(oid))) {
       const nameOf = ({ schema: prefix, name }: { schema: string; name: string }): string =>
         `${prefix}\0${name}`;
-      const plain = new Set(relations.filter(({ isPlain }) => isPlain).map(nameOf));
+      const partial = withAncestors(relations, ({ oid }) => this.failures.has(oid));
+      const plain = new Set(relations.filter(({ oid, isPlain }) => isPlain && !partial.has(oid)).map(nameOf));
       const isLast = await withholding.grantedLast();
       await change.setPrivileges(
         (object, acl) => !object || !isLast(object, acl) || plain.has(nameOf(object)),
@@ -365,7 +371,7 @@ export class Attempt {
     for (const { object, reason } of troubles)
       if (!keeper.troubles.some((one) => one.object === object))
         context.log.warn({ object, reason }, 'an object is not followed');
-    await keeper.store({
+    await keeper.storeRefreshed({
       ...refreshed,
       changing: null,
       consistentAtMs: moment.timeMs,
@@ -374,6 +380,7 @@ export class Attempt {
       troubles,
       missing: [...this.ofRoles, ...missing, ...reordered],
       hasSuspendedChecks: await hasSuspendedChecks(main),
+      hasGuards: await hasGuards(main),
     });
     return true;
   }

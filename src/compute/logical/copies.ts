@@ -6,6 +6,7 @@ import type { LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../engine/errors.js';
 import { serverCommand, type PgInstall } from '../postgres/install.js';
 import { RESUME_CHECKS } from './checks.js';
+import { unguarding } from './guards.js';
 import { isRefusal, type Session } from './sessions/session.js';
 
 /** Settings of the database or the server that would be in the way. */
@@ -13,8 +14,9 @@ const PREPARATION = `set default_transaction_read_only = off; set statement_time
   set search_path = ''; set standard_conforming_strings = on`;
 
 /** May be repeated. */
-export async function resume(main: Session, { atRelease }: LogicalState, log: Logger): Promise<void> {
-  for (const statement of atRelease)
+export async function resume(main: Session, state: LogicalState, log: Logger): Promise<void> {
+  for (const statement of unguarding(state)) await main.query(statement);
+  for (const statement of state.atRelease)
     await main.query(statement).catch((err: unknown) => {
       if (!isRefusal(err) || statement === RESUME_CHECKS) throw err;
       log.warn({ statement, err: err.message }, 'a trigger or rule that was left out cannot be enabled');
@@ -28,8 +30,7 @@ export async function resumeInDirectory(
   state: LogicalState,
 ): Promise<string[]> {
   const others = state.atRelease.filter((statement) => statement !== RESUME_CHECKS);
-  // While main changes, the state does not say whether any check is suspended.
-  if (others.length === 0 && !state.hasSuspendedChecks && !state.changing) return [];
+  if (others.length + unguarding(state).length === 0 && !state.hasSuspendedChecks) return [];
   const settings = [
     'shared_preload_libraries=',
     'log_destination=stderr',
@@ -52,6 +53,7 @@ export async function resumeInDirectory(
     PREPARATION,
     ...others,
     'set exit_on_error = on',
+    ...unguarding(state),
     RESUME_CHECKS,
   ];
   // Its exit status says why it stopped reading.

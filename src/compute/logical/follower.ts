@@ -148,6 +148,20 @@ export class LogicalFollower {
     return this.order(patienceMs, (link) => retryMissing(link).then(() => verify(link)));
   }
 
+  /** Refreshes everything, and returns an LSN at which main has one moment of the source. Throws as verify(). */
+  align(patienceMs: number): Promise<{ lsn: Lsn }> {
+    const { keeper, link } = this;
+    if (link?.locks.waitingFor)
+      throw new DbError('COMPUTE_BUSY', `main is waiting for the transaction of ${link.locks.waitingFor}`);
+    return this.order(patienceMs, (current) =>
+      current.synchronize(async () => {
+        const { failure } = current.refresher;
+        if (failure !== null) throw new DbError('FOLLOW_INCOMPLETE', `a refresh has failed at ${failure}`);
+        return { lsn: keeper.state.refreshed.length > 0 ? keeper.state.aligned!.lsn : await keeper.store({}) };
+      }),
+    );
+  }
+
   /** The part of a promotion during which applications may still write. Throws FOLLOW_INCOMPLETE, and as verify(). */
   async compareUnverified(patienceMs: number, allowsMissing: boolean): Promise<{ notice: string[] }> {
     if (this.keeper.state.volumeId === null) return { notice: [] };
@@ -168,7 +182,7 @@ export class LogicalFollower {
         throw new DbError('CLUSTER_TIMEOUT', 'the promotion has taken too long');
       // From here on nothing is applied, and if this fails, the next start finds out whether it has taken place.
       this.isClosed = true;
-      await keeper.store({ volumeId: null });
+      await keeper.store({ volumeId: null, isAligned: !force });
     };
     let notice: string[] = [];
     if (keeper.state.volumeId !== null && !force)

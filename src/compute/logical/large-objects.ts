@@ -28,19 +28,50 @@ export async function stateOfLargeObjects(source: Session): Promise<LargeObjects
   return areReadable === null ? 'none' : areReadable === 't' ? 'readable' : 'unreadable';
 }
 
-/** A query for the oid, size and digest of each, and the statements that set its owner and privileges. */
+/** A query for the oid of each, and the statements that set its owner and privileges. */
+function rightsOf(scope: Scope): string {
+  return `select m.oid, format('alter large object %s owner to %I', m.oid, owner) || array_to_string(array(
+        select format('; grant %s on large object %s to %s%s', privilege_type, m.oid, coalesce(quote_ident(rolname), 'public'),
+          case when is_grantable then ' with grant option' end) collate "C"
+        from aclexplode(lomacl) left join pg_roles r on r.oid = grantee
+        where grantee = 0 or rolname <> owner and not ${isServiceRole('rolname', scope)} order by 1), '') as rights
+    from pg_largeobject_metadata m, pg_get_userbyid(lomowner) given,
+      lateral (select case when ${isServiceRole('given', scope)} then ${literal(scope.role)} else given end) heir (owner)`;
+}
+
+/** Contents wait for the next refresh, but a revocation must not. */
+export class ObjectRights {
+  private seen: string | null = null;
+
+  constructor(private readonly main: Session) {}
+
+  /** Removes the objects whose owner or privileges are others at the source. The next refresh brings them back. */
+  async follow(source: Session, { largeObjects, scope }: { largeObjects: LargeObjects; scope: Scope }): Promise<void> {
+    if (largeObjects === 'none') return;
+    const { main } = this;
+    const versions = await source.value(
+      'select sum(hashint8(xmin::text::int8 << 32 | oid::int8)) from pg_largeobject_metadata',
+    );
+    if (versions === this.seen) return;
+    await main.query('create temp table if not exists rights (oid oid, rights text); truncate pg_temp.rights');
+    await source.copy(`copy (${rightsOf(scope)}) to stdout`, main, 'copy pg_temp.rights from stdin');
+    const changed = await main.query(`select oid from pg_temp.rights there join (${rightsOf(scope)}) here using (oid)
+      where there.rights <> here.rights`);
+    for (let done = 0; done < changed.length; done += PER_TRANSACTION)
+      await main.query(
+        `select lo_unlink(unnest('{${changed.slice(done, done + PER_TRANSACTION).join()}}'::oid[]))`,
+      );
+    this.seen = versions;
+  }
+}
+
+/** A query for the oid, size, digest and rights of each. */
 function listing(scope: Scope): string {
   return `with recursive piece (oid, at, bytes, digest) as (
       select oid, -${PIECE_BYTES}::int8, ${PIECE_BYTES}, ''::bytea from pg_largeobject_metadata
       union all select oid, at + ${PIECE_BYTES}, length(data), sha256(digest || data)
       from (select * from piece where bytes = ${PIECE_BYTES} offset 0) p, lo_get(oid, at + ${PIECE_BYTES}, ${PIECE_BYTES}) data)
-    select m.oid, at + bytes, digest, format('alter large object %s owner to %I', m.oid, owner) || array_to_string(array(
-        select format('; grant %s on large object %s to %s%s', privilege_type, m.oid, coalesce(quote_ident(rolname), 'public'),
-          case when is_grantable then ' with grant option' end) collate "C"
-        from aclexplode(lomacl) left join pg_roles r on r.oid = grantee
-        where grantee = 0 or rolname <> owner and not ${isServiceRole('rolname', scope)} order by 1), '')
-    from piece join pg_largeobject_metadata m using (oid), pg_get_userbyid(lomowner) given,
-      lateral (select case when ${isServiceRole('given', scope)} then ${literal(scope.role)} else given end) heir (owner)
+    select oid, at + bytes, digest, rights from piece join (${rightsOf(scope)}) m using (oid)
     where bytes < ${PIECE_BYTES}`;
 }
 

@@ -14,7 +14,7 @@ import { RESUME_CHECKS, suspendChecks } from './checks.js';
 import { readAllowance, shortageOf } from './source/connection-limits.js';
 import { LANES, MAIN_SESSIONS, type Connections } from './sessions/connections.js';
 import { readFingerprint } from './source/fingerprint.js';
-import { stateOfLargeObjects } from './large-objects.js';
+import { ObjectRights, stateOfLargeObjects } from './large-objects.js';
 import { LockWatch } from './sessions/lock-watch.js';
 import { readSchema, takeMoment, type Moment, type Schema } from './moment.js';
 import type { LinkParts } from './parts.js';
@@ -61,6 +61,7 @@ export class Link {
   private sequences = new Sequences([]);
   private sequencesLockedMs: number | null = null;
   private copies = 0;
+  private readonly objectRights: ObjectRights;
   /** The source's snapshot at the last look at its catalogs. */
   private seen = '';
   private files = { fingerprint: '', dueMs: 0 };
@@ -75,6 +76,7 @@ export class Link {
     readonly locks: LockWatch,
     private scope: Scope,
   ) {
+    this.objectRights = new ObjectRights(main);
     this.stream = new Stream(parts, source, main);
     this.refresher = new Refresher(parts, main, () => this.changes);
   }
@@ -85,6 +87,8 @@ export class Link {
     await publication.endSessions(source, from.slot);
     const main = await connections.main();
     await publication.endSessions(main, MAIN_SESSIONS);
+    // A crash or a failed write may have left a version with `isAligned`.
+    await keeper.store({});
     const locks = await LockWatch.start(connections, context.log);
     if (keeper.state.atRelease.includes(RESUME_CHECKS)) await suspendChecks(main);
     return new Link(parts, source, main, locks, await scopeOf(source, from.slot, from.exclusions));
@@ -150,14 +154,16 @@ export class Link {
         reader.value(`begin isolation level repeatable read; ${locks} select pg_export_snapshot()`),
       );
       if (name === null) return 'locked';
-      const largeObjects = await stateOfLargeObjects(reader);
-      if ((largeObjects === 'unreadable') !== (this.schema!.largeObjects === 'unreadable')) return 'changed';
+      const end = parseLsn((await reader.value('select pg_current_wal_insert_lsn()'))!);
+      if ((await stateOfLargeObjects(reader)) !== this.schema!.largeObjects) return 'changed';
       const done = await this.catchUp(reader);
       if (done !== 'reached') return done;
       if (connections.lanes < LANES) this.stream.relay!.pause();
       refresher.hurry();
-      const schema = { ...this.schema!, largeObjects };
-      await this.parts.keeper.store(await refresher.run(connections, { name, timeMs, reader }, schema));
+      // The stream stops at the first transaction that the snapshot does not see, and it may see later ones.
+      const isExact = this.stream.relay!.position >= end;
+      const refreshed = await refresher.run(connections, { name, timeMs, reader }, this.schema!);
+      await this.parts.keeper.storeRefreshed({ ...refreshed, ...(!isExact && { isAligned: false }) });
       const waiters = `select count(*) from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid))`;
       return locksTables && (await unlessEnded(reader.value(waiters))) !== '0' ? 'locked' : done;
     });
@@ -175,6 +181,7 @@ export class Link {
     if (snapshot !== this.seen) {
       const { definitions, files } = await readFingerprint(reader, this.scope);
       if (definitions !== this.schema!.fingerprint) return 'changed';
+      await this.objectRights.follow(reader, this.schema!);
       this.pollMs = performance.now() - begun;
       await this.recordFiles(files);
     } else this.pollMs = performance.now() - begun;
@@ -353,7 +360,7 @@ export class Link {
     this.stream.relay!.pause();
     keeper.consistentAtMs = moment.timeMs;
     const refreshed = await this.refresher.run(connections, moment, schema);
-    await keeper.store({ ...refreshed, tables: continuing(keeper.tables, schema.tables) });
+    await keeper.storeRefreshed({ ...refreshed, tables: continuing(keeper.tables, schema.tables) });
     return retries.accepts([], []) && !keeper.state.changing;
   }
 

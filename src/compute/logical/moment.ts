@@ -16,6 +16,7 @@ import type { Connections } from './sessions/connections.js';
 import { adapt, digestOf, type Adapted } from './definitions.js';
 import { dumpSource } from './dump.js';
 import { withEnumOids } from './enums.js';
+import { readGuards } from './guards.js';
 import { alteredSince, readFingerprint, type Altered } from './source/fingerprint.js';
 import { requoted } from './source/keywords.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
@@ -143,6 +144,7 @@ export async function readSchema(
     settings,
     streamed.sort(),
     [...unreadable.keys()].sort(),
+    largeObjects,
   );
   const troubles = [...altered, ...(largeObjects === 'unreadable' ? [UNREADABLE_OBJECTS] : [])];
   return { ...definitions, scope, settings, digest, relations, tables, unreadable, largeObjects, troubles };
@@ -178,13 +180,15 @@ async function readDefinitions(
       leftOut.push(`rows that were added to ${table}: it belongs to extension ${extension}`);
   for (const [name] of parameters)
     leftOut.push(`privileges on parameter ${name}: they are the server's, like its settings`);
+  const guarded = await readGuards(snapshot.reader, entries, options.relations);
+  leftOut.push(...guarded.leftOut);
   const troubleOf = ({ object, isDropped }: Altered): Trouble =>
     isDropped
       ? { object, kind: 'dropped', reason: 'the source has dropped it since' }
       : { object, kind: 'busy', reason: 'the source keeps changing its definition' };
   return {
     fingerprint: altered.length + skipped.length > 0 ? '' : fingerprint,
-    wanted: await wantedOf(entries),
+    wanted: await wantedOf([...entries, ...guarded.guards]),
     roles,
     rights: await readRights(snapshot.reader, scope),
     excused: await readExcused(snapshot.reader, scope),

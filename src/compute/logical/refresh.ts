@@ -21,7 +21,7 @@ export const missingOf = ({ missing = [], leftOut }: LogicalState): string[] => 
   ...leftOut.filter((line) => line.startsWith(VIEW_FAILURE)),
 ];
 
-export type Refreshed = Pick<LogicalState, 'refreshed' | 'refreshedAtMs' | 'leftOut'>;
+export type Refreshed = Pick<LogicalState, 'refreshed' | 'refreshedAtMs' | 'isAligned' | 'leftOut'>;
 
 export class Refresher {
   /** The number of tables and large objects that it has written. */
@@ -55,7 +55,8 @@ export class Refresher {
 
   /**
    * Refreshes everything if that is due, and otherwise computes only the views that have no rows. `current`: tables that
-   * have the snapshot's rows already. Returns the changes of the state, given its other lines about what is left out.
+   * have the snapshot's rows already. Returns the changes of the state, given its other lines about what is left out, and
+   * provided that the stream is exactly at the snapshot.
    */
   async run(
     connections: Connections,
@@ -66,7 +67,7 @@ export class Refresher {
     const { context, from, keeper } = this.parts;
     const { state } = keeper;
     const isDue =
-      this.isDue || (schema.largeObjects === 'readable' && !state.refreshed.includes(LARGE_OBJECTS));
+      this.isDue || state.refreshed.length === 0 || (schema.largeObjects === 'readable' && !state.refreshed.includes(LARGE_OBJECTS));
     const begun = performance.now();
     if (isDue) {
       const due = this.tablesOf(schema).filter(({ oid }) => !current.has(oid));
@@ -82,9 +83,11 @@ export class Refresher {
     const now = performance.now();
     if (isDue) this.dueMs = now + Math.max(from.refreshMs, (SHARE - 1) * (now - begun));
     const names = [...this.tablesOf(schema), ...viewsOf(schema)].map(({ name }) => name).sort();
-    const isCurrent = isDue ? this.failure === null : state.refreshed.length === 0;
+    const isCurrent = isDue && this.failure === null;
+    const refreshed = [...(schema.largeObjects === 'readable' ? [LARGE_OBJECTS] : []), ...names];
     return {
-      refreshed: [...(schema.largeObjects === 'readable' ? [LARGE_OBJECTS] : []), ...names],
+      refreshed,
+      isAligned: isCurrent && refreshed.length > 0,
       refreshedAtMs: isCurrent ? snapshot.timeMs : state.refreshedAtMs,
       leftOut: [...(leftOut ?? state.leftOut).filter((line) => !line.startsWith(VIEW_FAILURE)), ...ofViews],
     };

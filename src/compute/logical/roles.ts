@@ -67,6 +67,15 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
       case when is_grantable then ' with grant option' end)
     from db cross join aclexplode(coalesce(datacl, acldefault('d', datdba))) left join known r on r.oid = grantee
     where grantee in (0, datdba) or rolname is not null`);
+  // pg_dump leaves information_schema out.
+  const standard = await column(`select format('grant %s on %s %s to %s', privilege_type, kind, string_agg(name, ', ' order by name),
+      coalesce(quote_ident(rolname), 'public'))
+    from (select 'schema', nspname::text, nspacl, nspowner from pg_namespace where nspname = 'information_schema'
+        union all select 'table', c.oid::regclass::text, relacl, relowner from pg_class c join pg_namespace n on n.oid = relnamespace
+        where nspname = 'information_schema' and c.oid < 16384) objects (kind, name, acl, owner)
+      cross join aclexplode(acl) left join known r on r.oid = grantee
+    where privilege_type in ('USAGE', 'SELECT') and (grantee = 0 or grantee <> owner and rolname is not null)
+    group by privilege_type, kind, rolname`);
   // ALTER ROLE would need to know how each setting quotes its value. A database that was made read-only for the move
   // must not stay so.
   const settings =
@@ -80,7 +89,7 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
     where setdatabase in (0, (select oid from db)) and (setrole = 0 or rolname is not null)`);
   return {
     names: await column('select rolname from copied'),
-    statements: [...alterations, ...memberships, ...owner, ...privileges, ...settings].map((text) =>
+    statements: [...alterations, ...memberships, ...owner, ...privileges, ...standard, ...settings].map((text) =>
       requoted(text, scope.major),
     ),
   };
@@ -101,7 +110,8 @@ export async function applyRoles(main: Session, roles: Roles, former: readonly s
     from pg_auth_members where member in ${ours} and roleid <> '${READS_ALL}'::regrole
     union all select format('alter role %I nosuperuser nologin nobypassrls', rolname) from pg_roles
     where oid in ${ours} and rolname <> all (${textArray(roles.names)})
-    union all select format('revoke all on database %I from %s cascade', current_database(), name)
+    union all select format('revoke all on database %I from %2$s cascade; revoke all on schema information_schema from %2$s cascade;
+      revoke all on all tables in schema information_schema from %2$s cascade', current_database(), name)
     from (select oid::regrole::text from ${ours} r union all select 'public') grantees (name)`);
   const forget = `delete from pg_db_role_setting where setrole = 0 or setrole in ${ours}`;
   const statements = roles.statements.filter((statement) => !grantsAllData(statement));

@@ -110,8 +110,14 @@ export class SchemaChange {
     const parents = ancestorsOf(attaching, this.byId);
     const keys = [...this.byId.values()].filter(({ kind }) => kind === 'FK CONSTRAINT');
     const keyed = keys.filter((key) => !this.kept.has(keyOf(key)) || key.needs.some((id) => parents.has(id)));
+    // A default partition must not have rows that belong into a new one.
+    const defaults = [...this.byId.values()].filter(
+      ({ kind, create, needs }) =>
+        kind === 'TABLE ATTACH' && / DEFAULT;\s*$/.test(create) && needs.some((id) => parents.has(id)),
+    );
     const ids = [
       ...missing.filter(judges).flatMap(({ needs }) => needs),
+      ...descendantsOf(defaults.flatMap(({ needs }) => needs.filter((id) => !parents.has(id))), this.byId),
       ...descendantsOf(
         keyed.flatMap(({ needs }) => needs),
         this.byId,

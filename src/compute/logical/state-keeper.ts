@@ -1,5 +1,5 @@
 /** Writes the state of logical following into the volume, and keeps the history of the last moment at which it was consistent. */
-import { LOGICAL_STATE_FILE, type LogicalState } from '../../engine/copies/logical-state.js';
+import { lastMoment, LOGICAL_STATE_FILE, type LogicalState } from '../../engine/copies/logical-state.js';
 import type { TablePosition, Trouble } from '../../engine/copies/table-positions.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
@@ -46,8 +46,15 @@ export class StateKeeper {
     return stored;
   }
 
+  /** With `isAligned`, branches may begin here. That version is replaced at once, before the stream continues. */
+  async storeRefreshed(changes: Partial<LogicalState>): Promise<void> {
+    const lsn = await this.store(changes);
+    const { isAligned, changing, refreshedAtMs } = this.state;
+    if (isAligned) await this.store(changing ? {} : { aligned: { lsn, atMs: refreshedAtMs! } });
+  }
+
   private async write(changes: Partial<LogicalState>): Promise<Lsn> {
-    const next = { ...this.state, consistentAtMs: this.consistentAtMs, ...changes };
+    const next = { ...this.state, consistentAtMs: this.consistentAtMs, isAligned: false, ...changes };
     const content = encodeFileMessage(
       this.context.secret,
       LOGICAL_STATE_FILE,
@@ -68,7 +75,7 @@ export class StateKeeper {
 
   async keepHistory(): Promise<void> {
     const { config, links, log } = this.context;
-    const at = this.state.changing?.lsn ?? null;
+    const at = (this.state.changing && lastMoment(this.state)?.lsn) ?? null;
     if (at === null) {
       this.lease?.close();
       this.lease = null;

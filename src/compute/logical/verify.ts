@@ -5,6 +5,7 @@ import { formatLsn } from '../../engine/lsn.js';
 import type { Relation } from './source/catalog.js';
 import { withChecks } from './checks.js';
 import { dumpMain } from './dump.js';
+import { lackingExtensionRows } from './extension-rows.js';
 import type { Link } from './link.js';
 import { missingOf } from './refresh.js';
 import { SchemaChange } from './schema.js';
@@ -59,6 +60,7 @@ export async function verify(
       onActivity(`comparing ${table.name}`);
       found.set(table.oid, await compareTable(table, source, main));
     });
+    const ofExtensions = await lackingExtensionRows(connections, moment.name, link.main);
     const troubles: Trouble[] = [
       ...keeper.troubles,
       ...chosen.flatMap(({ oid }) => schema.unreadable.get(oid) ?? failures.get(oid) ?? []),
@@ -83,7 +85,7 @@ export async function verify(
         ].flat(),
       ),
     ];
-    const missing = missingOf(keeper.state);
+    const missing = [...missingOf(keeper.state), ...ofExtensions];
     return {
       lsn: formatLsn(moment.lsn),
       at: new Date(moment.timeMs).toISOString(),
@@ -92,6 +94,7 @@ export async function verify(
       definitions,
       leftOut: [
         ...keeper.state.leftOut,
+        ...ofExtensions,
         ...tables.flatMap((one) => computedDifferently(one, schema.scope.major)),
       ],
       notCompared,

@@ -19,6 +19,17 @@ const lendsRights = ({ indexed }: Rights): string => `oid >= 16384 and prosecdef
 /** Large objects have their own privileges, but each read begins with one of these. */
 const OBJECT_READERS = ['lo_get', 'lo_open'];
 
+/** The oids of the relations that are chosen, and of all that show their rows as a parent. */
+export function withAncestors(
+  relations: readonly RelationRights[],
+  isChosen: (relation: RelationRights) => boolean,
+): Set<number> {
+  const parents = new Map(relations.map((one) => [one.oid, one.parents]));
+  const found = new Set(relations.filter(isChosen).map(({ oid }) => oid));
+  for (const oid of found) for (const parent of parents.get(oid) ?? []) found.add(parent);
+  return found;
+}
+
 export class Withholding {
   /** Whether the source's roles are those for which main's privileges were granted. */
   private readonly hasSameRoles: boolean;
@@ -52,7 +63,8 @@ export class Withholding {
     this.isAnyChanged =
       this.mayShowMore ||
       new Set(this.held).size < recorded.size ||
-      positions.some(({ oid }) => !this.unchanged.has(oid));
+      positions.some(({ oid }) => !this.unchanged.has(oid)) ||
+      rights.relations.some(({ oid, parents }) => parents.length > 0 && !this.unchanged.has(oid));
   }
 
   /** Whether the rows that main has of a relation could be shown to a role that was never meant to see them. */
@@ -72,7 +84,9 @@ export class Withholding {
   async withhold(): Promise<void> {
     if (this.isWithheld) return;
     const { main, rights, hasSameRoles } = this;
-    const open = rights.relations.filter(({ oid, isPlain }) => isPlain && this.unchanged.has(oid));
+    // A parent is incomplete while main lacks a new child.
+    const changed = withAncestors(rights.relations, ({ oid }) => !this.unchanged.has(oid));
+    const open = rights.relations.filter(({ oid, isPlain }) => isPlain && !changed.has(oid));
     const names = `unnest(${textArray(open.map(({ schema }) => schema))}, ${textArray(open.map(({ name }) => name))})`;
     // A parent shows the rows of its children without asking for their privileges.
     const relations = `oid in (with recursive closed (oid) as (
@@ -106,6 +120,19 @@ export class Withholding {
       object
         ? catalogOf(object) === 'pg_class' || lending.has(object.oid)
         : schema === 'pg_catalog' && OBJECT_READERS.some((one) => name.startsWith(`FUNCTION ${one}(`));
+  }
+
+  /** Must precede record(). pg_stats would show a new reader values that the source has deleted before the grant. */
+  async renewStatistics(relations: readonly Relation[]): Promise<void> {
+    const names = relations.flatMap(({ oid, kind, name }) => (kind === 'S' || this.unchanged.has(oid) ? [] : name));
+    const tables = await this.main.query(`select oid from pg_class
+      where oid in (select to_regclass(unnest(${textArray(names)}))) and oid in (select starelid from pg_statistic)`);
+    // ANALYZE keeps the old values if it finds no rows.
+    for (const [oid] of tables)
+      await this.main.query(`delete from pg_statistic
+          where starelid = ${oid} or starelid in (select indexrelid from pg_index where indrelid = ${oid});
+        delete from pg_statistic_ext_data where stxoid in (select oid from pg_statistic_ext where stxrelid = ${oid});
+        do $$ begin execute format('analyze %s', ${oid}::regclass); end $$`);
   }
 
   /** Must precede the grants, so that the record never describes less than main allows. `tables`: those that main has. */

@@ -3,7 +3,8 @@
  * so every branch, backup and earlier moment has the version that describes its own pages.
  */
 import { lagText } from '../computes/types.js';
-import type { Lsn } from '../lsn.js';
+import { DbError } from '../errors.js';
+import { formatLsn, type Lsn } from '../lsn.js';
 import type { DataDirFrame } from '../pages/types.js';
 import type { TablePosition, Trouble } from './table-positions.js';
 
@@ -11,6 +12,8 @@ export const LOGICAL_STATE_FILE = 'aurora.logical-state';
 /** The name of main's subscription. */
 export const LOGICAL_SUBSCRIPTION = 'aurora_follower';
 const NAMES_SHOWN = 10;
+export const GUARDED =
+  'warning: tables whose row security depends on refreshed rows refuse queries, until you drop their policy aurora_follower_older_rows';
 
 /** Patterns in which "*" stands for any text. */
 export interface Exclusions {
@@ -55,6 +58,12 @@ export interface LogicalState {
   /** The names of what replication does not carry, and the time of their contents. */
   readonly refreshed: readonly string[];
   readonly refreshedAtMs: number | null;
+  /** What is refreshed shows the very moment that the streamed tables do. It holds only until the next version. */
+  readonly isAligned?: boolean;
+  /** The last version that had `isAligned`, and the time of the source's state in it. */
+  readonly aligned?: { readonly lsn: Lsn; readonly atMs: number };
+  /** Some tables refuse queries under row security, because it depends on what is refreshed. */
+  readonly hasGuards?: boolean;
   /** What the source has and this volume lacks, each with the reason. */
   readonly leftOut: readonly string[];
   /** Those lines of `leftOut` whose objects should have been followed. Absent from the states of earlier releases. */
@@ -93,6 +102,27 @@ export function logicalStateOf(files: DataDirFrame['files']): LogicalState | nul
   return content ? (JSON.parse(content.toString()) as LogicalState) : null;
 }
 
+/** Whether all rows, large objects and materialized views show one moment of the source. */
+export const hasOneMoment = ({ changing, refreshed, isAligned = false }: LogicalState): boolean =>
+  changing === null && (isAligned || refreshed.length === 0);
+
+/** For a state without one moment: where the volume last had one, and its time at the source. Null if it never had. */
+export function lastMoment(state: LogicalState): { readonly lsn: Lsn; readonly atMs: number } | null {
+  const { changing, refreshed, aligned = null, consistentAtMs } = state;
+  if (refreshed.length > 0) return aligned;
+  return changing?.lsn ? { lsn: changing.lsn, atMs: consistentAtMs! } : null;
+}
+
+/** For a copy that will not follow, where nothing would keep a superuser from empty tables. Throws FOLLOW_INCOMPLETE. */
+export function assertComplete(state: LogicalState | null): void {
+  if (!state?.changing) return;
+  const { lsn } = state.changing;
+  throw new DbError('FOLLOW_INCOMPLETE', 'tables were being copied from the source at that moment', {
+    reaction: 'usage',
+    hint: `Choose a moment at which "aurora follow status" said "streaming"${lsn ? `, such as LSN ${formatLsn(lsn)}` : ''}.`,
+  });
+}
+
 /** The first few of a list, and the number of the others. */
 export function someNames(names: readonly string[], separator = ', '): string {
   const more = names.length > NAMES_SHOWN ? [`and ${names.length - NAMES_SHOWN} more`] : [];
@@ -121,9 +151,8 @@ export function logicalNotice(state: LogicalState | null, nowMs: number): string
   const leftOut = leftOutOf(state);
   const age = lagText(Math.max(0, nowMs - (refreshedAtMs ?? nowMs)));
   return [
-    ...(refreshed.length > 0
-      ? [`note: what replication does not carry is ${age} old: ${someNames(refreshed)}`]
-      : []),
+    ...(hasOneMoment(state) ? [] : [`note: what replication does not carry is ${age} old: ${someNames(refreshed)}`]),
+    ...(state.hasGuards && !hasOneMoment(state) ? [GUARDED] : []),
     ...(leftOut.length > 0 ? [`warning: not as at the source: ${someNames(leftOut, '; ')}`] : []),
   ];
 }

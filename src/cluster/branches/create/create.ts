@@ -116,7 +116,7 @@ export async function makeFrom(
     await Promise.all([primary?.logSequences(), primary?.writeBuffers()]);
     const lease = `branch ${volumeId}`;
     const { lsn, committedAt, clockWarning, sourceNotice } = await lastConsistent(
-      { home, nodes, warn: options.progress },
+      { home, nodes, primary, warn: options.progress },
       await momentOf(nodes, from.moment && creationAsLsn(parent, from.moment), lease),
       (at) => momentOf(nodes, { kind: 'lsn', lsn: at }, lease),
     );

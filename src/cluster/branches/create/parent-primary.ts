@@ -1,5 +1,6 @@
 /** What a new branch wants from its parent's primary: the exact values of its sequences, and its dirty buffers in its files. */
 import { errorMessage, isDbError } from '../../../engine/errors.js';
+import type { Lsn } from '../../../engine/lsn.js';
 import { Cluster } from '../../directory/cluster.js';
 import { Computes } from '../../status/all-computes.js';
 import type { NodeClients } from '../../status/node-clients.js';
@@ -8,6 +9,9 @@ import type { NodeClients } from '../../status/node-clients.js';
 const LOG_MS = 3000;
 const WRITE_MS = 1000;
 const ANSWER_MS = 1000;
+/** How long the source's open transactions may hold up a follower's snapshot, and how long its refresh may take. */
+const SNAPSHOT_MS = 10_000;
+const REFRESH_MS = 600_000;
 /** A sleeping primary has logged the sequences at its stop and has no buffers, and one of an earlier release cannot answer. */
 const NEEDLESS = ['COMPUTE_ASLEEP', 'USAGE_NO_ROUTE'];
 
@@ -38,6 +42,12 @@ export class ParentPrimary {
     await this.ask(`/sequences?ms=${LOG_MS}`, LOG_MS, "the branch's sequences may skip up to 32 values");
   }
 
+  /** See LogicalFollower.align(). Null, after a warning, if it cannot be done now. */
+  async align(): Promise<Lsn | null> {
+    const loss = 'what replication does not carry could not be refreshed';
+    return (await this.ask<{ lsn: Lsn }>(`/logical/align?ms=${SNAPSHOT_MS}`, REFRESH_MS, loss))?.lsn ?? null;
+  }
+
   /** The branch can borrow only blocks that were written before its LSN. Never rejects. */
   async writeBuffers(): Promise<void> {
     if (this.compute.isHere) await this.ask(`/write-buffers?ms=${WRITE_MS}`, WRITE_MS, null);
@@ -49,14 +59,15 @@ export class ParentPrimary {
   }
 
   /** `loss`: the warning after a failure. Null: some more blocks come from storage, as when the time has not sufficed. */
-  private async ask(path: string, ms: number, loss: string | null): Promise<void> {
+  private async ask<T>(path: string, ms: number, loss: string | null): Promise<T | null> {
     try {
-      await Cluster.use(this.parent, (cluster) =>
-        new Computes(cluster, this.nodes).ask(this.compute, 'POST', path, ms + ANSWER_MS),
+      return await Cluster.use(this.parent, (cluster) =>
+        new Computes(cluster, this.nodes).ask<T>(this.compute, 'POST', path, ms + ANSWER_MS),
       );
     } catch (err) {
       if (loss !== null && !NEEDLESS.some((code) => isDbError(err, code)))
         this.warn(`warning: ${loss}: ${errorMessage(err)}`);
+      return null;
     }
   }
 }

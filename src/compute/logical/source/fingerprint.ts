@@ -53,6 +53,8 @@ const READ = [
   `select row(oid, relowner, relacl, reloptions, relrowsecurity, relforcerowsecurity, relreplident, relispopulated,
     (select reloptions from pg_class t where t.oid = r.reltoastrelid))::text from relations r`,
   'select r::text from pg_roles r',
+  'select exists (select from pg_largeobject_metadata)::text',
+  `select nspacl::text from pg_namespace where nspname = 'information_schema'`,
   'select row(datdba, datacl)::text from pg_database where datname = current_database()',
   'select row(oid, relacl)::text from pg_class where oid < 16384 and relacl is not null',
   'select xmin::text from pg_proc where oid < 16384 and proacl is not null',

@@ -12,7 +12,7 @@ export interface RelationRights {
   /** A table without row security, or a sequence: privileges alone decide who reads it, and they give all rows. */
   readonly isPlain: boolean;
   readonly hasRows: boolean;
-  readonly hasParent: boolean;
+  readonly parents: readonly number[];
   readonly hasChildren: boolean;
   readonly hasRowSecurity: boolean;
 }
@@ -40,7 +40,7 @@ export async function readRights(source: Session, scope: Scope): Promise<Rights>
   const relations = await source.objects<RelationRights>(`with recursive ${excludedTables(scope)}
     select c.oid::int8, nspname as schema, relname as name, ${digestSql(ofRelation)} as digest,
       relkind in ('r', 'p', 'S') and not relrowsecurity as "isPlain", relkind = 'r' as "hasRows",
-      exists (select from pg_inherits where inhrelid = c.oid) as "hasParent",
+      array(select inhparent::int8 from pg_inherits where inhrelid = c.oid) as parents,
       exists (select from pg_inherits where inhparent = c.oid) as "hasChildren", relrowsecurity as "hasRowSecurity"
     from pg_class c join pg_namespace n on n.oid = relnamespace
     where relkind in ('r', 'p', 'S', 'v', 'm', 'f') and ${isFollowed('c')} and c.oid not in (table excluded) order by 1`);

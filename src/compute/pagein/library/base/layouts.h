@@ -84,6 +84,9 @@ enum { CHECKPOINT_IMMEDIATE = 0x04, CHECKPOINT_FORCE = 0x08, CHECKPOINT_WAIT = 0
 #define PG_BACKUP_START 2172
 #define DEFAULT_TABLESPACE 1663u
 #define GLOBAL_TABLESPACE 1664u
+/* OIDs of pg_class, of its index, of oideq() and of the first role; BTEqualStrategyNumber; ACL_SELECT */
+enum { PG_CLASS = 1259, PG_CLASS_BY_OID = 2662, OID_EQUAL = 184, BOOTSTRAP_SUPERUSER = 10 };
+enum { STRATEGY_EQUAL = 3, PRIVILEGE_SELECT = 2 };
 /* transam.h */
 #define FIRST_USER_OID 16384u
 /* relpath.h; the bits of a buffer's state, buf_internals.h */
@@ -262,6 +265,26 @@ struct relation {
     uint64_t generic[7];
     const char *class_row;
     void *columns;
+};
+
+/* RTEPermissionInfo, parsenodes.h */
+struct permission {
+    int tag;
+    uint32_t relation;
+};
+
+/* ScanKeyData, skey.h, whole */
+struct scan_key {
+    uint64_t generic[8], value;
+};
+
+/* Acl, acl.h: an ArrayType with one dimension and no nulls, and its first AclItem */
+struct access_list {
+    int size, dimensions, data_at;
+    uint32_t type;
+    int count, first;
+    uint32_t grantee, grantor;
+    uint64_t privileges;
 };
 
 /* SockAddr, pqcomm.h */

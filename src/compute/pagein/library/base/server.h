@@ -16,6 +16,7 @@
 typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params,
                              void *env, void *dest, void *completion);
 typedef void (*executor_hook)(void *query, int flags);
+typedef bool (*permission_hook)(void *range_table, struct list *relations, bool reports);
 typedef void (*authentication_hook)(void *port, int status);
 typedef void (*log_hook)(struct report *report);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
@@ -62,6 +63,15 @@ struct server {
     log_hook *emit_log_hook;
     const char **debug_query_string;
     int64_t (*GetCurrentStatementStartTimestamp)(void);
+    permission_hook *ExecutorCheckPerms_hook;
+    uint32_t (*get_subscription_oid)(const char *name, bool may_be_missing);
+    char *(*get_rel_name)(uint32_t oid);
+    bool (*ActiveSnapshotSet)(void);
+    void *(*GetActiveSnapshot)(void);
+    void (*ScanKeyInit)(void *key, int16_t column, uint16_t strategy, uint32_t function, uint64_t value);
+    int (*SPI_fnumber)(void *columns, const char *name);
+    uint64_t (*SPI_getbinval)(void *tuple, void *columns, int number, bool *is_null);
+    void *(*pg_detoast_datum)(void *value);
     void (*ReserveExternalFD)(void);
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);

@@ -54,6 +54,7 @@
 #include "read-only.h"
 #include "refusals.h"
 #include "tablespaces.h"
+#include "withheld.h"
 #include "zero-pages.h"
 
 static bool keeps_cache, borrows;
@@ -168,6 +169,7 @@ static void join(void)
     refusals_join();
     outbound_join();
     read_only_join();
+    withheld_join();
     tablespaces_join();
     logins_join();
     forwarded_join();
