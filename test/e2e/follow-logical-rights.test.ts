@@ -11,6 +11,7 @@ import { restoreTable } from '../../src/cluster/point-in-time/restore-table.js';
 import { startNamedPointInTime } from '../../src/cluster/point-in-time/start.js';
 import { eventually } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { inBranch } from '../logical/contents.js';
 import { Followed } from '../logical/followed.js';
 import { DATABASE } from '../logical/source.js';
 import { askAsTenants, askAt, TENANT_ROLES, TENANT_SCHEMA, TenantChanges } from '../logical/tenant.js';
@@ -78,7 +79,7 @@ describe('the rights and definitions of a logical follower', function () {
 
   after(() => followed?.destroy());
 
-  it('hide what the source hides during a copy, in an export of that moment, and after a crash', async () => {
+  it('refuse tables that are copied to all roles, also as of that moment, and hide what the source hides after a crash', async () => {
     // The stream waits for this lock after the tables have been copied, and before they get their policies.
     const holder = await followed.cluster.client(DATABASE);
     holder.on('error', () => undefined); // it ends with the compute
@@ -93,12 +94,122 @@ describe('the rights and definitions of a logical follower', function () {
     );
     await assertNoLeak();
     assert.equal(await readsSteady(), true);
-    await inExport(async ({ socketDir: host, port }) =>
-      assert.deepEqual((await connected({ host, port }, askAsTenants)).leaks, []),
-    );
+    const { root } = followed.cluster.layout;
+    const wishes = { root, asOf: 'now', timeoutMs: PATIENCE_MS, expiresMs: PATIENCE_MS };
+    const past = await startNamedPointInTime({ ...wishes, name: 'changing', scratch: false });
+    for (const address of [followed.address, past])
+      await connected(address, async (client) => {
+        for (const text of [
+          `table ${S}.own`,
+          `table ${S}.banned`,
+          `copy ${S}.own to stdout`,
+          `select ${S}.lent()`,
+        ])
+          await assert.rejects(client.query(text), { code: '42501', message: /main withholds/ });
+        assert.equal((await client.query(`table ${S}.steady`)).rowCount, 1);
+        assert.deepEqual((await askAsTenants(client)).leaks, []);
+      });
+    await assert.rejects(inExport(assert.fail as never), { code: 'FOLLOW_INCOMPLETE', hint: /such as LSN/ });
     await followed.cluster.killCompute();
     await followed.cluster.startPrimary({});
     await follow(changes.policies());
+  });
+
+  it('refuse a copied table to a snapshot that is older than the copy', () =>
+    connected(followed.address, async (client) => {
+      await client.query(`begin isolation level repeatable read; table ${S}.steady`);
+      await follow(changes.copy('hidden'));
+      assert.equal((await client.query(`table ${S}.steady`)).rowCount, 1);
+      await assert.rejects(client.query(`table ${S}.hidden`), { code: '40001' });
+    }));
+
+  it('refuse what decides by refreshed rows, and give a branch one moment in which it works', async () => {
+    const ofMembers = 'team in (select team from public.member where login = current_setting($$role$$))';
+    await source(`create table member (login text, team int); insert into member values ('tenant', 1), ('tenant', 2);
+      create table doc (id int primary key, team int, scan oid); insert into doc values (1, 1, lo_from_bytea(9001, 'one'));
+      grant select on large object 9001 to tenant;
+      create function is_member(team int) returns bool language plpgsql as 'begin return $1 in (select m.team from public.member m); end';
+      create table note (id int primary key, team int); insert into note values (1, 1), (2, 2);
+      alter table doc enable row level security; create policy own on doc using (${ofMembers});
+      alter table note enable row level security; create policy own on note using (is_member(team));
+      create view "My docs" as select id from doc where ${ofMembers};
+      create function docs(most int) returns setof int language sql security definer as 'select id from public.doc where ${ofMembers}';
+      create view open as select team from member join ${S}.steady on id = team;
+      grant select on doc, note, member, "My docs", open to tenant`);
+    await followed.caughtUp();
+    await source(`delete from member where team = 1; insert into doc values (2, 2, lo_from_bytea(9002, 'two')), (3, 1, null);
+      revoke select on large object 9001 from tenant`);
+    await followed.caughtUp();
+    const asTenant = (text: string): string => `set local role tenant; ${text}`;
+    const questions = [
+      'select id from doc',
+      'select id from note',
+      'table "My docs"',
+      'select docs(1) as id',
+    ];
+    for (const text of questions)
+      await assert.rejects(main(asTenant(text)), /depends on public\.member|permission denied/);
+    await assert.rejects(main(asTenant('select lo_get(9001)')), /does not exist|permission denied/);
+    await main(asTenant('table open'));
+    assert.match(String((await followed.follow.status()).logical!.leftOut), /My docs: queries are refused/);
+    await inBranch(followed.cluster, async (sql, said) => {
+      assert.doesNotMatch(said, /warning|does not carry/);
+      for (const text of questions) assert.deepEqual(await sql(asTenant(text)), [{ id: 2 }]);
+      assert.deepEqual(await sql(`select lo_get(9002) = 'two' as so`), [{ so: true }]);
+    });
+    assert.equal((await followed.follow.verify()).isEqual, true);
+    await source('alter table member add primary key (login, team)');
+    await followed.caughtUp();
+    for (const text of questions) assert.deepEqual(await main(asTenant(text)), [{ id: 2 }]);
+    await source(`drop table member, doc, note cascade; drop function docs, is_member;
+      select lo_unlink(oid) from pg_largeobject_metadata`);
+  });
+
+  it('follow the privileges in information_schema, and show no deleted values in pg_stats', async () => {
+    await source(`create table sampled (id int primary key, what text);
+      insert into sampled select n, 'secret' from generate_series(1, 9) n`);
+    await followed.caughtUp();
+    const stats = `select from pg_stats where tablename = 'sampled'`;
+    assert.notDeepEqual(await main(stats), []);
+    await asSuperuser(`delete from sampled; grant select on sampled to tenant;
+      revoke select on information_schema.routines from public`);
+    await followed.caughtUp();
+    assert.deepEqual(await main(stats), []);
+    await assert.rejects(
+      main('set local role tenant; table information_schema.routines'),
+      /permission denied/,
+    );
+    await main('set local role tenant; table information_schema.tables');
+    await asSuperuser('drop table sampled; grant select on information_schema.routines to public');
+    await followed.caughtUp();
+    await main('set local role tenant; table information_schema.routines');
+  });
+
+  it('attach a partition whose rows come from a default partition without a key', async () => {
+    await source(`create table log (month int) partition by list (month);
+      create table log_rest partition of log default; insert into log values (1), (2)`);
+    await followed.caughtUp();
+    await source(`create table log_2 (like log); insert into log_2 values (2); delete from log_rest where month = 2;
+      alter table log attach partition log_2 for values in (2)`);
+    await followed.caughtUp();
+    await assertSame('select tableoid::regclass::text, month from log order by month');
+    await source('drop table log');
+  });
+
+  it("count the rows in an extension's table as missing", async () => {
+    const member = 'create table job (id int); alter extension citext add table job';
+    await asSuperuser('create extension citext');
+    await followed.caughtUp();
+    await asSuperuser(`${member}; grant select on job to public`);
+    await followed.tamper(member);
+    assert.deepEqual((await followed.follow.verify()).missing, []);
+    await asSuperuser('insert into job values (1)');
+    await assert.rejects(followed.follow.promote(), {
+      message: /rows of public\.job/,
+      hint: /--allow-missing/,
+    });
+    await asSuperuser('drop extension citext');
+    await followed.caughtUp();
   });
 
   it('grant a right only when the rows that it was not meant for are gone', async () => {
@@ -122,7 +233,10 @@ describe('the rights and definitions of a logical follower', function () {
     await load.query('begin; insert into pause values (2)');
     for (const name of ['moving', 'of_staff'] as const) {
       await source(changes.toggle(name));
-      await eventually('the row arrives', async () => (await main(`select from ${S}.${name}`)).length > 0);
+      await eventually(
+        'the row arrives',
+        async () => (await followed.tamper(`select from ${S}.${name}`)).length > 0,
+      );
       await assertNoLeak();
       assert.equal(await readsSteady(), name === 'moving');
     }
@@ -150,6 +264,7 @@ describe('the rights and definitions of a logical follower', function () {
       /banned_1: .*withheld while a partition/,
     );
     await assertNoLeak();
+    await assert.rejects(main(`table ${S}.banned`), /main withholds/);
     assert.equal(await readsSteady(), true);
     await asSuperuser('drop schema aws_s3 cascade');
     await follow('select');

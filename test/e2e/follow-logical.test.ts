@@ -175,11 +175,11 @@ describe('a cluster that follows a database by logical replication', function ()
     await inBranch(
       cluster,
       async (sql, said) => {
+        assert.doesNotMatch(said, /subscription|does not carry/);
         assert.match(
-          said,
-          /does not carry is .* old: large objects, public\.a_total, public\.carts, public\.deferred/,
+          String((await status()).logical!.refreshed),
+          /^large objects,public\.a_total,public\.carts,public\.deferred/,
         );
-        assert.doesNotMatch(said, /subscription/);
         assert.match(said, /table token: it is excluded/);
         await assertEqual(sql);
         const objects = 'select md5(lo_get(scan)) from orders order by id';

@@ -4,7 +4,7 @@ import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
-import { inBranch } from './contents.js';
+import { inBranch, queryOf } from './contents.js';
 import { assertSameDump, dumpOfSource, sortedDump, type Address } from './dumps.js';
 import {
   DATABASE,
@@ -54,12 +54,11 @@ export class Followed {
     return this.cluster.sql(text, DATABASE);
   }
 
-  /** Writes to main behind the follower's back. */
-  async tamper(text: string): Promise<void> {
+  /** Writes to main behind the follower's back, or reads what it withholds. */
+  async tamper(text: string): Promise<Record<string, unknown>[]> {
     const client = await this.cluster.client(DATABASE);
     await client.query('set session_replication_role = replica');
-    await client.query(text);
-    await client.end();
+    return queryOf(client)(text).finally(() => client.end());
   }
 
   /** Waits without a command that would make the follower look. `notFollowed`: so many objects may be left out. */

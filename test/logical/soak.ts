@@ -173,7 +173,6 @@ class Trial {
     await inBranch(this.followed.cluster, async (query, said, address) => {
       this.judge(await askAt(address));
       const found = await contentsOf(query);
-      const older = /does not carry is .* old: (.*)/.exec(said)?.[1]!.split(', ') ?? [];
       // In a burst of migrations, a table that has been dropped since may be left out. The rows of all others must be right.
       const isWhole = !/warning: not as at the source: .*the source (has dropped|keeps)/.test(said);
       const compared = (state: Record<string, string>): string[] =>
@@ -181,22 +180,14 @@ class Trial {
           ? Object.keys({ ...state, ...found })
           : Object.keys(found).filter((key) => !key.includes(' '));
       const distances = this.states.map(
-        (state) => compared(state).filter((key) => state[key] !== found[key] && !older.includes(key)).length,
+        (state) => compared(state).filter((key) => state[key] !== found[key]).length,
       );
       const n = distances.lastIndexOf(Math.min(...new Set(distances)));
       if (!isWhole) {
         assert.equal(distances[n], 0, `the branch differs from each commit: ${said}`);
         return this.count('branches that name a missing table');
       }
-      const expected = { ...this.states[n] };
-      for (const name of older.filter((one) => one in expected)) {
-        assert.ok(
-          this.states.some((state) => state[name] === found[name]),
-          `${name} never had these rows`,
-        );
-        expected[name] = found[name]!;
-      }
-      assert.deepEqual(found, expected, `the branch differs from each commit, and least from ${n}`);
+      assert.deepEqual(found, this.states[n], `the branch differs from each commit, and least from ${n}`);
       assert.doesNotMatch(said, /warning: not as/);
       assert.deepEqual(await query(BALANCED), [{ so: true }]);
       await query('insert into unfollowed_by_model.payment default values');

@@ -13,7 +13,6 @@ import { hasSuspendedChecks, RESUME_CHECKS, withChecks } from './checks.js';
 import type { Connections } from './sessions/connections.js';
 import { dumpMain } from './dump.js';
 import { readFingerprint } from './source/fingerprint.js';
-import { hasGuards } from './guards.js';
 import { reorderedChildren } from './inheritance.js';
 import { hasLargeObjects } from './large-objects.js';
 import type { Moment, Schema } from './moment.js';
@@ -380,7 +379,7 @@ export class Attempt {
       troubles,
       missing: [...this.ofRoles, ...missing, ...reordered],
       hasSuspendedChecks: await hasSuspendedChecks(main),
-      hasGuards: await hasGuards(main),
+      guards: schema.guards,
     });
     return true;
   }

@@ -2,24 +2,30 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
-import type { LogicalState } from '../../engine/copies/logical-state.js';
+import { keptGuards, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../engine/errors.js';
 import { serverCommand, type PgInstall } from '../postgres/install.js';
 import { RESUME_CHECKS } from './checks.js';
-import { unguarding } from './guards.js';
 import { isRefusal, type Session } from './sessions/session.js';
 
 /** Settings of the database or the server that would be in the way. */
 const PREPARATION = `set default_transaction_read_only = off; set statement_timeout = 0; set transaction_timeout = 0;
   set search_path = ''; set standard_conforming_strings = on`;
 
+function statementsOf(state: LogicalState): string[] {
+  const kept = keptGuards(state);
+  return [
+    ...state.atRelease,
+    ...(state.guards ?? []).flatMap((one) => (kept.includes(one) ? [] : one.removal)),
+  ];
+}
+
 /** May be repeated. */
 export async function resume(main: Session, state: LogicalState, log: Logger): Promise<void> {
-  for (const statement of unguarding(state)) await main.query(statement);
-  for (const statement of state.atRelease)
+  for (const statement of statementsOf(state))
     await main.query(statement).catch((err: unknown) => {
       if (!isRefusal(err) || statement === RESUME_CHECKS) throw err;
-      log.warn({ statement, err: err.message }, 'a trigger or rule that was left out cannot be enabled');
+      log.warn({ statement, err: err.message }, 'an object that was left out cannot be enabled');
     });
 }
 
@@ -29,8 +35,8 @@ export async function resumeInDirectory(
   dataDir: string,
   state: LogicalState,
 ): Promise<string[]> {
-  const others = state.atRelease.filter((statement) => statement !== RESUME_CHECKS);
-  if (others.length + unguarding(state).length === 0 && !state.hasSuspendedChecks) return [];
+  const others = statementsOf(state).filter((statement) => statement !== RESUME_CHECKS);
+  if (others.length === 0 && !state.hasSuspendedChecks) return [];
   const settings = [
     'shared_preload_libraries=',
     'log_destination=stderr',
@@ -53,7 +59,6 @@ export async function resumeInDirectory(
     PREPARATION,
     ...others,
     'set exit_on_error = on',
-    ...unguarding(state),
     RESUME_CHECKS,
   ];
   // Its exit status says why it stopped reading.
@@ -66,6 +71,6 @@ export async function resumeInDirectory(
     });
   });
   return [...stderr.matchAll(/ERROR: +(.*)/g)].map(
-    ([, why]) => `warning: a trigger or rule that was left out cannot be enabled: ${why}`,
+    ([, why]) => `warning: an object that was left out cannot be enabled: ${why}`,
   );
 }

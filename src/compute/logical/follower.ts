@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
+import { guardWarnings, leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { within } from '../../net/time/waiting.js';
@@ -98,7 +98,7 @@ export class LogicalFollower {
 
   get status(): FollowStatus {
     const { from, link, keeper } = this;
-    const { database, exclusions, refreshed, refreshedAtMs } = keeper.state;
+    const { database, exclusions, refreshed, refreshedAtMs, guards = [] } = keeper.state;
     const position = link?.stream.relay?.position ?? this.position;
     const iso = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
     const { state, problem } = this.condition();
@@ -122,7 +122,7 @@ export class LogicalFollower {
         consistentAt: iso(keeper.consistentAtMs),
         refreshed,
         refreshedAt: iso(refreshedAtMs),
-        leftOut: leftOutOf(keeper.state),
+        leftOut: [...leftOutOf(keeper.state), ...guards.map(({ line }) => line)],
         notFollowed: keeper.troubles,
         waitingFor: link?.locks.waitingFor ?? null,
         unverifiedTables: keeper.tables.filter(({ rows }) => rows !== 'verified').length,
@@ -157,7 +157,9 @@ export class LogicalFollower {
       current.synchronize(async () => {
         const { failure } = current.refresher;
         if (failure !== null) throw new DbError('FOLLOW_INCOMPLETE', `a refresh has failed at ${failure}`);
-        return { lsn: keeper.state.refreshed.length > 0 ? keeper.state.aligned!.lsn : await keeper.store({}) };
+        return {
+          lsn: keeper.state.refreshed.length > 0 ? keeper.state.aligned!.lsn : await keeper.store({}),
+        };
       }),
     );
   }
@@ -198,6 +200,7 @@ export class LogicalFollower {
         throw err;
       });
     if (force) notice = forcedNotice(keeper.state);
+    notice.push(...guardWarnings(keeper.state));
     await release(this.context, this.dirs, keeper);
     this.isOver = true;
     await this.close();

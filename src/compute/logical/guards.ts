@@ -1,20 +1,20 @@
 /**
- * A policy that looks into other tables is right only if all of them show one moment. Where they do not, main gives the
- * table one more policy, which raises an error. Hiding its rows instead would be a wrong answer too.
+ * A policy, view or function that hides rows by looking into other tables is right only if all of them show one moment.
+ * Where they do not, main refuses the query. Hiding the rows instead would be a wrong answer too.
  */
-import { hasOneMoment, someNames, type LogicalState } from '../../engine/copies/logical-state.js';
+import { someNames, type Guard } from '../../engine/copies/logical-state.js';
 import type { Entry } from './archive.js';
+import { catalogOf, resetting, withholding } from './privileges.js';
 import { identifier, literal, type Session } from './sessions/session.js';
 import { isStreamed, type Relation } from './source/catalog.js';
+import { requoted } from './source/keywords.js';
 
-/** The names of the policies. The first is for rows that are older, and the second for rows that main never gets. */
-const OF_OLDER = 'aurora_follower_older_rows';
-const OF_LACKING = 'aurora_follower_lacking_rows';
+const POLICY = 'aurora_follower_guard';
 
 const words = (text: string): string => `' ' || regexp_replace(lower(${text}), '\\W+', ' ', 'g') || ' '`;
 
 /**
- * A query for each table with row security, and the relations with rows that decide what it shows. No catalog says what
+ * A query for each object that decides which rows a role gets, with the relations whose rows it uses. No catalog says what
  * the body of a function reads, so any mention counts, and EXECUTE stands for everything.
  */
 const CONSULTED = `with recursive
@@ -24,91 +24,110 @@ const CONSULTED = `with recursive
     union all select tableoid, oid, ${words('proname')} from pg_proc where oid >= 16384),
   policies as (select p.tableoid, p.oid, polrelid from pg_policy p join pg_class c on c.oid = polrelid
     where relrowsecurity and polcmd in ('r', '*')),
+  lenders (catalog, root, signature, grantees) as (
+    select tableoid, oid, oid::regclass::text, array(select grantee from aclexplode(relacl) where grantee <> relowner
+        union select grantee from pg_attribute, aclexplode(attacl) where attrelid = c.oid)
+    from pg_class c where oid >= 16384 and relkind = 'v' and not coalesce((select option_value::bool
+      from pg_options_to_table(reloptions) where option_name = 'security_invoker'), false)
+    union all select tableoid, oid, oid::regprocedure::text,
+      array(select grantee from aclexplode(coalesce(proacl, acldefault('f', proowner))) where grantee <> proowner)
+    from pg_proc p where oid >= 16384 and prosecdef and prorettype <> all ('{trigger,event_trigger}'::regtype[])
+      and not exists (select from pg_depend where refclassid = p.tableoid and refobjid = p.oid and classid = 'pg_class'::regclass)),
   reached (root, catalog, object) as (
     select polrelid, tableoid, oid from policies
+    union select root, catalog, root from lenders where grantees <> '{}'
     union select root, next.* from reached, lateral (
       select refclassid, refobjid from pg_depend where classid = catalog and objid = object and refobjid >= 16384
         and catalog <> 'pg_class'::regclass and deptype = 'n' and refobjid <> root
         and refclassid = any ('{pg_class,pg_proc,pg_operator}'::regclass[])
-      union all select tableoid, oid from pg_rewrite where catalog = 'pg_class'::regclass and ev_class = object
+      union all select r.tableoid, r.oid from pg_rewrite r join pg_class c on c.oid = ev_class and relkind = 'v'
+        where catalog = 'pg_class'::regclass and ev_class = object
       union all select tableoid, oid from policies where catalog = 'pg_class'::regclass and polrelid = object
       union all select catalog, inhrelid from pg_inherits where catalog = 'pg_class'::regclass and inhparent = object
       union all select n.catalog, n.object from (select ${words('prosrc')} as body from pg_proc
           where reached.catalog = 'pg_proc'::regclass and oid = reached.object and probin is null offset 0) f
         join named n on strpos(body, words) > 0 or strpos(body, ' execute ') > 0 and n.catalog = 'pg_class'::regclass) next),
-  consulted (root, relation) as (select root, object from reached join pg_class c on c.oid = object
-    where catalog = 'pg_class'::regclass and relkind in ('r', 'm')),
-  own (root, relation) as (select root, root from consulted
+  own (root, relation) as (select polrelid, polrelid from policies
     union select root, inhrelid from own join pg_inherits on inhparent = relation)
-  select root::int8, c.oid::int8, c.oid::regclass::text as name, (root, c.oid) in (table consulted) and c.oid <> root as "isOther",
-    relispartition or c.oid in (select inhrelid from pg_inherits)
-      or c.oid in (select unnest(extconfig) from pg_extension) as "isPart"
-  from (table consulted union table own) found join pg_class c on c.oid = relation
-  where relkind in ('r', 'm') order by name`;
+  select root::int8, signature, c.oid::int8, c.oid::regclass::text as name, tree::int8,
+    c.oid in (select inhrelid from pg_inherits union select unnest(extconfig) from pg_extension) as "isPart",
+    signature is null or relrowsecurity or exists (select from unnest(grantees) grantee
+      where not has_table_privilege(case grantee when 0 then 'public' else pg_get_userbyid(grantee) end, tree, 'select'))
+      as "isHidden"
+  from (select root, object from reached where catalog = 'pg_class'::regclass union table own) found
+    join pg_class c on c.oid = object and relkind in ('r', 'm') left join lenders using (root),
+    lateral (select coalesce(pg_partition_root(c.oid)::oid, c.oid)) trees (tree)
+  order by name`;
 
 interface Consulted {
+  /** The oid of a table with row security, or of a view or function that reads as its owner. */
   readonly root: number;
+  /** Null for a table. */
+  readonly signature: string | null;
   readonly oid: number;
   readonly name: string;
-  readonly isOther: boolean;
+  /** The same for all partitions of a table. */
+  readonly tree: number;
   /** If it is not followed, a query still succeeds on main, without its rows. */
   readonly isPart: boolean;
+  /** Some who may use the root cannot simply read all of this. */
+  readonly isHidden: boolean;
 }
 
-/** The policies that main needs in addition to `entries`, and lines for LogicalState.leftOut. */
-export async function readGuards(
+/** Turns `entries` into what main is to have. */
+export async function withGuards(
   source: Session,
+  major: number,
   entries: readonly Entry[],
   relations: readonly Relation[],
-): Promise<{ guards: Entry[]; leftOut: string[] }> {
+): Promise<{ entries: Entry[]; guards: Guard[] }> {
   const followed = new Map(relations.map((one) => [one.oid, one]));
   const byRoot = new Map<number, Consulted[]>();
   for (const one of await source.objects<Consulted>(CONSULTED))
     (byRoot.get(one.root) ?? byRoot.set(one.root, []).get(one.root)!).push(one);
-  const found = { guards: [] as Entry[], leftOut: [] as string[] };
-  for (const table of entries) {
-    const all = (table.kind === 'TABLE' && byRoot.get(table.oid)) || [];
-    if (!all.some(({ isOther }) => isOther)) continue;
+  const [added, replaced, guards] = [[] as Entry[], new Set<Entry>(), [] as Guard[]];
+  for (const entry of entries) {
+    const all = (catalogOf(entry) && byRoot.get(entry.oid)) || [];
+    // One table by itself shows a role what it has shown that role before.
+    if (new Set(all.map(({ tree }) => tree)).size < 2 || !all.some(({ isHidden }) => isHidden)) continue;
     const older = all.filter(({ oid }) => followed.has(oid) && !isStreamed(followed.get(oid)!));
-    const lacking = all.filter(({ oid, isOther, isPart }) => isOther && isPart && !followed.has(oid));
+    const lacking = all.filter(({ oid, tree, isPart }) => isPart && tree !== entry.oid && !followed.has(oid));
     if (older.length + lacking.length === 0) continue;
-    const names = someNames((lacking.length > 0 ? lacking : older).map(({ name }) => name));
-    const label = `row security of ${table.schema}.${table.name}`;
-    const reason =
-      lacking.length > 0
-        ? `it depends on ${names}, whose rows are not followed, so policy ${OF_LACKING} refuses queries`
-        : `it depends on ${names}, which main does not stream, so it refuses queries. Use tables with a primary key, or a branch`;
-    found.guards.push(guard(table, lacking.length > 0 ? OF_LACKING : OF_OLDER, `${label}: ${reason}`));
-    if (lacking.length > 0) found.leftOut.push(`${label}: ${reason}`);
+    const isLasting = lacking.length > 0;
+    const names = someNames((isLasting ? lacking : older).map(({ name }) => name));
+    const { signature } = all[0]!;
+    const label = signature === null ? 'row security of' : 'privileges on';
+    const line = `${label} ${entry.schema}.${entry.name}: queries are refused, because it depends on ${names}, which main does not ${isLasting ? 'follow' : 'stream'}`;
+    const privileges = entries.filter(({ kind, needs }) => kind === 'ACL' && needs.includes(entry.id));
+    const [guard, removal] =
+      signature === null ? policyOf(entry, line) : denialOf(entry, requoted(signature, major), privileges);
+    if (signature !== null) for (const one of privileges) replaced.add(one);
+    added.push({ ...entry, id: -entry.id, oid: 0, accessMethod: '', needs: [entry.id], ...guard });
+    guards.push({ line, isLasting, removal });
   }
-  return found;
+  return { entries: [...entries.filter((entry) => !replaced.has(entry)), ...added], guards };
 }
 
 /** The cast fails and quotes the message, so no function is needed. The follower passes, to compute materialized views. */
-function guard(table: Entry, name: string, message: string): Entry {
-  const policy = `POLICY ${name} ON ${identifier(table.schema)}.${identifier(table.name)}`;
+function policyOf({ schema, name }: Entry, message: string): [Partial<Entry>, string] {
+  const policy = `${POLICY} ON ${identifier(schema)}.${identifier(name)}`;
   const verdict = `CASE current_setting('session_replication_role') WHEN 'replica' THEN 'true' ELSE ${literal(message)} END`;
-  return {
-    ...table,
-    id: -table.id,
-    oid: 0,
-    kind: 'POLICY',
-    name: `${table.name} ${name}`,
-    isPostData: true,
-    create: `CREATE ${policy} AS RESTRICTIVE FOR SELECT USING ((${verdict})::boolean);\n`,
-    drop: `DROP ${policy};\n`,
-    accessMethod: '',
-    needs: [table.id],
-  };
+  const create = `CREATE POLICY ${policy} AS RESTRICTIVE FOR SELECT USING ((${verdict})::boolean);\n`;
+  return [
+    { kind: 'POLICY', name: `${name} ${POLICY}`, isPostData: true, create, drop: `DROP POLICY ${policy};\n` },
+    `DROP POLICY IF EXISTS ${policy}`,
+  ];
 }
 
-const UNGUARD = `do $$ declare one regclass; begin
-  for one in select polrelid from pg_policy where polname = '${OF_OLDER}'
-  loop execute format('drop policy ${OF_OLDER} on %s', one); end loop; end $$`;
-
-/** Statements for a copy of main. It keeps the policies if its tables show different moments. */
-export const unguarding = (state: LogicalState): string[] =>
-  hasOneMoment(state) && state.hasGuards ? [UNGUARD] : [];
-
-export const hasGuards = async (main: Session): Promise<boolean> =>
-  (await main.value(`select exists (select from pg_policy where polname = '${OF_OLDER}')`)) === 't';
+/** It takes the place of the object's privileges, and has the name that a dump gives those. */
+function denialOf(entry: Entry, signature: string, privileges: readonly Entry[]): [Partial<Entry>, string] {
+  const catalog = catalogOf(entry)!;
+  const where = `oid = ${literal(signature)}::${catalog === 'pg_class' ? 'regclass' : 'regprocedure'}`;
+  const name = entry.drop
+    .replace(/^DROP (\w+) (?:"(?:[^"]|"")+"|[^.]+)\.(.*);\s*$/s, '$1 $2')
+    .replace(/^VIEW/, 'TABLE');
+  return [
+    { kind: 'ACL', name, create: `${withholding(catalog, where)};`, drop: '' },
+    [`${resetting(catalog, where)};`, ...privileges.map(({ create }) => create.trim())].join('\n'),
+  ];
+}

@@ -46,16 +46,22 @@ export class ObjectRights {
   constructor(private readonly main: Session) {}
 
   /** Removes the objects whose owner or privileges are others at the source. The next refresh brings them back. */
-  async follow(source: Session, { largeObjects, scope }: { largeObjects: LargeObjects; scope: Scope }): Promise<void> {
+  async follow(
+    source: Session,
+    { largeObjects, scope }: { largeObjects: LargeObjects; scope: Scope },
+  ): Promise<void> {
     if (largeObjects === 'none') return;
     const { main } = this;
     const versions = await source.value(
       'select sum(hashint8(xmin::text::int8 << 32 | oid::int8)) from pg_largeobject_metadata',
     );
     if (versions === this.seen) return;
-    await main.query('create temp table if not exists rights (oid oid, rights text); truncate pg_temp.rights');
+    await main.query(
+      'create temp table if not exists rights (oid oid, rights text); truncate pg_temp.rights',
+    );
     await source.copy(`copy (${rightsOf(scope)}) to stdout`, main, 'copy pg_temp.rights from stdin');
-    const changed = await main.query(`select oid from pg_temp.rights there join (${rightsOf(scope)}) here using (oid)
+    const changed =
+      await main.query(`select oid from pg_temp.rights there join (${rightsOf(scope)}) here using (oid)
       where there.rights <> here.rights`);
     for (let done = 0; done < changed.length; done += PER_TRANSACTION)
       await main.query(

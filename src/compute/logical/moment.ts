@@ -1,5 +1,6 @@
 /** A moment of the source: a snapshot, the position of the stream that matches it exactly, and the schema that it shows. */
 import { randomBytes } from 'node:crypto';
+import type { Guard } from '../../engine/copies/logical-state.js';
 import type { Trouble } from '../../engine/copies/table-positions.js';
 import { DbError, reworded } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
@@ -16,7 +17,7 @@ import type { Connections } from './sessions/connections.js';
 import { adapt, digestOf, type Adapted } from './definitions.js';
 import { dumpSource } from './dump.js';
 import { withEnumOids } from './enums.js';
-import { readGuards } from './guards.js';
+import { withGuards } from './guards.js';
 import { alteredSince, readFingerprint, type Altered } from './source/fingerprint.js';
 import { requoted } from './source/keywords.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
@@ -80,6 +81,7 @@ interface Definitions extends Omit<Adapted, 'entries'> {
   /** Empty if something was altered while it was read. */
   readonly fingerprint: string;
   readonly wanted: ReadonlyMap<string, Wanted>;
+  readonly guards: readonly Guard[];
   readonly roles: Roles;
   readonly rights: Rights;
   /** The oids of the objects that main need not have, because they need something that is never followed. */
@@ -145,6 +147,7 @@ export async function readSchema(
     streamed.sort(),
     [...unreadable.keys()].sort(),
     largeObjects,
+    definitions.guards,
   );
   const troubles = [...altered, ...(largeObjects === 'unreadable' ? [UNREADABLE_OBJECTS] : [])];
   return { ...definitions, scope, settings, digest, relations, tables, unreadable, largeObjects, troubles };
@@ -180,15 +183,15 @@ async function readDefinitions(
       leftOut.push(`rows that were added to ${table}: it belongs to extension ${extension}`);
   for (const [name] of parameters)
     leftOut.push(`privileges on parameter ${name}: they are the server's, like its settings`);
-  const guarded = await readGuards(snapshot.reader, entries, options.relations);
-  leftOut.push(...guarded.leftOut);
+  const guarded = await withGuards(snapshot.reader, scope.major, entries, options.relations);
   const troubleOf = ({ object, isDropped }: Altered): Trouble =>
     isDropped
       ? { object, kind: 'dropped', reason: 'the source has dropped it since' }
       : { object, kind: 'busy', reason: 'the source keeps changing its definition' };
   return {
     fingerprint: altered.length + skipped.length > 0 ? '' : fingerprint,
-    wanted: await wantedOf([...entries, ...guarded.guards]),
+    wanted: await wantedOf(guarded.entries),
+    guards: guarded.guards,
     roles,
     rights: await readRights(snapshot.reader, scope),
     excused: await readExcused(snapshot.reader, scope),

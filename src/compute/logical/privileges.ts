@@ -28,6 +28,9 @@ function replacing(catalog: Catalog, where: string, list: string): string {
       and (classid, objid) in (table changed) and deptype = 'a'`;
 }
 
+/** Gives these objects the default privileges, from which a dump begins. */
+export const resetting = (catalog: Catalog, where: string): string => replacing(catalog, where, 'null');
+
 /** Not even the owners can use these objects afterwards. PostgreSQL cannot read an empty list, so it names a superuser. */
 export function withholding(catalog: Catalog, where: string): string {
   const { column, owner, privilege } = CATALOGS[catalog];
@@ -67,7 +70,7 @@ export function privilegeChanges<T extends Entry>(
     const [object = null, found = []] = [objects.get(key), here.get(key)];
     if (object === null && dumped.has(key)) return [];
     const reset = object
-      ? replacing(catalogOf(object)!, `oid = ${object.oid}`, 'null')
+      ? resetting(catalogOf(object)!, `oid = ${object.oid}`)
       : found.flatMap(removal).join(';');
     return { object, present: found, wanted: there.get(key) ?? [], reset };
   });

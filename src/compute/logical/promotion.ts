@@ -1,6 +1,6 @@
 /** Makes sure before a promotion that every table has been compared, and that the source is no longer written. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { GUARDED, leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
+import { leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../engine/errors.js';
 import type { Relation } from './source/catalog.js';
 import type { Link } from './link.js';
@@ -164,6 +164,5 @@ export function forcedNotice(state: LogicalState): string[] {
   return [
     `warning: --force has skipped the comparison with the source${never}`,
     ...warningsOf(leftOutOf(state)),
-    ...(state.hasGuards ? [GUARDED] : []),
   ];
 }

@@ -67,7 +67,9 @@ export class Refresher {
     const { context, from, keeper } = this.parts;
     const { state } = keeper;
     const isDue =
-      this.isDue || state.refreshed.length === 0 || (schema.largeObjects === 'readable' && !state.refreshed.includes(LARGE_OBJECTS));
+      this.isDue ||
+      state.refreshed.length === 0 ||
+      (schema.largeObjects === 'readable' && !state.refreshed.includes(LARGE_OBJECTS));
     const begun = performance.now();
     if (isDue) {
       const due = this.tablesOf(schema).filter(({ oid }) => !current.has(oid));

@@ -35,7 +35,7 @@ export async function release(
     rights: [],
     missing: [],
     hasSuspendedChecks: false,
-    hasGuards: false,
+    guards: [],
     changing: null,
     isReleased: true,
   });

@@ -68,7 +68,8 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
     from db cross join aclexplode(coalesce(datacl, acldefault('d', datdba))) left join known r on r.oid = grantee
     where grantee in (0, datdba) or rolname is not null`);
   // pg_dump leaves information_schema out.
-  const standard = await column(`select format('grant %s on %s %s to %s', privilege_type, kind, string_agg(name, ', ' order by name),
+  const standard =
+    await column(`select format('grant %s on %s %s to %s', privilege_type, kind, string_agg(name, ', ' order by name),
       coalesce(quote_ident(rolname), 'public'))
     from (select 'schema', nspname::text, nspacl, nspowner from pg_namespace where nspname = 'information_schema'
         union all select 'table', c.oid::regclass::text, relacl, relowner from pg_class c join pg_namespace n on n.oid = relnamespace
@@ -89,8 +90,8 @@ export async function readRoles(source: Session, scope: Scope, superuser: string
     where setdatabase in (0, (select oid from db)) and (setrole = 0 or rolname is not null)`);
   return {
     names: await column('select rolname from copied'),
-    statements: [...alterations, ...memberships, ...owner, ...privileges, ...standard, ...settings].map((text) =>
-      requoted(text, scope.major),
+    statements: [...alterations, ...memberships, ...owner, ...privileges, ...standard, ...settings].map(
+      (text) => requoted(text, scope.major),
     ),
   };
 }

@@ -117,7 +117,10 @@ export class SchemaChange {
     );
     const ids = [
       ...missing.filter(judges).flatMap(({ needs }) => needs),
-      ...descendantsOf(defaults.flatMap(({ needs }) => needs.filter((id) => !parents.has(id))), this.byId),
+      ...descendantsOf(
+        defaults.flatMap(({ needs }) => needs.filter((id) => !parents.has(id))),
+        this.byId,
+      ),
       ...descendantsOf(
         keyed.flatMap(({ needs }) => needs),
         this.byId,

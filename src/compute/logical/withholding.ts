@@ -124,7 +124,9 @@ export class Withholding {
 
   /** Must precede record(). pg_stats would show a new reader values that the source has deleted before the grant. */
   async renewStatistics(relations: readonly Relation[]): Promise<void> {
-    const names = relations.flatMap(({ oid, kind, name }) => (kind === 'S' || this.unchanged.has(oid) ? [] : name));
+    const names = relations.flatMap(({ oid, kind, name }) =>
+      kind === 'S' || this.unchanged.has(oid) ? [] : name,
+    );
     const tables = await this.main.query(`select oid from pg_class
       where oid in (select to_regclass(unnest(${textArray(names)}))) and oid in (select starelid from pg_statistic)`);
     // ANALYZE keeps the old values if it finds no rows.

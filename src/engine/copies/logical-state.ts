@@ -12,14 +12,22 @@ export const LOGICAL_STATE_FILE = 'aurora.logical-state';
 /** The name of main's subscription. */
 export const LOGICAL_SUBSCRIPTION = 'aurora_follower';
 const NAMES_SHOWN = 10;
-export const GUARDED =
-  'warning: tables whose row security depends on refreshed rows refuse queries, until you drop their policy aurora_follower_older_rows';
 
 /** Patterns in which "*" stands for any text. */
 export interface Exclusions {
   readonly schemas: readonly string[];
   /** SCHEMA.NAME, or NAME in any schema. */
   readonly tables: readonly string[];
+}
+
+/** It keeps roles from an object that would decide by rows of different moments. See compute/logical/guards.ts. */
+export interface Guard {
+  /** Names the object and the reason. */
+  readonly line: string;
+  /** Rows are lacking and not just older, so a copy with one moment needs it too. */
+  readonly isLasting: boolean;
+  /** The statements that give the object what it has at the source. */
+  readonly removal: string;
 }
 
 export interface LogicalState {
@@ -62,8 +70,7 @@ export interface LogicalState {
   readonly isAligned?: boolean;
   /** The last version that had `isAligned`, and the time of the source's state in it. */
   readonly aligned?: { readonly lsn: Lsn; readonly atMs: number };
-  /** Some tables refuse queries under row security, because it depends on what is refreshed. */
-  readonly hasGuards?: boolean;
+  readonly guards?: readonly Guard[];
   /** What the source has and this volume lacks, each with the reason. */
   readonly leftOut: readonly string[];
   /** Those lines of `leftOut` whose objects should have been followed. Absent from the states of earlier releases. */
@@ -123,6 +130,15 @@ export function assertComplete(state: LogicalState | null): void {
   });
 }
 
+/** The guards that a copy of the volume, or its promotion, keeps. */
+export const keptGuards = (state: LogicalState): Guard[] =>
+  (state.guards ?? []).filter(({ isLasting }) => isLasting || !hasOneMoment(state));
+
+export const guardWarnings = (state: LogicalState): string[] =>
+  keptGuards(state).map(
+    ({ line }) => `warning: ${line}. The manual's TROUBLESHOOTING says how to allow them`,
+  );
+
 /** The first few of a list, and the number of the others. */
 export function someNames(names: readonly string[], separator = ', '): string {
   const more = names.length > NAMES_SHOWN ? [`and ${names.length - NAMES_SHOWN} more`] : [];
@@ -151,8 +167,10 @@ export function logicalNotice(state: LogicalState | null, nowMs: number): string
   const leftOut = leftOutOf(state);
   const age = lagText(Math.max(0, nowMs - (refreshedAtMs ?? nowMs)));
   return [
-    ...(hasOneMoment(state) ? [] : [`note: what replication does not carry is ${age} old: ${someNames(refreshed)}`]),
-    ...(state.hasGuards && !hasOneMoment(state) ? [GUARDED] : []),
+    ...(hasOneMoment(state)
+      ? []
+      : [`note: what replication does not carry is ${age} old: ${someNames(refreshed)}`]),
+    ...guardWarnings(state),
     ...(leftOut.length > 0 ? [`warning: not as at the source: ${someNames(leftOut, '; ')}`] : []),
   ];
 }

@@ -1,6 +1,11 @@
 /** A branch of a volume that follows a database by logical replication begins where that had one moment of the source. */
 import { existsSync } from 'node:fs';
-import { hasOneMoment, lastMoment, logicalNotice, logicalStateOf } from '../../../engine/copies/logical-state.js';
+import {
+  hasOneMoment,
+  lastMoment,
+  logicalNotice,
+  logicalStateOf,
+} from '../../../engine/copies/logical-state.js';
 import { DbError, isDbError, reworded } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { Cluster } from '../../directory/cluster.js';
@@ -34,7 +39,8 @@ export async function lastConsistent<T extends { lsn: Lsn }>(
     existsSync(clusterLayout(home).follow) ||
     Cluster.use(home, ({ manifest }) => Boolean(manifest.volume.network));
   const state = mayFollow ? logicalStateOf((await readCopy(nodes, found.lsn)).files) : null;
-  if (state === null || hasOneMoment(state)) return { ...found, sourceNotice: logicalNotice(state, Date.now()) };
+  if (state === null || hasOneMoment(state))
+    return { ...found, sourceNotice: logicalNotice(state, Date.now()) };
   const from = (other: T): ReturnType<typeof lastConsistent<T>> =>
     lastConsistent({ ...parent, primary: null }, other, find);
   const fresh = state.changing ? null : await primary?.align();

@@ -64,7 +64,8 @@ const char *server_find_symbols(void)
     FIND(BufferDescriptors), FIND(NBuffers), FIND(GetDatabasePath), FIND(on_shmem_exit);
     FIND(ExecutorStart_hook), FIND(standard_ExecutorStart), FIND(XactReadOnly);
     FIND(ExecutorCheckPerms_hook), FIND(get_subscription_oid), FIND(get_rel_name), FIND(ActiveSnapshotSet);
-    FIND(GetActiveSnapshot), FIND(ScanKeyInit), FIND(SPI_fnumber), FIND(SPI_getbinval), FIND(pg_detoast_datum);
+    FIND(GetActiveSnapshot), FIND(ScanKeyInit), FIND(SPI_fnumber), FIND(SPI_getbinval),
+        FIND(pg_detoast_datum);
     FIND(XLogSetAsyncXactLSN), FIND(GetOldestActiveTransactionId), FIND(RecoveryInProgress);
     FIND(fullPageWrites), FIND(UpdateFullPageWrites), FIND(RequestCheckpoint), FIND(CheckPointTimeout);
     FIND(GetRedoRecPtr), FIND(wal_segment_size), FIND(InvalidateObsoleteReplicationSlots);

@@ -23,7 +23,8 @@ struct version {
 static bool is_withheld(const struct tuple *row, void *columns)
 {
     bool is_null;
-    uint64_t value = server.SPI_getbinval((void *) row, columns, server.SPI_fnumber(columns, "relacl"), &is_null);
+    uint64_t value =
+        server.SPI_getbinval((void *) row, columns, server.SPI_fnumber(columns, "relacl"), &is_null);
     if (is_null) return false;
     const struct access_list *list = server.pg_detoast_datum((void *) value);
     return list->dimensions == 1 && list->count == 1 && list->grantee == BOOTSTRAP_SUPERUSER &&
@@ -71,13 +72,15 @@ static bool check(void *range_table, struct list *relations, bool reports)
         if (!reads_follower()) break;
         struct version now = version_of(relation, NULL);
         if (now.is_withheld)
-            refuse(INSUFFICIENT_PRIVILEGE, "permission denied for \"%s\" while main applies a change of the source",
-                   relation, "Try again, or use a later moment. \"aurora follow status\" says what main is doing.");
+            refuse(INSUFFICIENT_PRIVILEGE,
+                   "permission denied for \"%s\", which main withholds at this moment", relation,
+                   "Try again, or use a later moment. \"aurora follow status\" says why.");
         /* Copied rows are frozen, so an older snapshot would see them beside older rows of other tables. */
         if (server.ActiveSnapshotSet() && version_of(relation, server.GetActiveSnapshot()).xmin != now.xmin)
-            refuse(SERIALIZATION_FAILURE,
-                   "could not serialize access to \"%s\", which main has changed since this snapshot was taken",
-                   relation, "Run the transaction again.");
+            refuse(
+                SERIALIZATION_FAILURE,
+                "could not serialize access to \"%s\", which main has changed since this snapshot was taken",
+                relation, "Run the transaction again.");
     }
     return !next_check || next_check(range_table, relations, reports);
 }
