@@ -99,12 +99,7 @@ describe('the rights and definitions of a logical follower', function () {
     const past = await startNamedPointInTime({ ...wishes, name: 'changing', scratch: false });
     for (const address of [followed.address, past])
       await connected(address, async (client) => {
-        for (const text of [
-          `table ${S}.own`,
-          `table ${S}.banned`,
-          `copy ${S}.own to stdout`,
-          `select ${S}.lent()`,
-        ])
+        for (const text of [`table ${S}.own`, `table ${S}.banned`, `copy ${S}.own to stdout`])
           await assert.rejects(client.query(text), { code: '42501', message: /main withholds/ });
         assert.equal((await client.query(`table ${S}.steady`)).rowCount, 1);
         assert.deepEqual((await askAsTenants(client)).leaks, []);
@@ -208,7 +203,15 @@ describe('the rights and definitions of a logical follower', function () {
       message: /rows of public\.job/,
       hint: /--allow-missing/,
     });
-    await asSuperuser('drop extension citext');
+    await asSuperuser(`update pg_extension set extconfig = array['job'::regclass], extcondition = '{""}' where extname = 'citext';
+      create table task (id int primary key); insert into task values (1); grant select on task to tenant;
+      alter table task enable row level security; create policy free on task using (id not in (table job))`);
+    await followed.caughtUp();
+    await inBranch(followed.cluster, async (sql, said) => {
+      assert.match(said, /row security of public\.task: queries are refused/);
+      await assert.rejects(sql('set local role tenant; table task'), /which main does not follow/);
+    });
+    await asSuperuser('drop table task; drop extension citext');
     await followed.caughtUp();
   });
 

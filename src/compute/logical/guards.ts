@@ -33,28 +33,31 @@ const CONSULTED = `with recursive
       array(select grantee from aclexplode(coalesce(proacl, acldefault('f', proowner))) where grantee <> proowner)
     from pg_proc p where oid >= 16384 and prosecdef and prorettype <> all ('{trigger,event_trigger}'::regtype[])
       and not exists (select from pg_depend where refclassid = p.tableoid and refobjid = p.oid and classid = 'pg_class'::regclass)),
-  reached (root, catalog, object) as (
-    select polrelid, tableoid, oid from policies
-    union select root, catalog, root from lenders where grantees <> '{}'
+  reached (root, catalog, object, guessed) as (
+    select polrelid, tableoid, oid, false from policies
+    union select root, catalog, root, false from lenders where grantees <> '{}'
     union select root, next.* from reached, lateral (
-      select refclassid, refobjid from pg_depend where classid = catalog and objid = object and refobjid >= 16384
+      select refclassid, refobjid, guessed from pg_depend where classid = catalog and objid = object and refobjid >= 16384
         and catalog <> 'pg_class'::regclass and deptype = 'n' and refobjid <> root
         and refclassid = any ('{pg_class,pg_proc,pg_operator}'::regclass[])
-      union all select r.tableoid, r.oid from pg_rewrite r join pg_class c on c.oid = ev_class and relkind = 'v'
+      union all select r.tableoid, r.oid, guessed from pg_rewrite r join pg_class c on c.oid = ev_class and relkind = 'v'
         where catalog = 'pg_class'::regclass and ev_class = object
-      union all select tableoid, oid from policies where catalog = 'pg_class'::regclass and polrelid = object
-      union all select catalog, inhrelid from pg_inherits where catalog = 'pg_class'::regclass and inhparent = object
-      union all select n.catalog, n.object from (select ${words('prosrc')} as body from pg_proc
+      union all select tableoid, oid, guessed from policies where catalog = 'pg_class'::regclass and polrelid = object
+      union all select catalog, inhrelid, guessed from pg_inherits where catalog = 'pg_class'::regclass and inhparent = object
+      union all select n.catalog, n.object, guessed or strpos(body, words) = 0 from (select ${words('prosrc')} as body from pg_proc
           where reached.catalog = 'pg_proc'::regclass and oid = reached.object and probin is null offset 0) f
         join named n on strpos(body, words) > 0 or strpos(body, ' execute ') > 0 and n.catalog = 'pg_class'::regclass) next),
   own (root, relation) as (select polrelid, polrelid from policies
     union select root, inhrelid from own join pg_inherits on inhparent = relation)
   select root::int8, signature, c.oid::int8, c.oid::regclass::text as name, tree::int8,
-    c.oid in (select inhrelid from pg_inherits union select unnest(extconfig) from pg_extension) as "isPart",
+    not guessed and signature is null
+      and c.oid in (select inhrelid from pg_inherits union select unnest(extconfig) from pg_extension) as "isPart",
     signature is null or relrowsecurity or exists (select from unnest(grantees) grantee
       where not has_table_privilege(case grantee when 0 then 'public' else pg_get_userbyid(grantee) end, tree, 'select'))
       as "isHidden"
-  from (select root, object from reached where catalog = 'pg_class'::regclass union table own) found
+  from (select root, object, bool_and(guessed) as guessed
+      from (select root, object, guessed from reached where catalog = 'pg_class'::regclass union select *, false from own) uses
+      group by root, object) found
     join pg_class c on c.oid = object and relkind in ('r', 'm') left join lenders using (root),
     lateral (select coalesce(pg_partition_root(c.oid)::oid, c.oid)) trees (tree)
   order by name`;
@@ -68,7 +71,7 @@ interface Consulted {
   readonly name: string;
   /** The same for all partitions of a table. */
   readonly tree: number;
-  /** If it is not followed, a query still succeeds on main, without its rows. */
+  /** A policy names it. If it is not followed, the policy still works on main, without its rows. */
   readonly isPart: boolean;
   /** Some who may use the root cannot simply read all of this. */
   readonly isHidden: boolean;

@@ -16,8 +16,9 @@ const LARGE_OBJECTS = 'large objects';
 export const VIEW_FAILURE = 'rows of materialized view ';
 
 /** The objects that should have been followed, and that main could not create or compute. Each has its reason. */
-export const missingOf = ({ missing = [], leftOut }: LogicalState): string[] => [
+export const missingOf = ({ missing = [], leftOut, guards = [] }: LogicalState): string[] => [
   ...missing,
+  ...guards.flatMap(({ line, isLasting }) => (isLasting ? line : [])),
   ...leftOut.filter((line) => line.startsWith(VIEW_FAILURE)),
 ];
 

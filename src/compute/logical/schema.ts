@@ -10,7 +10,7 @@ import type { Entry } from './archive.js';
 import { LANES, type Connections } from './sessions/connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';
 import { ancestorsOf, attachment, descendantsOf, isInherited } from './inheritance.js';
-import { privilegeChanges, withholdingNew } from './privileges.js';
+import { privilegeChanges, withholding, withholdingNew } from './privileges.js';
 import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './sessions/session.js';
 
 const FOREIGN_KEY_VIOLATION = '23503';
@@ -170,6 +170,7 @@ export class SchemaChange {
         return;
       }
       if (way.some(({ kind }) => !HARMLESS.test(kind))) await this.beforeHarm();
+      await this.withholdParents(way, present);
       const statements = new Set(way.flatMap(untried));
       for (const statement of statements) tried.add(statement);
       await this.drop(statements);
@@ -319,6 +320,15 @@ export class SchemaChange {
     const line = `${labelOf(entry)}: ${reason}`;
     this.leftOut.push(line);
     this.lacking.set(line, oids);
+  }
+
+  /** They would go on answering, without the rows of the tables that are dropped. */
+  private async withholdParents(dropped: readonly Entry[], present: readonly Entry[]): Promise<void> {
+    const ids = dropped.flatMap(({ id, kind }) => (kind.endsWith('TABLE') ? id : []));
+    if (ids.length === 0) return;
+    const byId = new Map(present.map((entry) => [entry.id, entry]));
+    const oids = [...ancestorsOf([...descendantsOf(ids, byId)], byId)].map((id) => byId.get(id)!.oid);
+    await this.main.query(withholding('pg_class', `oid in (${oids.join()})`));
   }
 
   private async beforeHarm(): Promise<void> {
