@@ -131,7 +131,12 @@ describe('a masked branch', function () {
        create view v with (security_barrier) as ${call('host=h password=hush dbname=d')};
        create function f() returns int language sql as $$ ${call(`password=''hush hush'' host=h`)} $$;
        create function g() returns int language sql as $$ ${call('postgres://u:hush@h/d')} $$;
+       create materialized view m as ${call('host=h password=hush')} with no data;
+       create function atomic(c text default 'host=h password=hush') returns text set app.own = 'user=u password=hush'
+         return 'port=1 ' || 'password=hush';
        create table login (host text, password text);
+       create function fired() returns trigger language plpgsql as 'begin return new; end';
+       create trigger t after insert on login execute function fired('host=h password=hush');
        create function stays(p text) returns void language sql as 'update login set host=p, password=p';
        alter role app set app.link = 'dbname=d password=hush';
        ${subscribe('a', `host=h password = ''hush \\'' hush'' sslpassword=hush user=u`)};
@@ -142,7 +147,10 @@ describe('a masked branch', function () {
       (select umoptions from pg_user_mapping), (select srvoptions from pg_foreign_server), (select ftoptions from pg_foreign_table),
       (select fdwoptions from pg_foreign_data_wrapper where fdwname = 'w'), (select reloptions from pg_class where relname = 'v'),
       (select string_agg(prosrc, ' ') from pg_proc where oid > 16383), pg_get_viewdef('v'),
-      (select string_agg(setconfig::text, ' ') from pg_db_role_setting))`;
+      (select string_agg(setconfig::text, ' ') from pg_db_role_setting), pg_get_viewdef('m'), pg_get_functiondef('atomic'::regproc),
+      (select pg_get_triggerdef(oid) from pg_trigger), current_setting('app.server'))`;
+    await cluster.sql(`alter system set app.server = 'host=h password=hush'`);
+    await cluster.sql('select pg_reload_conf()');
     await branches.create('own', { password: true });
     const seen = String(await on('own', everything, 'linked'));
     assert.doesNotMatch(seen, /hush/);
@@ -163,6 +171,7 @@ describe('a masked branch', function () {
       );
     await cluster.sql('drop database linked');
     await cluster.sql('alter role app reset all');
+    await cluster.sql('alter system reset app.server');
   });
 
   it('is safe by default: in its URL, its materialized views, copies of its pages, and when it exists already', async () => {

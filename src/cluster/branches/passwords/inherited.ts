@@ -6,36 +6,21 @@ import { inEachDatabase } from '../../computes/each-database.js';
 import { sql } from '../../computes/wire-sql.js';
 import type { OwnPassword } from '../registry/registry.js';
 import { saltOf } from './set-password.js';
+import { hideInNodeTree, hidePasswords, SECRET_KEYWORD } from './written-out.js';
 
 const text = (pattern: RegExp): string => pg.escapeLiteral(pattern.source);
 
-/** libpq's keywords for secrets. */
-const KEYWORD = '(?:password|sslpassword|oauth_client_secret|scram_client_key|scram_server_key)';
 const URI_PASSWORD = pg.escapeLiteral(String.raw`(postgres(?:ql)?://[^:/@\s']*):[^/@\s']+@`);
 
 /** SQL for a connection string without its secrets. */
 function cleanConnection(value: string): string {
-  const parameter = pg.escapeLiteral(String.raw`(?<=[?&])${KEYWORD}=[^&]*&?`);
+  const parameter = pg.escapeLiteral(String.raw`(?<=[?&])${SECRET_KEYWORD}=[^&]*&?`);
   const pair = pg.escapeLiteral(
-    String.raw`(?<![^\s'])${KEYWORD}\s*=\s*(?:'(?:\\.|[^'\\])*'|(?:\\.|[^\s\\])*)`,
+    String.raw`(?<![^\s'])${SECRET_KEYWORD}\s*=\s*(?:'(?:\\.|[^'\\])*'|(?:\\.|[^\s\\])*)`,
   );
   return `case when ${value} ~ '^postgres(ql)?://'
     then regexp_replace(regexp_replace(${value}, ${URI_PASSWORD}, '\\1@'), ${parameter}, '', 'g')
     else regexp_replace(${value}, ${pair}, '', 'g') end`;
-}
-
-/**
- * SQL for code or a setting whose connection strings, such as those for dblink, have lost their passwords. A password counts
- * only if no quote is between it and another keyword of libpq, so that assignments to a column "password" stay.
- */
-function cleanCode(value: string): string {
-  const other = String.raw`\m(?:host|hostaddr|port|dbname|user)=`;
-  const inside = String.raw`(?:[^';,\n]|'')*`;
-  const secret = String.raw`(?:''[^']+''|[^\s'"$%][^\s']*)`;
-  const after = pg.escapeLiteral(String.raw`(${other}${inside}\spassword=)${secret}`);
-  const before = pg.escapeLiteral(String.raw`('password=)${secret}(?=\s${inside}${other})`);
-  return `regexp_replace(regexp_replace(regexp_replace(${value},
-    ${after}, '\\1removed', 'g'), ${before}, '\\1removed', 'g'), ${URI_PASSWORD}, '\\1@', 'g')`;
 }
 
 /** Every wrapper has its own names for credentials, so a user mapping keeps only what is known to be none. */
@@ -44,9 +29,9 @@ const SECRET_OPTION = text(
   /^[^=]*(password|passwd|pwd|passphrase|secret|token|credentials?|(api|access|account|private|secret|sa)_?key)=|=.*((password|pwd)\s*=|:\/\/[^/@]*:[^/@]*@)/,
 );
 
-/** SQL that replaces an array by `element` for each `option` of it that satisfies `condition`. */
-function changeArray(catalog: string, column: string, condition: string, element = 'option'): string {
-  const changed = `(select array_agg(${element} order by n) from unnest(${column}) with ordinality o(option, n) where ${condition})`;
+/** SQL that keeps each `option` of an array that satisfies `condition`. */
+function changeArray(catalog: string, column: string, condition: string): string {
+  const changed = `(select array_agg(option order by n) from unnest(${column}) with ordinality o(option, n) where ${condition})`;
   return `update ${catalog} set ${column} = ${changed} where ${column} is distinct from ${changed}`;
 }
 
@@ -54,7 +39,6 @@ const SHARED = [
   'update pg_authid set rolpassword = null where rolpassword is not null',
   `update pg_subscription set subconninfo = ${cleanConnection('subconninfo')}
    where subconninfo <> ${cleanConnection('subconninfo')}`,
-  changeArray('pg_db_role_setting', 'setconfig', 'true', cleanCode('option')),
 ];
 
 /** dblink has a wrapper, too. Most databases have none, and a new branch would have to fetch the other catalogs. */
@@ -67,19 +51,84 @@ const IN_DATABASE = [
     pg_foreign_server: 'srvoptions',
     pg_foreign_table: 'ftoptions',
   }).map(([catalog, column]) => changeArray(catalog, column, `option !~* ${SECRET_OPTION}`)),
-  `update pg_proc set prosrc = ${cleanCode('prosrc')} where oid >= 16384 and prosrc ~ 'password=|://' and prosrc <> ${cleanCode('prosrc')}`,
   // They may quote the old values.
   `delete from pg_statistic where starelid = any ('{pg_user_mapping, pg_foreign_data_wrapper, pg_foreign_server,
-     pg_foreign_table, pg_proc, pg_rewrite, pg_subscription, pg_db_role_setting}'::regclass[])`,
+     pg_foreign_table, pg_proc, pg_rewrite, pg_trigger, pg_attrdef, pg_policy, pg_constraint, pg_subscription, pg_db_role_setting}'::regclass[])`,
 ];
 
-/** The statements that define views again. Only those that call dblink can have a connection string. */
-const VIEWS = `select format('create or replace view %s%s as %s', c.oid::regclass,
-    ' with (' || array_to_string(reloptions, ', ') || ')', ${cleanCode('definition')})
-  from pg_class c, pg_get_viewdef(c.oid) definition
-  where relkind = 'v' and definition <> ${cleanCode('definition')} and c.oid in (
-    select ev_class from pg_proc p join pg_depend on refclassid = 'pg_proc'::regclass and refobjid = p.oid
-      join pg_rewrite r on classid = 'pg_rewrite'::regclass and objid = r.oid where proname = 'dblink')`;
+/** How a column's value becomes bytes, and back. Bytes need no encoding that suits all databases. */
+interface Form {
+  readonly toBytes: (column: string) => string;
+  readonly fromBytes: (bytes: string) => string;
+  readonly hide: (text: string) => string;
+}
+
+const BYTES: Form = { toBytes: String, fromBytes: String, hide: hidePasswords };
+const TEXT: Form = {
+  toBytes: (column) => `convert_to(${column}, getdatabaseencoding())`,
+  fromBytes: (bytes) => `convert_from(${bytes}, getdatabaseencoding())`,
+  hide: hidePasswords,
+};
+const LIST: Form = {
+  ...TEXT,
+  toBytes: (column) => TEXT.toBytes(`array_to_string(${column}, chr(1))`),
+  fromBytes: (bytes) => `string_to_array(${TEXT.fromBytes(bytes)}, chr(1))`,
+};
+const TREE: Form = {
+  ...TEXT,
+  fromBytes: (bytes) => `${TEXT.fromBytes(bytes)}::pg_node_tree`,
+  hide: hideInNodeTree,
+};
+
+/** The columns with code. They are changed in place, since not all objects can be replaced, and DDL has other effects. */
+const CODE: Record<string, Record<string, Form>> = {
+  pg_proc: { prosrc: TEXT, prosqlbody: TREE, proargdefaults: TREE, proconfig: LIST },
+  pg_rewrite: { ev_action: TREE, ev_qual: TREE },
+  pg_trigger: { tgargs: BYTES, tgqual: TREE },
+  pg_attrdef: { adbin: TREE },
+  pg_policy: { polqual: TREE, polwithcheck: TREE },
+  pg_constraint: { conbin: TREE },
+};
+
+/** Spares most values the way to this process. Constants in trees are lists of numbers. */
+const MAY_HAVE_SECRET = pg.escapeLiteral(
+  ['password', '_secret', '_key', '://'].flatMap((word) => [word, Buffer.from(word).join(' ')]).join('|'),
+);
+
+const fromHex = (hex: string): string => Buffer.from(hex, 'hex').toString('latin1');
+const asBytes = (value: string): string => `decode('${Buffer.from(value, 'latin1').toString('hex')}', 'hex')`;
+
+async function hideInColumn(
+  wire: Wire,
+  catalog: string,
+  column: string,
+  form: Form,
+  rows: string,
+): Promise<void> {
+  const bytes = form.toBytes(column);
+  const found = `select ctid, encode(${bytes}, 'hex') from ${catalog}
+    where ${rows} and encode(${bytes}, 'escape') ~ ${MAY_HAVE_SECRET}`;
+  for (const [ctid, hex] of await sql(wire, found)) {
+    const hidden = form.hide(fromHex(hex!));
+    if (hidden === fromHex(hex!)) continue;
+    const update = `update ${catalog} set ${column} = ${form.fromBytes(asBytes(hidden))} where ctid = '${ctid}'`;
+    const cast = 'cast (text as pg_node_tree)';
+    await sql(wire, form === TREE ? `create ${cast} without function; ${update}; drop ${cast}` : update);
+  }
+}
+
+/** Every role can read the custom settings of the server. */
+async function hideInServerSettings(wire: Wire): Promise<void> {
+  const found = `select name, encode(${TEXT.toBytes('setting')}, 'hex') from pg_file_settings
+    where name like '%.%' and applied and setting ~ ${MAY_HAVE_SECRET}`;
+  for (const [name, hex] of await sql(wire, found)) {
+    const hidden = hidePasswords(fromHex(hex!));
+    if (hidden === fromHex(hex!)) continue;
+    const value = pg.escapeLiteral(Buffer.from(hidden, 'latin1').toString());
+    await sql(wire, `alter system set ${pg.escapeIdentifier(name!)} = ${value}`);
+    await sql(wire, 'select pg_reload_conf()');
+  }
+}
 
 /**
  * Data that already has one of the branch's passwords comes from its own history, and stays as it is. The caller
@@ -97,10 +146,14 @@ export async function removeInheritedPasswords(
   );
   if (found.length > 0) return;
   await sql(wire, SHARED.join(';'));
+  await hideInColumn(wire, 'pg_db_role_setting', 'setconfig', LIST, 'true');
+  await hideInServerSettings(wire);
   await inEachDatabase(server, async (inner) => {
     const [row] = await sql(inner, HAS_WRAPPER);
     if (row![0] === 'f') return;
     await sql(inner, `set synchronous_commit = off; set event_triggers = off; ${IN_DATABASE.join(';')}`);
-    for (const [statement] of await sql(inner, VIEWS)) await sql(inner, statement!);
+    for (const [catalog, columns] of Object.entries(CODE))
+      for (const [column, form] of Object.entries(columns))
+        await hideInColumn(inner, catalog, column, form, 'oid >= 16384');
   });
 }
