@@ -32,7 +32,7 @@ function lineOf(destination: string): string {
 
 /** Returns the list without repetitions. Throws USAGE_DESTINATION. */
 export function checkedDestinations(destinations: readonly string[]): string[] {
-  const distinct = [...new Set(destinations)];
+  const distinct = [...new Set(destinations.map((one) => (one.toLowerCase() === ALL ? ALL : one)))];
   distinct.forEach(lineOf);
   if (distinct.length <= DESTINATIONS_MAX) return distinct;
   throw new DbError('USAGE_DESTINATION', `a branch can have at most ${DESTINATIONS_MAX} destinations`, {

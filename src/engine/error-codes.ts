@@ -194,7 +194,8 @@ export const ERROR_CODES = {
     USAGE_SECRET: 'The cluster secret is unreadable, too short, or open to other users.',
     USAGE_SETTING: 'The setting is malformed or unknown, or cannot be changed.',
     USAGE_STOP_MODE: 'The shutdown mode is unknown.',
-    USAGE_SUCCESSOR: 'The compute that is to take over is not a running replica.',
+    USAGE_SUCCESSOR:
+      'The compute that is to take over is not a running replica, or would lose its replication slots.',
     USAGE_TABLE: 'The name is not that of a table whose rows can be restored.',
     USAGE_TLS: 'A certificate or key cannot be used, or the request for one is invalid.',
     USAGE_TLS_REQUIRED: 'An address other than loopback would be used without TLS.',

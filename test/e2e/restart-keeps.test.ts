@@ -45,6 +45,10 @@ describe('a restart keeps', function () {
     const names = ['rates.csv', 'pg_mine/state', 'global/mine.stat', 'large', 'removed'];
     mkdirSync(inData('pg_mine'), { mode: 0o700 });
     writeFileSync(inData('pg_mine/state'), 'xx');
+    const inLatin1 = (name: string): Buffer =>
+      Buffer.concat([Buffer.from(inData('pg_mine')), Buffer.from(name, 'latin1')]);
+    mkdirSync(inLatin1('/café'));
+    writeFileSync(inLatin1('/café/crème'), 'y');
     await Promise.all([
       save('rates.csv', 1),
       save('global/mine.stat', 3),
@@ -56,6 +60,7 @@ describe('a restart keeps', function () {
       await computes.start('primary');
     }
     assert.equal(readFileSync(inData('pg_mine/state'), 'utf8'), 'xx');
+    assert.equal(readFileSync(inLatin1('/café/crème'), 'utf8'), 'y');
     assert.deepEqual(await sizes('primary', 'rates.csv', ...names.slice(2)), [1, 3, LARGE, 5]);
     rmSync(inData('removed'));
     await save('rates.csv', 7);
@@ -130,6 +135,16 @@ describe('a restart keeps', function () {
     assert.deepEqual(await ask('r1', physical), before);
     const [first] = await cluster.sql(`select pg_walfile_name('${String(before[0])}') as name`);
     assert.deepEqual(await sizes('r1', `pg_wal/${String(first!['name'])}`), [16 * 1024 * 1024]);
+  });
+
+  it('those slots also by refusing a switchover, which would drop them', async () => {
+    await eventually('the status has the slots', async () => {
+      const { stdout } = await aurora(['status', '--json', '-D', cluster.layout.root]);
+      return stdout.includes('"reader"');
+    });
+    const { status, stderr } = await aurora(['promote', 'r1', '-D', cluster.layout.root]);
+    assert.equal(status, 1);
+    assert.match(stderr, /a promotion drops the replication slots of compute "r1": .*"reader"/);
   });
 
   it('a logical slot of a replica only as invalidated, if the catalog rows that it needs were removed meanwhile', async () => {

@@ -156,9 +156,8 @@ describe('unlogged relations', function () {
       const { status, stderr } = await aurora(['stop', '-t', '3', '-D', cluster.layout.root]);
       assert.equal(status, 1);
       assert.match(stderr, /unlogged tables are not stored yet/);
-      await cluster.startStorage('1');
-      await cluster.stop();
-      await cluster.start();
+      // This start brings back the storage node, and so lets the stop end.
+      await twins.run('start');
     });
     await twins.assertEqual('a stop without storage');
   });

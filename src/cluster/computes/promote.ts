@@ -21,6 +21,8 @@ export interface PromoteOptions {
   force: boolean;
   timeoutMs: number;
   progress?: (line: string) => void;
+  /** Refuses a switchover that would cost the replica its own replication slots. */
+  keepsSlots?: boolean;
   /** Is called if the primary runs, whose unlogged relations the replica will then lack. */
   onSwitchover?: () => void;
 }
@@ -28,7 +30,7 @@ export interface PromoteOptions {
 /**
  * Makes a replica the primary. If the primary answers, this is a switchover; otherwise the replica takes
  * over. Either continues if this process exits. Throws CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING, USAGE_ROLE,
- * CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
+ * USAGE_SUCCESSOR, CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
  */
 export async function promote(options: PromoteOptions): Promise<{ port: number; tookMs: number }> {
   return Cluster.use(options.root, (cluster) =>
@@ -58,9 +60,20 @@ async function promoteOneOf(
     throw new DbError('CLUSTER_NOT_RUNNING', `compute "${target.name}" is not running`, {
       hint: `Start it with: aurora compute start ${target.name}`,
     });
-  if ((await ask(target.name, 'GET', '/status')).role === 'primary')
-    throw new DbError('USAGE_ROLE', `compute "${target.name}" is the primary already`);
+  const { role, slots = [] } = await ask(target.name, 'GET', '/status');
+  if (role === 'primary') throw new DbError('USAGE_ROLE', `compute "${target.name}" is the primary already`);
   const primary = all.find((compute) => compute.role === 'primary' && compute.name !== target.name);
+  const lostSlots = slots
+    .filter(({ temporary, lost }) => !temporary && lost === null)
+    .map(({ name }) => `"${name}"`);
+  if (lostSlots.length > 0) {
+    const loss = `a promotion drops the replication slots of compute "${target.name}": ${lostSlots.join(', ')}`;
+    if (options.keepsSlots && primary?.isRunning && !options.force)
+      throw new DbError('USAGE_SUCCESSOR', loss, {
+        hint: 'Promote another replica, or move their consumers to slots on the primary, which survive a switchover, and drop these. If the primary does not work, give --force.',
+      });
+    options.progress?.(`warning: ${loss}`);
+  }
   if (primary?.isRunning) options.onSwitchover?.();
   let asked = false;
   if (!options.force && primary?.isRunning) {

@@ -1,4 +1,6 @@
 /** Starts this host's daemons that are not running: storage nodes, then the primary, then replicas. */
+import { controlSocketPath } from '../../compute/control/status.js';
+import { finishStop, storesUnlogged } from './stop-progress.js';
 import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
 import { writeDestinations } from '../../compute/outbound.js';
@@ -175,7 +177,14 @@ async function startMissing(
     const [compute] = manifest.computes;
     const runs = compute ? computePid(layout, compute.name) : null;
     if (!compute || runs !== null) {
+      const socket = compute && controlSocketPath(volume.socketDir, compute.name);
+      const isStopping = socket !== undefined && (await storesUnlogged(socket));
       const storage = await startStorage(layout, manifest, volume, options, started);
+      if (isStopping) {
+        // The stop may have been waiting for these storage nodes.
+        await finishStop(runs!, socket, options);
+        return await startMissing(layout, manifest, options);
+      }
       const replicas = await startReplicas(layout, manifest, volume, options);
       if (storage !== 'nothing' || replicas) return { port: compute?.port ?? null, computePid: runs };
       throw new DbError('CLUSTER_RUNNING', `cluster "${layout.root}" is already running`, {

@@ -22,6 +22,30 @@ export function untilComputeGone(pid: number, socket: string, patience: StopPati
   );
 }
 
+/** Whether a daemon is in a stop that stores unlogged relations. Such a stop may outlast the command that asked for it. */
+export async function storesUnlogged(socket: string): Promise<boolean> {
+  const status = await controlRequest<ComputeStatus>(socket, 'GET', '/status', ASK_EVERY_MS).catch(noAnswer);
+  return status?.unlogged !== undefined;
+}
+
+/** Lets a start wait for such a stop. Throws CLUSTER_BUSY. */
+export async function finishStop(pid: number, socket: string, patience: StopPatience): Promise<void> {
+  patience.progress?.('waiting for the primary to finish its stop');
+  const isGone = await untilComputeGone(pid, socket, patience).catch((err: unknown) =>
+    isDbError(err, 'CLUSTER_TIMEOUT') ? false : Promise.reject(err),
+  );
+  if (isGone) return;
+  throw new DbError('CLUSTER_BUSY', 'the primary is still stopping', {
+    hint: 'It stops when its sessions have ended and its unlogged tables are stored; see "aurora status". Then start it again.',
+  });
+}
+
+/** The daemon is ending, or hangs. */
+function noAnswer(err: unknown): null {
+  if (!isDbError(err) && !hasErrno(err, 'ECONNRESET', 'EPIPE')) throw err;
+  return null;
+}
+
 /**
  * Returns false if the time is over. Throws CLUSTER_TIMEOUT instead if unlogged relations are still to be stored, since
  * the usual advice would then lose their rows.
@@ -34,11 +58,7 @@ export async function waitForStop(
   let deadlineMs = performance.now() + timeoutMs;
   let [shown, storedBytes] = ['', 0];
   while (!(await endsWithin(Math.min(ASK_EVERY_MS, deadlineMs - performance.now())))) {
-    const answer = await status(ASK_EVERY_MS).catch((err: unknown) => {
-      // The daemon is ending, or hangs.
-      if (!isDbError(err) && !hasErrno(err, 'ECONNRESET', 'EPIPE')) throw err;
-      return null;
-    });
+    const answer = await status(ASK_EVERY_MS).catch(noAnswer);
     const unlogged = answer?.unlogged;
     if (unlogged) {
       if (unlogged.storedBytes > storedBytes) deadlineMs = performance.now() + timeoutMs;

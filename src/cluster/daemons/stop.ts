@@ -2,7 +2,7 @@
  * Stops a cluster's daemons on this host, in one of PostgreSQL's three modes: computes first, then storage
  * nodes.
  */
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
@@ -305,6 +305,7 @@ export async function stopCompute(
     });
   }
   await endDaemon(layout.run, name, 'SIGTERM', 0);
-  if (existsSync(failureFile)) options.warn?.(`warning: ${readFileSync(failureFile, 'utf8')}`);
+  const failure = unlessAbsentNow(() => readFileSync(failureFile, 'utf8'), '', 'EACCES', 'ENOTDIR');
+  if (failure !== '') options.warn?.(`warning: ${failure}`);
   return true;
 }

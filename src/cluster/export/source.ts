@@ -25,6 +25,7 @@ import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
 import { currentStatus } from '../../net/current-status.js';
+import { shellWord } from '../shell-word.js';
 
 const CLIENT = 'export';
 /** The export gives up when no node has answered for this long: longer than a node takes to restart. */
@@ -73,7 +74,15 @@ export class ExportSource {
   ): Promise<ExportSource> {
     const clients = new NodeClients(root, { clientId });
     try {
-      const answers = await clients.ask((client) => client.status(ASK_TIMEOUT_MS));
+      const answers = await clients
+        .ask((client) => client.status(ASK_TIMEOUT_MS))
+        .catch((err: unknown) => {
+          if (clientId !== CLIENT || !isDbError(err, 'INSPECT_NO_NODE')) throw err;
+          // While the primary runs, an export lacks the rows of unlogged tables.
+          throw new DbError('INSPECT_NO_NODE', err.message, {
+            hint: `Start only the storage nodes, with: aurora storage start -D ${shellWord(clients.home)}`,
+          });
+        });
       await Cluster.use(root, (cluster) => syncMembers(cluster, clients));
       const { volume, nodes } = clients.members();
       const access = toolAccess(clients.layout, volume);

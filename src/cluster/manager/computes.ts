@@ -182,6 +182,7 @@ export class Computes {
       force: options.force ?? false,
       timeoutMs,
       progress,
+      keepsSlots: true,
       onSwitchover,
     });
     for (const line of await notice) warn(line);

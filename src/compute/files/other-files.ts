@@ -3,6 +3,7 @@
  * into the new one, so they stay with the compute as they would with a server. A primary's clean stop also stores them in
  * the volume, as far as they fit (kept-files.ts), for a compute that has no last directory.
  */
+import { isUtf8 } from 'node:buffer';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isThere, unlessAbsent } from '../../engine/absent-files.js';
@@ -30,19 +31,28 @@ export function isOther(name: string): boolean {
   return !SUBDIRS.includes(top) && !OWN_FILE.test(top) && !(CONFIG_FILES as readonly string[]).includes(top);
 }
 
-/** Lists the entries below `directory` that are `wanted`, each directory before its contents. It follows no link. */
+/**
+ * Lists the entries below `directory` that are `wanted`, each directory before its contents. It follows no link.
+ * The paths that are not UTF-8 go to `undecodable` instead, as bytes.
+ */
 export async function entriesIn(
   dataDir: string,
   directory: string,
   wanted: (name: string) => boolean = () => true,
+  undecodable: Buffer[] = [],
 ): Promise<Entry[]> {
-  const listing = fs.readdir(path.join(dataDir, directory), { withFileTypes: true });
+  const listing = fs.readdir(path.join(dataDir, directory), { withFileTypes: true, encoding: 'buffer' });
   const entries: Entry[] = [];
   for (const one of await unlessAbsent(listing, [], ...UNREACHABLE)) {
-    const [name, isDirectory] = [path.join(directory, one.name), one.isDirectory()];
+    const [name, isDirectory] = [path.join(directory, one.name.toString()), one.isDirectory()];
     if (!wanted(name) || !(isDirectory || one.isFile() || one.isSymbolicLink())) continue;
+    if (!isUtf8(one.name)) {
+      undecodable.push(below(directory, one.name));
+      continue;
+    }
     entries.push({ name, isDirectory });
-    if (isDirectory) for (const inner of await entriesIn(dataDir, name, wanted)) entries.push(inner);
+    if (isDirectory)
+      for (const inner of await entriesIn(dataDir, name, wanted, undecodable)) entries.push(inner);
   }
   return entries;
 }
@@ -66,4 +76,22 @@ export async function linkEntries(
       await fs.cp(source, target, { verbatimSymlinks: true });
     });
   }
+}
+
+const below = (directory: string | Buffer, name: Buffer): Buffer =>
+  Buffer.concat([Buffer.from(directory), Buffer.from('/'), name]);
+
+/** The same for a path that only bytes can name, and all that is below it. */
+export async function linkUndecodable(
+  from: string,
+  to: string,
+  name: Buffer,
+  owner: FileOwner | null,
+): Promise<void> {
+  const [source, target] = [below(from, name), below(to, name)];
+  if (!(await fs.lstat(source)).isDirectory()) return fs.link(source, target);
+  await fs.mkdir(target, { mode: 0o700 });
+  for (const inner of await fs.readdir(source, 'buffer'))
+    await linkUndecodable(from, to, below(name, inner), owner);
+  if (owner) await fs.lchown(target, owner.uid, owner.gid);
 }

@@ -1,5 +1,5 @@
 /** A run of a primary, as the compute daemon sees it: start, reload, stop, and a sudden end. */
-import { writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { errorMessage, type DbError } from '../../engine/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
@@ -15,6 +15,7 @@ import type { RunContext } from '../run/context.js';
 
 /** Timeout for storing changed settings files before a stop: without a write quorum they cannot be stored. */
 const STORE_SETTINGS_MS = 10_000;
+const CUT_SHORT = 'the stop was cut short, so unlogged tables may be empty as after a crash';
 /** A fast stop becomes an immediate one when the write quorum has accepted no WAL for this long. */
 const NO_QUORUM_MS = 15_000;
 const QUORUM_CHECK_MS = 500;
@@ -125,6 +126,8 @@ export class PrimaryRun extends PostgresRun {
       });
     const findUnlogged = async (): Promise<void> => {
       this.storesUnlogged ||= !this.hasSuccessor && !this.endsAtCheckpoint && (await unlogged.exist());
+      // This is what the command finds if the daemon is killed from now on.
+      if (this.storesUnlogged) this.tellCommand(CUT_SHORT);
     };
     let extent: Extent | null = null;
     const listed = signal.aborted ? Promise.resolve() : warmer.finish();
@@ -165,15 +168,26 @@ export class PrimaryRun extends PostgresRun {
 
   /** Tells the command that waits for the stop if unlogged relations were not stored. The daemon will have ended by then. */
   private reportUnlogged(): void {
-    const { config, log } = this.context;
     const { unlogged, writer } = this.parts;
     const isWhole = unlogged.isRead && writer.commitLsn === writer.endLsn;
     const failures = isWhole ? unlogged.failures : ['PostgreSQL did not shut down cleanly'];
-    if (failures.length === 0) return;
+    if (failures.length === 0) return this.tellCommand(null);
     const which = isWhole ? "some databases' unlogged tables" : 'unlogged tables';
     const message = `${which} could not be stored, and will be empty as after a crash: ${failures[0]}`;
-    log.error(message);
-    writeFileSync(stopFailurePath(config.socketDir, config.name), message);
+    this.context.log.error(message);
+    this.tellCommand(message);
+  }
+
+  /** A full disk must not keep the stop from storing the rows. */
+  private tellCommand(message: string | null): void {
+    const { config, log } = this.context;
+    const file = stopFailurePath(config.socketDir, config.name);
+    try {
+      if (message === null) rmSync(file, { force: true });
+      else writeFileSync(file, message);
+    } catch (err) {
+      log.warn({ err: errorMessage(err) }, 'could not record the outcome of the stop');
+    }
   }
 
   /**

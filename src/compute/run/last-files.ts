@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { RunDirs } from '../dirs.js';
-import { entriesIn, isOther, linkEntries } from '../files/other-files.js';
+import { entriesIn, isOther, linkEntries, linkUndecodable } from '../files/other-files.js';
 import { addBundle } from '../files/volume-bundles.js';
 import { KEPT_FILES } from '../files/volume-files.js';
 import { namesOfSettings } from '../settings/edits.js';
@@ -15,11 +15,13 @@ export async function addOtherFiles(
   { current, data }: RunDirs,
   files: DataDirFrame['files'],
 ): Promise<void> {
-  const entries = await entriesIn(current, '.', isOther);
+  const undecodable: Buffer[] = [];
+  const entries = await entriesIn(current, '.', isOther, undecodable);
   // The volume decides on the files that settings name, and may have changed or removed them since.
   const named = entries.length === 0 ? new Set() : await namesOfSettings(current, context.config.settings);
   const own = entries.filter(({ name }) => !named.has(name));
   await linkEntries(current, data, own, context.install.runAs);
+  for (const name of undecodable) await linkUndecodable(current, data, name, context.install.runAs);
   // Otherwise the volume's copy would bring back a file that was removed.
   if (!existsSync(path.join(current, 'PG_VERSION')))
     await addBundle(context, data, files, KEPT_FILES, { wanted: isOther });

@@ -30,7 +30,7 @@ const LEAST = { bytes: 1024 ** 2, inodes: 64 };
 const DISK_ERRNOS = ['ENOSPC', 'EDQUOT', 'EROFS', 'ENOENT', 'EACCES'];
 
 const DISK_HINT =
-  'Everything in it is also in the volume. Free some space there, or give the account write access; then start the compute again.';
+  'All of the database is also in the volume. Free some space there, or give the account write access; then start the compute again.';
 
 type Step = () => Promise<void> | void;
 /** Registers how to undo a step of the start. */

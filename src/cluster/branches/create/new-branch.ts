@@ -96,7 +96,9 @@ function lastingOf(home: string, wanted: WantedBranch): Lasting {
   const choice = role === undefined ? (wanted.withholdsPassword ? 'withheld' : undefined) : 'named';
   if (database !== undefined) assertIdentifier('database', database);
   if (password === false && role !== undefined)
-    throw new DbError('USAGE_PASSWORD', 'a role can be named only together with a password for it');
+    throw new DbError('USAGE_PASSWORD', 'a role can be named only together with a password for it', {
+      hint: 'Add --password. For a URL with another role and no password, use: aurora branch get NAME --role ROLE',
+    });
   return {
     ...(database !== undefined && { database }),
     ...(password !== false && { password: { ...sealPassword(home, password, role), choice } }),
