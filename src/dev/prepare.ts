@@ -188,7 +188,7 @@ async function createBranch(project: Project, head: Head, say: Say): Promise<voi
   const entry = (await branches.entries()).find((one) => one.name === parent);
   // The superuser may have a masked parent's password without anybody having asked for that.
   const role = entry?.isMasked ? (await branches.access(parent))?.connection.role : entry?.passwordRole;
-  const { notice } = await branches.create(name, {
+  const creation = branches.create(name, {
     parent,
     ifNotExists: true,
     suspendAfterMs: SUSPEND_AFTER_MS,
@@ -201,6 +201,12 @@ async function createBranch(project: Project, head: Head, say: Say): Promise<voi
           database: source.database ?? entry?.database,
         }
       : { database: OWN_DATABASE }),
+  });
+  const { notice } = await creation.catch((err: unknown) => {
+    if (!entry?.isMasked || !isDbError(err, 'USAGE_PASSWORD')) throw err;
+    throw new DbError('USAGE_PASSWORD', err.message, {
+      hint: `Create branch "${parent}" again with --password and --role, whose role the Git branches then get. Or let an ordinary role own the database.`,
+    });
   });
   for (const line of [`branch "${name}" created from "${parent}"`, ...notice]) say(line);
   const used = headsByBranch(project);

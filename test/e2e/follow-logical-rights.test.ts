@@ -127,10 +127,18 @@ describe('the rights and definitions of a logical follower', function () {
       create table note (id int primary key, team int); insert into note values (1, 1), (2, 2);
       alter table doc enable row level security; create policy own on doc using (${ofMembers});
       alter table note enable row level security; create policy own on note using (is_member(team));
+      create function has_team(int) returns bool language sql return is_member($1);
+      create operator @@@ (rightarg = int, function = has_team);
+      create function by_operator(int) returns bool language plpgsql as 'begin return @@@ $1; end';
+      create table memo (id int primary key); create table slip (like memo including all);
+      insert into memo values (1), (2); insert into slip values (1), (2);
+      alter table memo enable row level security; create policy own on memo using (by_operator(id));
+      alter table slip enable row level security;
+      create policy own on slip using (query_to_xml('table public.member', false, true, '')::text ~ ('<team>' || id));
       create view "My docs" as select id from doc where ${ofMembers};
       create function docs(most int) returns setof int language sql security definer as 'select id from public.doc where ${ofMembers}';
       create view open as select team from member join ${S}.steady on id = team;
-      grant select on doc, note, member, "My docs", open to tenant`);
+      grant select on doc, note, memo, slip, member, "My docs", open to tenant`);
     await followed.caughtUp();
     await source(`delete from member where team = 1; insert into doc values (2, 2, lo_from_bytea(9002, 'two')), (3, 1, null);
       revoke select on large object 9001 from tenant`);
@@ -139,10 +147,11 @@ describe('the rights and definitions of a logical follower', function () {
     const questions = [
       'select id from doc',
       'select id from note',
+      'table memo',
       'table "My docs"',
       'select docs(1) as id',
     ];
-    for (const text of questions)
+    for (const text of [...questions, 'table slip'])
       await assert.rejects(main(asTenant(text)), /depends on public\.member|permission denied/);
     await assert.rejects(main(asTenant('select lo_get(9001)')), /does not exist|permission denied/);
     await main(asTenant('table open'));
@@ -156,7 +165,7 @@ describe('the rights and definitions of a logical follower', function () {
     await source('alter table member add primary key (login, team)');
     await followed.caughtUp();
     for (const text of questions) assert.deepEqual(await main(asTenant(text)), [{ id: 2 }]);
-    await source(`drop table member, doc, note cascade; drop function docs, is_member;
+    await source(`drop table member, doc, note, memo, slip cascade; drop function docs, is_member, by_operator cascade;
       select lo_unlink(oid) from pg_largeobject_metadata`);
   });
 

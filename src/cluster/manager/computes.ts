@@ -2,6 +2,7 @@
  * The operations of a ClusterManager on computes: the primary, replicas, and point-in-time computes. Those
  * that name an existing compute can throw CLUSTER_NO_COMPUTE.
  */
+import { isDbError } from '../../engine/errors.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
 import type { ComputeInfo, ComputeOptions } from '../directory/manifest.js';
@@ -184,6 +185,10 @@ export class Computes {
       progress,
       keepsSlots: true,
       onSwitchover,
+    }).catch(async (err: unknown) => {
+      if (isDbError(err, 'CLUSTER_NOT_PROMOTED') && (await notice).length > 0)
+        warn('warning: the switchover had begun, so unlogged tables may be empty on the former primary, too');
+      throw err;
     });
     for (const line of await notice) warn(line);
     return promoted;

@@ -15,13 +15,14 @@ const words = (text: string): string => `' ' || regexp_replace(lower(${text}), '
 
 /**
  * A query for each object that decides which rows a role gets, with the relations whose rows it uses. No catalog says what
- * the body of a function reads, so any mention counts, and EXECUTE stands for everything.
+ * the body of a function reads, so any mention counts, and EXECUTE or a function like query_to_xml() stands for everything.
  */
 const CONSULTED = `with recursive
   named (catalog, object, words) as materialized (
     select tableoid, oid, ${words('relname')} from pg_class
     where oid >= 16384 and relkind in ('r', 'p', 'v', 'm') and relpersistence <> 't'
-    union all select tableoid, oid, ${words('proname')} from pg_proc where oid >= 16384),
+    union all select tableoid, oid, ${words('proname')} from pg_proc where oid >= 16384
+    union all select tableoid, oid, ${words('typname')} from pg_type where oid >= 16384 and typtype = 'd'),
   policies as (select p.tableoid, p.oid, polrelid from pg_policy p join pg_class c on c.oid = polrelid
     where relrowsecurity and polcmd in ('r', '*')),
   lenders (catalog, root, signature, grantees) as (
@@ -39,14 +40,22 @@ const CONSULTED = `with recursive
     union select root, next.* from reached, lateral (
       select refclassid, refobjid, guessed from pg_depend where classid = catalog and objid = object and refobjid >= 16384
         and catalog <> 'pg_class'::regclass and deptype = 'n' and refobjid <> root
-        and refclassid = any ('{pg_class,pg_proc,pg_operator}'::regclass[])
+        and refclassid = any ('{pg_class,pg_proc,pg_operator,pg_type}'::regclass[])
       union all select r.tableoid, r.oid, guessed from pg_rewrite r join pg_class c on c.oid = ev_class and relkind = 'v'
         where catalog = 'pg_class'::regclass and ev_class = object
       union all select tableoid, oid, guessed from policies where catalog = 'pg_class'::regclass and polrelid = object
       union all select catalog, inhrelid, guessed from pg_inherits where catalog = 'pg_class'::regclass and inhparent = object
-      union all select n.catalog, n.object, guessed or strpos(body, words) = 0 from (select ${words('prosrc')} as body from pg_proc
-          where reached.catalog = 'pg_proc'::regclass and oid = reached.object and probin is null offset 0) f
-        join named n on strpos(body, words) > 0 or strpos(body, ' execute ') > 0 and n.catalog = 'pg_class'::regclass) next),
+      union all select tableoid, oid, guessed from pg_constraint where catalog = 'pg_type'::regclass and contypid = object
+      union all select o.tableoid, o.oid, true from pg_proc f join pg_operator o on o.oid >= 16384 and strpos(prosrc, oprname) > 0
+        where catalog = 'pg_proc'::regclass and f.oid = object and probin is null
+      union all select n.catalog, n.object, guessed or strpos(body, words) = 0
+        from (select body, body ~ ' (execute|\\w+_to_xml\\w*) ' as is_dynamic from (
+          select ${words('prosrc')} from pg_proc
+            where reached.catalog = 'pg_proc'::regclass and oid = reached.object and probin is null
+          union all select ' execute ' from pg_policy
+            where reached.catalog = 'pg_policy'::regclass and oid = reached.object and pg_get_expr(polqual, polrelid) ~ '_to_xml'
+          ) bodies (body) offset 0) f
+        join named n on strpos(body, words) > 0 or is_dynamic and n.catalog = 'pg_class'::regclass) next),
   own (root, relation) as (select polrelid, polrelid from policies
     union select root, inhrelid from own join pg_inherits on inhparent = relation)
   select root::int8, signature, c.oid::int8, c.oid::regclass::text as name, tree::int8,

@@ -29,32 +29,30 @@ const SECRET_OPTION = text(
   /^[^=]*(password|passwd|pwd|passphrase|secret|token|credentials?|(api|access|account|private|secret|sa)_?key)=|=.*((password|pwd)\s*=|:\/\/[^/@]*:[^/@]*@)/,
 );
 
-/** SQL that keeps each `option` of an array that satisfies `condition`. */
-function changeArray(catalog: string, column: string, condition: string): string {
-  const changed = `(select array_agg(option order by n) from unnest(${column}) with ordinality o(option, n) where ${condition})`;
-  return `update ${catalog} set ${column} = ${changed} where ${column} is distinct from ${changed}`;
-}
+/** A change of a catalog. Resolves with whether it has changed any row. */
+type Change = readonly [catalog: string, run: (wire: Wire) => Promise<boolean>];
 
-const SHARED = [
-  'update pg_authid set rolpassword = null where rolpassword is not null',
-  `update pg_subscription set subconninfo = ${cleanConnection('subconninfo')}
-   where subconninfo <> ${cleanConnection('subconninfo')}`,
+const updating = (catalog: string, column: string, value: string): Change => [
+  catalog,
+  async (wire) =>
+    (
+      await sql(
+        wire,
+        `update ${catalog} set ${column} = ${value} where ${column} is distinct from ${value} returning 1`,
+      )
+    ).length > 0,
 ];
+
+/** Keeps each `option` of an array that satisfies `condition`. */
+const keeping = (catalog: string, column: string, condition: string): Change =>
+  updating(
+    catalog,
+    column,
+    `(select array_agg(option order by n) from unnest(${column}) with ordinality o(option, n) where ${condition})`,
+  );
 
 /** dblink has a wrapper, too. Most databases have none, and a new branch would have to fetch the other catalogs. */
 const HAS_WRAPPER = 'select exists (select from pg_foreign_data_wrapper)';
-
-const IN_DATABASE = [
-  changeArray('pg_user_mapping', 'umoptions', HARMLESS),
-  ...Object.entries({
-    pg_foreign_data_wrapper: 'fdwoptions',
-    pg_foreign_server: 'srvoptions',
-    pg_foreign_table: 'ftoptions',
-  }).map(([catalog, column]) => changeArray(catalog, column, `option !~* ${SECRET_OPTION}`)),
-  // They may quote the old values.
-  `delete from pg_statistic where starelid = any ('{pg_user_mapping, pg_foreign_data_wrapper, pg_foreign_server,
-     pg_foreign_table, pg_proc, pg_rewrite, pg_trigger, pg_attrdef, pg_policy, pg_constraint, pg_subscription, pg_db_role_setting}'::regclass[])`,
-];
 
 /** How a column's value becomes bytes, and back. Bytes need no encoding that suits all databases. */
 interface Form {
@@ -104,7 +102,8 @@ async function hideInColumn(
   column: string,
   form: Form,
   rows: string,
-): Promise<void> {
+): Promise<boolean> {
+  let hasChanged = false;
   const bytes = form.toBytes(column);
   const found = `select ctid, encode(${bytes}, 'hex') from ${catalog}
     where ${rows} and encode(${bytes}, 'escape') ~ ${MAY_HAVE_SECRET}`;
@@ -114,7 +113,39 @@ async function hideInColumn(
     const update = `update ${catalog} set ${column} = ${form.fromBytes(asBytes(hidden))} where ctid = '${ctid}'`;
     const cast = 'cast (text as pg_node_tree)';
     await sql(wire, form === TREE ? `create ${cast} without function; ${update}; drop ${cast}` : update);
+    hasChanged = true;
   }
+  return hasChanged;
+}
+
+const SHARED: Change[] = [
+  updating('pg_authid', 'rolpassword', 'null'),
+  updating('pg_subscription', 'subconninfo', cleanConnection('subconninfo')),
+  ['pg_db_role_setting', (wire) => hideInColumn(wire, 'pg_db_role_setting', 'setconfig', LIST, 'true')],
+];
+
+const IN_DATABASE: Change[] = [
+  keeping('pg_user_mapping', 'umoptions', HARMLESS),
+  keeping('pg_foreign_data_wrapper', 'fdwoptions', `option !~* ${SECRET_OPTION}`),
+  keeping('pg_foreign_server', 'srvoptions', `option !~* ${SECRET_OPTION}`),
+  keeping('pg_foreign_table', 'ftoptions', `option !~* ${SECRET_OPTION}`),
+  ...Object.entries(CODE).flatMap(([catalog, columns]) =>
+    Object.entries(columns).map(([column, form]): Change => [
+      catalog,
+      (wire) => hideInColumn(wire, catalog, column, form, 'oid >= 16384'),
+    ]),
+  ),
+];
+
+/** Statistics may quote the old values. */
+const STATISTICS = `delete from pg_statistic
+  where starelid = any ('{${[...SHARED, ...IN_DATABASE].map(([catalog]) => catalog).join()}}'::regclass[])`;
+
+/** Rewrites the changed catalogs, or an export or a base backup would have the old row versions. */
+async function apply(wire: Wire, changes: readonly Change[]): Promise<void> {
+  const changed = new Set<string>();
+  for (const [catalog, run] of changes) if (await run(wire)) changed.add(catalog);
+  if (changed.size > 0) await sql(wire, `vacuum full ${[...changed].join()}`);
 }
 
 /** Every role can read the custom settings of the server. */
@@ -145,15 +176,12 @@ export async function removeInheritedPasswords(
     `select 1 from pg_authid where rolpassword like any (array[${patterns.join()}])`,
   );
   if (found.length > 0) return;
-  await sql(wire, SHARED.join(';'));
-  await hideInColumn(wire, 'pg_db_role_setting', 'setconfig', LIST, 'true');
+  await apply(wire, SHARED);
   await hideInServerSettings(wire);
   await inEachDatabase(server, async (inner) => {
     const [row] = await sql(inner, HAS_WRAPPER);
     if (row![0] === 'f') return;
-    await sql(inner, `set synchronous_commit = off; set event_triggers = off; ${IN_DATABASE.join(';')}`);
-    for (const [catalog, columns] of Object.entries(CODE))
-      for (const [column, form] of Object.entries(columns))
-        await hideInColumn(inner, catalog, column, form, 'oid >= 16384');
+    await sql(inner, `set synchronous_commit = off; set event_triggers = off; ${STATISTICS}`);
+    await apply(inner, IN_DATABASE);
   });
 }
