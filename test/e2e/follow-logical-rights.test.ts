@@ -201,19 +201,19 @@ describe('the rights and definitions of a logical follower', function () {
   });
 
   it("count the rows in an extension's table as missing", async () => {
-    const member = 'create table job (id int); alter extension citext add table job';
+    const member = `create table job (id int); alter extension citext add table job;
+      create sequence job_id; alter extension citext add sequence job_id`;
     await asSuperuser('create extension citext');
     await followed.caughtUp();
-    await asSuperuser(`${member}; grant select on job to public`);
+    await asSuperuser(`${member}; grant select on job, job_id to public`);
     await followed.tamper(member);
     assert.deepEqual((await followed.follow.verify()).missing, []);
-    await asSuperuser('insert into job values (1)');
+    await asSuperuser(`insert into job values (nextval('job_id'))`);
     await assert.rejects(followed.follow.promote(), {
-      message: /rows of public\.job/,
+      message: /rows of public\.job,.*values of public\.job_id/s,
       hint: /--allow-missing/,
     });
-    await asSuperuser(`update pg_extension set extconfig = array['job'::regclass], extcondition = '{""}' where extname = 'citext';
-      create table task (id int primary key); insert into task values (1); grant select on task to tenant;
+    await asSuperuser(`create table task (id int primary key); insert into task values (1); grant select on task to tenant;
       alter table task enable row level security; create policy free on task using (id not in (table job))`);
     await followed.caughtUp();
     await inBranch(followed.cluster, async (sql, said) => {

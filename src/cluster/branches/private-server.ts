@@ -42,7 +42,7 @@ export function withPrivateServer<T>(
   });
 }
 
-/** The command must not go on with a volume whose stop has lost something. */
+/** The command must not continue with a volume whose stop has lost something. */
 function refuseLoss(warning: string): never {
   throw new DbError('COMPUTE_STORE_FILE', warning.replace(/^warning: /, ''), {
     hint: 'Run the command again.',

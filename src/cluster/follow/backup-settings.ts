@@ -181,7 +181,7 @@ class BackupSettings {
     const named = [...why.matchAll(/parameter "([^"]+)"/g)].map(([, name]) => name!.toLowerCase());
     const culprits = [...new Set(named)].filter((name) => values.has(name));
     if (culprits.length > 0) return this.leaveOut(culprits, why);
-    // Not every message names its setting. TLS stays on, or clients would go on in plain text.
+    // Not every message names its setting. TLS stays on, or clients would continue in plain text.
     const unplaced = (text: string | null): string | undefined => text?.replace(/line \d+/g, '');
     const suspects = [...values.keys()].filter((name) => name !== 'ssl');
     const isOfRules = /^[^;]*, line \d+: /.test(why) && !/^postgresql\./.test(why);

@@ -1,13 +1,13 @@
-/** Finds the rows that the source has in the tables of extensions, and main lacks. Neither copies nor the stream bring them. */
+/** Finds the tables and sequences of extensions that differ on main. Neither copies nor the stream bring their contents. */
 import { errorMessage } from '../../engine/errors.js';
 import { WITH_COMMON_TEXT, type Connections } from './sessions/connections.js';
 import { isRefusal, literal, type Session } from './sessions/session.js';
 import { inSnapshot } from './tables.js';
 
 /** The condition selects the rows that pg_dump would dump. Other tables may have rows of the user's too. */
-const TABLES = `select c.oid::regclass, extname, coalesce(extcondition[array_position(extconfig, c.oid)], '')
+const TABLES = `select c.oid::regclass, extname, coalesce(extcondition[array_position(extconfig, c.oid)], ''), relkind
   from pg_extension e join pg_depend on refclassid = e.tableoid and refobjid = e.oid and deptype = 'e'
-    join pg_class c on classid = c.tableoid and objid = c.oid and relkind = 'r' order by c.oid::regclass::text`;
+    join pg_class c on classid = c.tableoid and objid = c.oid and relkind in ('r', 'S') order by c.oid::regclass::text`;
 
 /** Returns lines for Verified.missing. An extension that main lacks is named elsewhere, or is the service's. */
 export function lackingExtensionRows(
@@ -18,14 +18,16 @@ export function lackingExtensionRows(
   return connections.during(async (inner) => {
     const source = await inner.source();
     const lines: string[] = [];
-    for (const [table, extension, condition] of await source.query(`${inSnapshot(snapshot)}; ${TABLES}`)) {
+    for (const [table, extension, condition, kind] of await source.query(
+      `${inSnapshot(snapshot)}; ${TABLES}`,
+    )) {
       if ((await main.value(`select to_regclass(${literal(table!)})`)) === null) continue;
       const digest = `select count(*), sum(hashtextextended(r::text collate "C", 0))
-        from (select * from only ${table} ${condition}) r`;
-      const label = `rows of ${table}, which belongs to extension ${extension}`;
+        from (select ${kind === 'S' ? 'last_value, is_called' : '*'} from only ${table} ${condition}) r`;
+      const label = `${kind === 'S' ? 'values' : 'rows'} of ${table}, which belongs to extension ${extension}`;
       try {
         const [there] = await source.query(`savepoint one; ${digest}`);
-        if (there![0] !== '0' && String(there) !== String((await main.query(WITH_COMMON_TEXT + digest))[0]))
+        if (String(there) !== String((await main.query(WITH_COMMON_TEXT + digest))[0]))
           lines.push(`${label}: they are not followed, so copy them with pg_dump after the promotion`);
       } catch (err) {
         if (!isRefusal(err)) throw err;

@@ -60,7 +60,8 @@ const CONSULTED = `with recursive
     union select root, inhrelid from own join pg_inherits on inhparent = relation)
   select root::int8, signature, c.oid::int8, c.oid::regclass::text as name, tree::int8,
     not guessed and signature is null
-      and c.oid in (select inhrelid from pg_inherits union select unnest(extconfig) from pg_extension) as "isPart",
+      and c.oid in (select inhrelid from pg_inherits
+        union select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e') as "isPart",
     signature is null or relrowsecurity or exists (select from unnest(grantees) grantee
       where not has_table_privilege(case grantee when 0 then 'public' else pg_get_userbyid(grantee) end, tree, 'select'))
       as "isHidden"

@@ -322,7 +322,7 @@ export class SchemaChange {
     this.lacking.set(line, oids);
   }
 
-  /** They would go on answering, without the rows of the tables that are dropped. */
+  /** They would keep answering, without the rows of the tables that are dropped. */
   private async withholdParents(dropped: readonly Entry[], present: readonly Entry[]): Promise<void> {
     const ids = dropped.flatMap(({ id, kind }) => (kind.endsWith('TABLE') ? id : []));
     if (ids.length === 0) return;

@@ -2,7 +2,7 @@
  * Finds by trial which stored settings prevent PostgreSQL from starting. A faulty setting is left out, or
  * gets its value from the last good start; everything else stays as the user wrote it. In pg_hba.conf the
  * first faulty rule and all later ones are left out, because we cannot know which connections it was meant to
- * reject, and a later rule must not admit them. A setting of TLS is never left out: clients would go on in plain
+ * reject, and a later rule must not admit them. A setting of TLS is never left out: clients would continue in plain
  * text, or revoked certificates would be accepted. Nor is a preloaded library that may have run before, since it may
  * enforce rules or keep an audit log.
  */

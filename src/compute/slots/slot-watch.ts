@@ -159,7 +159,7 @@ export class SlotWatch {
     // Until it is invalidated, such a slot would keep all new WAL on this disk, and dead rows too.
     log.error(
       { before: formatLsn(keeper.slotsFrom) },
-      'the disks have no room for the WAL of replication slots',
+      'the disks have no space for the WAL of replication slots',
     );
     try {
       await sessions.run('checkpoint');

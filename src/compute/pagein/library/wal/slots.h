@@ -27,7 +27,7 @@ void slots_created(const char *path);
 
 /*
  * Reports a directory that this process is about to list. Every checkpoint lists that of the logical
- * snapshots, and then invalidates the slots whose WAL the disks have no room for, and turns full-page images
+ * snapshots, and then invalidates the slots whose WAL the disks have no space for, and turns full-page images
  * on or off.
  */
 void slots_listing(const char *path);
