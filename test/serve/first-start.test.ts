@@ -207,9 +207,9 @@ describe('the first start of aurora serve', function () {
     void serve(['--', '-c', 'wal_level=logical', '-c', 'fsync=off'], { PGDATA: '/elsewhere' });
     await says(STARTED);
     assert.deepEqual(await row(state), [...expected, 'logical']);
+    assert.deepEqual(await row('table cart'), [1]);
     await assert.rejects(row('select', 'guess'), /password authentication failed/);
-    for (const line of [/included is not run/, /begin empty: "a=b"\.public\.cart/, /PGDATA has no effect/])
-      assert.match(output, line);
+    for (const line of [/included is not run/, /PGDATA has no effect/]) assert.match(output, line);
     assert.deepEqual(await processesWith(PASSWORD.slice(2)), []);
     await row(`create database old template template0 encoding 'SQL_ASCII' locale 'C'`);
     await stop();
