@@ -40,11 +40,12 @@ describe('a copy of a database that uses other servers', function () {
   const calls: net.Socket[] = [];
   const counter = net.createServer((socket) => {
     calls.push(socket.on('error', () => undefined));
-    socket.once('data', (bytes) =>
-      bytes.includes('replication') && isMainStarting ? undefined : socket.destroy(),
-    );
+    socket.once('data', (bytes) => {
+      if (isSubscribed || !bytes.includes('replication')) socket.destroy();
+      else isSubscribed = true;
+    });
   });
-  let isMainStarting = true;
+  let isSubscribed = false;
   let ofMain: number;
 
   const ok = async (...args: string[]): Promise<string> => {
@@ -101,8 +102,10 @@ describe('a copy of a database that uses other servers', function () {
        create subscription feed connection '${connection}' publication p with (connect = false);
        alter subscription feed enable`,
     );
-    await eventually("main's worker and subscription have connected", () => calls.length === 2);
-    isMainStarting = false;
+    await eventually(
+      "main's worker and subscription have connected",
+      () => isSubscribed && calls.length === 2,
+    );
     for (const statement of ['table invoice', 'select bill()'])
       await assert.rejects(ask(at(cluster.port), statement), /server closed the connection/);
     ofMain = calls.length;

@@ -138,10 +138,6 @@ describe('a restart keeps', function () {
   });
 
   it('those slots also by refusing a switchover, which would drop them', async () => {
-    await eventually('the status has the slots', async () => {
-      const { stdout } = await aurora(['status', '--json', '-D', cluster.layout.root]);
-      return stdout.includes('"reader"');
-    });
     const { status, stderr } = await aurora(['promote', 'r1', '-D', cluster.layout.root]);
     assert.equal(status, 1);
     assert.match(stderr, /a promotion drops the replication slots of compute "r1": .*"reader"/);

@@ -60,12 +60,12 @@ async function promoteOneOf(
     throw new DbError('CLUSTER_NOT_RUNNING', `compute "${target.name}" is not running`, {
       hint: `Start it with: aurora compute start ${target.name}`,
     });
-  const { role, slots = [] } = await ask(target.name, 'GET', '/status');
+  const { role, slots = [], slotNames = [] } = await ask(target.name, 'GET', '/status');
   if (role === 'primary') throw new DbError('USAGE_ROLE', `compute "${target.name}" is the primary already`);
   const primary = all.find((compute) => compute.role === 'primary' && compute.name !== target.name);
-  const lostSlots = slots
-    .filter(({ temporary, lost }) => !temporary && lost === null)
-    .map(({ name }) => `"${name}"`);
+  const lostSlots = slotNames
+    .filter((name) => !slots.some((slot) => slot.name === name && (slot.temporary || slot.lost !== null)))
+    .map((name) => `"${name}"`);
   if (lostSlots.length > 0) {
     const loss = `a promotion drops the replication slots of compute "${target.name}": ${lostSlots.join(', ')}`;
     if (options.keepsSlots && primary?.isRunning && !options.force)

@@ -121,6 +121,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     ...(present.logical && { follow: present.logical.status }),
     past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
+    ...(replica && { slotNames: replica.slotNames() }),
     unreadable: agent?.unreadable ?? null,
     policyErrors,
     problem: stalled

@@ -84,6 +84,8 @@ export interface ComputeStatus {
   past?: PointInTimeStatus | null;
   /** The replication slots of a primary or replica, as of a few seconds ago. */
   slots?: readonly SlotStatus[];
+  /** The slots that a replica has at this moment. */
+  slotNames?: readonly string[] | undefined;
   /** ISO 8601; null unless it is asleep. Absent from older releases. */
   asleepSince?: string | null;
   /** A read that storage cannot serve, however long one waits. Absent from older releases. */

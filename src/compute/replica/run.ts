@@ -226,14 +226,18 @@ export class ReplicaRun extends PostgresRun {
   /**
    * A replica's slots are not reported to the daemon, and listing their directory is cheaper than a query.
    */
-  private noticeSlots(): void {
-    let names: string[];
+  slotNames(): string[] | undefined {
     try {
-      names = readdirSync(path.join(this.parts.dirs.data, 'pg_replslot'));
+      return readdirSync(path.join(this.parts.dirs.data, 'pg_replslot'));
     } catch (err) {
       this.context.log.debug({ err: errorMessage(err) }, 'could not list the replication slots');
-      return;
+      return undefined;
     }
+  }
+
+  private noticeSlots(): void {
+    const names = this.slotNames();
+    if (!names) return;
     if (names.length !== this.slotWatch.slots.length) this.slotWatch.changed();
     this.parts.restartLease
       .require({ hasSlots: names.length > 0 })
