@@ -1,8 +1,10 @@
 import { Flags } from '@oclif/core';
 import { AuroraCommand } from '../src/cli/command.js';
 import { runWith, say } from '../src/cli/run-dev.js';
-import { choiceNotes, readyDatabase, type DevDatabase } from '../src/dev/database.js';
-import { couldBeCommitted, writeUrl } from '../src/dev/env-file.js';
+import { readChoices } from '../src/dev/choices.js';
+import { choiceNotes, describe, readyDatabase, type DevDatabase } from '../src/dev/database.js';
+import { couldBeCommitted, writeVariables } from '../src/dev/env-file.js';
+import { chosenVariables } from '../src/dev/environment.js';
 import { findCheckout } from '../src/dev/git.js';
 import { DbError } from '../src/engine/errors.js';
 
@@ -10,14 +12,19 @@ export default class Dev extends AuroraCommand {
   static override usage = ['dev [OPTION]... [-- COMMAND [ARGUMENT]...]'];
   static override summary = 'Run a command with a database of its own for the current Git branch.';
   static override description =
-    "Creates and starts the repository's cluster and the Git branch's database if necessary. A new database is a copy of that of the Git branch that it came from. The command gets DATABASE_URL, PGHOST, PGPORT, PGUSER, PGPASSWORD, PGDATABASE and AURORA_HOME, and its exit status is returned. Without a command, the URL is printed. See docs/use/DEV.md.";
+    'Creates and starts the repository\'s cluster and the Git branch\'s database if necessary. A new database is a copy of that of the Git branch that it came from. The command gets DATABASE_URL, PGHOST, PGPORT, PGUSER, PGPASSWORD, PGDATABASE and AURORA_HOME, and its exit status is returned. Without a command, the URL is printed. "aurora dev undo" takes back what a command has changed. Tests usually empty their database, so run them with --temporary. See docs/use/DEV.md.';
   static override examples = [
     '<%= config.bin %> dev -- npm run migrate',
+    '<%= config.bin %> dev --temporary -- npm test',
     '<%= config.bin %> dev -- psql',
     '<%= config.bin %> dev --write-env .env',
   ];
   static override strict = false;
   static override flags = {
+    temporary: Flags.boolean({
+      description: 'give the command a copy of the database, which is deleted when the command ends',
+      exclusive: ['write-env'],
+    }),
     // Not --env-file, which Node.js takes for its own option.
     'write-env': Flags.string({
       description: 'set DATABASE_URL in this file instead of printing it, and leave the other lines alone',
@@ -34,21 +41,34 @@ export default class Dev extends AuroraCommand {
     const [stray] = this.words(argv);
     if (stray !== undefined)
       throw new DbError('USAGE_ARGUMENTS', `too many command-line arguments (first is "${stray}")`, {
-        hint: 'Put "--" before a command to run, as in: aurora dev -- npm test',
+        hint: 'Put "--" before a command to run, as in: aurora dev -- npm run migrate',
       });
     if (flags.json && command.length > 0)
       throw new DbError('USAGE_OPTION', 'option --json cannot be used together with a command');
+    if (flags.temporary && command.length === 0)
+      throw new DbError('USAGE_OPTION', 'option --temporary needs a command', {
+        hint: 'Name it after "--", as in: aurora dev --temporary -- npm test',
+      });
     const checkout = findCheckout();
-    const database =
-      (await readyDatabase(checkout)) ??
-      (await (await import('../src/dev/prepare.js')).prepareDatabase(checkout, say));
-    choiceNotes(checkout, database).forEach(say);
+    const choices = readChoices(checkout.top);
+    const found = flags.temporary ? null : readyDatabase(checkout, choices);
+    const { copy: ready, remove } = found
+      ? { copy: found, remove: undefined }
+      : await (
+          await import('../src/dev/prepare.js')
+        ).withDatabase(checkout, choices, say, async (own) =>
+          flags.temporary
+            ? (await import('../src/dev/temporary.js')).temporaryCopy(own, say)
+            : { copy: own, remove: undefined },
+        );
+    const database = await describe(ready, checkout);
+    choiceNotes(checkout, ready, choices).forEach(say);
     const file = flags['write-env'];
     if (file !== undefined) {
-      writeUrl(file, database.url);
+      writeVariables(file, chosenVariables(database, choices));
       if (couldBeCommitted(file)) say(`warning: "${file}" has a password, and Git does not ignore it`);
     }
-    if (command.length > 0) await runWith(database, command);
+    if (command.length > 0) await runWith({ checkout, choices, ready }, command, remove);
     else if (file === undefined) this.log(database.url);
     return database;
   }

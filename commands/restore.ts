@@ -138,10 +138,10 @@ Unencrypted backups do not contain private keys, such as server.key. Encrypted b
       const cluster = this.cluster(flags.pgdata);
       if (flags.to === undefined) return this.keptStates(cluster, flags['give-up']);
       const inPlace = { timeoutMs: flags.timeout * 1000, progress: (line: string) => this.log(line) };
-      const restored =
-        flags.branch === undefined || flags.branch === MAIN
-          ? await cluster.restore(flags.to, inPlace)
-          : await cluster.branches.restoreInPlace(flags.branch, flags.to, inPlace);
+      const branch = (await cluster.branchLocation())?.name;
+      const restored = await (branch === undefined
+        ? cluster.restore(flags.to, inPlace)
+        : cluster.branches.restoreInPlace(branch, flags.to, inPlace));
       for (const line of restored.notice ?? []) this.log(line);
       this.log(
         `\nRestored. To go back to the previous state:\n\n    aurora restore --to ${restored.keptAs}\n`,

@@ -2,6 +2,7 @@ import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
 import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags/flags.js';
+import { MAIN } from '../src/storage/branch-row.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { rebuildParagraphs } from '../src/cluster/upgrade/rebuilds.js';
 import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';
@@ -44,6 +45,15 @@ A failed upgrade leaves main as it was. If the command is killed, run it again.`
     const { flags } = await this.parse(Upgrade);
     const { to, check, undo } = flags;
     if (to === undefined && !undo) throw new DbError('USAGE_OPTION', 'either --to MAJOR or --undo is needed');
+    const branch = this.defaultBranch(flags.pgdata);
+    if (branch !== MAIN)
+      throw new DbError(
+        'USAGE_OPTION',
+        `only main can be upgraded, but this command runs in branch "${branch}"`,
+        {
+          hint: 'Switch to the default Git branch first.',
+        },
+      );
     const say = this.printer(flags);
     const cluster = this.cluster(flags.pgdata);
     const options = { timeoutMs: flags.timeout * 1000, progress: say, warn: this.printWarning };

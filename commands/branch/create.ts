@@ -42,8 +42,7 @@ export default class BranchCreate extends BranchCommand {
   static override flags = {
     ...placeFlags,
     parent: Flags.string({
-      description: 'branch to copy, optionally at a point in time: BRANCH@TIME or BRANCH@LSN',
-      default: MAIN,
+      description: 'branch to copy, optionally at a point in time: BRANCH@TIME or BRANCH@LSN (default: main)',
       helpValue: 'BRANCH[@MOMENT]',
     }),
     'if-not-exists': Flags.boolean({
@@ -100,8 +99,9 @@ export default class BranchCreate extends BranchCommand {
     const service = await this.branches(flags);
     const { name } = args;
     const say = this.printer(flags);
+    const parent = flags.parent ?? (flags.api === undefined ? this.defaultBranch(flags.pgdata) : MAIN);
     const made = await service.create(name, {
-      parent: flags.parent,
+      parent,
       ifNotExists: flags['if-not-exists'],
       database: flags.database,
       password: flags.pwfile === undefined ? flags.password : passwordIn(flags.pwfile),
@@ -120,9 +120,7 @@ export default class BranchCreate extends BranchCommand {
       onDirectory: (root) => this.hintAt(root),
     });
     const { branch, root, port, isNew, url, jdbcUrl, connection } = made;
-    say(
-      `branch "${name}" ${isNew ? `created from "${flags.parent}" as of ${branch.lsn}` : 'exists already'}`,
-    );
+    say(`branch "${name}" ${isNew ? `created from "${parent}" as of ${branch.lsn}` : 'exists already'}`);
     for (const line of made.notice) this.printNotice(line);
     if (flags.psql) {
       for (const variable of SERVER_VARIABLES) delete process.env[variable];

@@ -16,7 +16,7 @@ export default class DevAttach extends AuroraCommand {
     parent: Flags.string({ description: 'branch to copy', helpValue: 'BRANCH', required: true }),
     database: Flags.string({
       char: 'd',
-      description: "database of the URLs (default: that of the parent's URL)",
+      description: "database of the URLs (default: that of the parent's URL, or its only one)",
       helpValue: 'DBNAME',
     }),
   };

@@ -31,7 +31,7 @@ export default class DevDestroy extends AuroraCommand {
       throw new DbError('USAGE_OPTION', `this would delete ${what}`, {
         hint: `Confirm it with: aurora dev destroy ${project.id} --force`,
       });
-    await destroyProject(project.id, say);
+    await destroyProject(project, say);
     this.log(`${what} deleted`);
   }
 }

@@ -6,7 +6,7 @@ import { pruneBranches } from '../../src/dev/upkeep.js';
 export default class DevPrune extends AuroraCommand {
   static override summary = 'Delete the databases whose Git branches are gone.';
   static override description =
-    '"aurora dev list" shows them as "(gone)". One stays while it is protected, or while another shares its pages.';
+    '"aurora dev list" shows them as "(gone)". Their checkpoints and earlier states go with them. A protected one stays.';
   static override examples = ['<%= config.bin %> dev prune'];
   protected override syncsMain = false;
 

@@ -1,17 +1,34 @@
+import { Flags } from '@oclif/core';
 import { AuroraCommand } from '../../src/cli/command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
-import { resetBranch } from '../../src/dev/upkeep.js';
+import { reset, resetToEmpty, withStates } from '../../src/dev/undo.js';
 
 export default class DevReset extends AuroraCommand {
-  static override summary = "Replace the current Git branch's database with a new copy of its parent.";
-  static override description = 'Its changes are lost and its sessions are ended. Its URL stays the same.';
-  static override examples = ['<%= config.bin %> dev reset'];
+  static override summary =
+    "Replace the current Git branch's data with a new copy of its parent, or with none.";
+  static override description =
+    'Its sessions are ended, and its URL stays the same. "aurora dev undo" brings its data back.';
+  static override examples = [
+    '<%= config.bin %> dev reset',
+    '<%= config.bin %> dev reset --from feature/prices',
+    '<%= config.bin %> dev reset --empty',
+  ];
+  static override flags = {
+    from: Flags.string({ description: 'copy the database of this Git branch instead', helpValue: 'BRANCH' }),
+    empty: Flags.boolean({
+      description: 'drop the database of the URL, and create it again',
+      exclusive: ['from'],
+    }),
+  };
   protected override syncsMain = false;
 
   async run(): Promise<void> {
-    await this.parse(DevReset);
-    const { name, from } = await resetBranch(findCheckout(), say);
-    this.log(`branch "${name}" is a new copy of "${from}"`);
+    const { flags } = await this.parse(DevReset);
+    await withStates(findCheckout(), say, async (work) => {
+      const { name } = work.ready.entry;
+      if (flags.empty) this.log(`database "${await resetToEmpty(work)}" of branch "${name}" is empty`);
+      else this.log(`branch "${name}" is a new copy of "${await reset(work, flags.from)}"`);
+    });
   }
 }

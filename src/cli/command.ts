@@ -6,6 +6,7 @@ import { clusterDenied } from '../cluster/directory/owner.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
 import { DbError, errnoWords, errorMessage, failureMessage, hasErrno } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
+import { MAIN } from '../storage/branch-row.js';
 import { withBranch, withHintFields, type HintedBranch } from './hints/branch-hints.js';
 import { directoryHint } from './hints/directory-hint.js';
 
@@ -70,6 +71,9 @@ export abstract class AuroraCommand extends Command {
   /** Null unless the command is about a branch other than main. */
   private hinted: HintedBranch | null = null;
 
+  /** The branch of the `aurora dev` that this command runs under, and its directory; null: there is none. */
+  private development: { name: string; directory: string } | null = null;
+
   /** The program name in messages: "aurora createdb". */
   protected get program(): string {
     return `aurora ${(this.id ?? '').replaceAll(':', ' ')}`;
@@ -79,6 +83,11 @@ export abstract class AuroraCommand extends Command {
   protected override async init(): Promise<void> {
     await super.init();
     this.argv = serverOptionsApart(this.argv, this.ctor.flags ?? {});
+    if (process.env['AURORA_DEV'] !== undefined && this.syncsMain) {
+      const found = (await import('../dev/database.js')).inheritedDatabase(process.env['AURORA_HOME']);
+      if (found) process.env['AURORA_HOME'] = found.directory;
+      this.development = found && { name: found.entry.name, directory: found.directory };
+    }
     if (!/^(-V|--version)$/.test(this.argv[0] ?? '')) return;
     this.log(`${this.program} (OpenAurora) ${this.config.version}`);
     this.exit(0);
@@ -114,6 +123,11 @@ export abstract class AuroraCommand extends Command {
       if (dir && flags[where] !== undefined) await this.finishReplacements(dir);
     }
     return parsed;
+  }
+
+  /** The branch that a command means if it names none: main, or that of the `aurora dev` which has set `dir`. */
+  protected defaultBranch(dir: string | undefined): string {
+    return this.development?.directory === dir && this.development ? this.development.name : MAIN;
   }
 
   /** A failure is a warning: this command may be the one that repairs its cause. */

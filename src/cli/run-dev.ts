@@ -1,8 +1,9 @@
 /** Runs the command of `aurora dev -- COMMAND` with its database. It is also a small bundle of its own, for bin/run.js. */
-import path from 'node:path';
-import { onPath } from '../compute/postgres/machine.js';
-import { choiceNotes, readyDatabase, type DevDatabase } from '../dev/database.js';
-import { findCheckout } from '../dev/git.js';
+import { readChoices, type Choices } from '../dev/choices.js';
+import { choiceNotes, describe, isTemporary, readyDatabase, type Ready } from '../dev/database.js';
+import { environmentFor, keepAwake } from '../dev/environment.js';
+import { findCheckout, type Checkout } from '../dev/git.js';
+import { beginStep, stepsDirectory, titleOf } from '../dev/steps.js';
 import { readIfThere } from '../engine/absent-files.js';
 import { errnoWords, hasErrno } from '../engine/errors.js';
 import { printable } from '../engine/printable.js';
@@ -13,57 +14,68 @@ export function say(line: string): void {
   process.stderr.write(`aurora dev: ${printable(line, '\n')}\n`);
 }
 
+export interface Setting {
+  readonly checkout: Checkout;
+  readonly choices: Choices;
+  readonly ready: Ready;
+}
+
 /** False: the database needs work first, or there is an error, which the whole command then finds and reports. */
 export async function runIfReady(command: readonly string[]): Promise<boolean> {
-  let database: DevDatabase | null;
+  let setting: Setting;
   try {
     const checkout = findCheckout();
-    database = await readyDatabase(checkout);
-    if (!database) return false;
-    choiceNotes(checkout, database).forEach(say);
+    const choices = readChoices(checkout.top);
+    const ready = readyDatabase(checkout, choices);
+    if (!ready) return false;
+    choiceNotes(checkout, ready, choices).forEach(say);
+    setting = { checkout, choices, ready };
   } catch {
     return false;
   }
-  await runWith(database, command);
+  await runWith(setting, command);
   return true;
 }
 
 /** Sets the exit status. As in a shell, that is 127 for a missing program, and 126 for one that cannot be run. */
 export async function runWith(
-  database: DevDatabase,
-  [program = '', ...args]: readonly string[],
+  { checkout, choices, ready }: Setting,
+  command: readonly string[],
+  cleanUp?: () => Promise<void>,
 ): Promise<void> {
-  const { host, port, role, password, database: name } = database.connection;
-  const env: NodeJS.ProcessEnv = {
-    ...process.env,
-    DATABASE_URL: database.url,
-    AURORA_HOME: database.directory,
-    PGHOST: host,
-    PGPORT: String(port),
-    PGUSER: role,
-    PGPASSWORD: password ?? undefined,
-    PGDATABASE: name,
-    // The shell's values are meant for another server, and would override those above.
-    PGHOSTADDR: undefined,
-    PGSERVICE: undefined,
-    // Some drivers, such as Go's pq, require TLS by default, which a project's own cluster does not have.
-    PGSSLMODE: database.isAttached ? process.env['PGSSLMODE'] : 'disable',
+  const [program = '', ...args] = command;
+  const env = environmentFor(ready, await describe(ready, checkout), choices);
+  const letSleep = keepAwake(ready, env);
+  const { project, key, entry } = ready;
+  const step = isTemporary(project, ready)
+    ? undefined
+    : noting(() =>
+        beginStep(stepsDirectory(project, key), { title: titleOf(command), volumeId: entry.volumeId }),
+      );
+  let ending: Promise<void> | undefined;
+  const end = async (): Promise<void> => {
+    letSleep();
+    noting(() => step?.end());
+    await cleanUp?.();
   };
   try {
     if (program === '') throw new Error('its name is empty');
-    if (!program.includes('/') && onPath(program) === null) env['PATH'] = await withPostgres(database);
-    await runToItsEnd(program, args, env, isFromKeyboard);
+    await runToItsEnd(program, args, env, isFromKeyboard, () => (ending = end()));
   } catch (err) {
     say(`error: could not run "${program}": ${errnoWords(err)}`);
     process.exitCode = hasErrno(err, 'ENOENT') ? 127 : 126;
+    await (ending ?? end());
   }
 }
 
-/** The PostgreSQL that a cluster uses is often not on the PATH. */
-async function withPostgres({ directory }: DevDatabase): Promise<string> {
-  const { findProgram } = await import('../cluster/client-program.js');
-  const bindir = path.dirname(await findProgram('postgres', directory));
-  return [process.env['PATH'], bindir].filter(Boolean).join(path.delimiter);
+/** A full disk must not keep a command from freeing space. */
+function noting<T>(write: () => T): T | undefined {
+  try {
+    return write();
+  } catch (err) {
+    say(`warning: could not record this command for "aurora dev undo": ${errnoWords(err)}`);
+    return undefined;
+  }
 }
 
 /** A terminal signals its whole foreground group, and many programs skip their clean-up at a second ^C. */

@@ -7,18 +7,20 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'] as const;
 
 /**
  * Runs the program, forwards signals to it, and exits with its status or signal. `hasGot` tells whether the program has
- * received a signal by itself. Throws the error of a program that cannot be started.
+ * received a signal by itself. `cleanUp` runs when it has ended. Throws the error of a program that cannot be started.
  */
 export async function runToItsEnd(
   program: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv,
   hasGot: (signal: NodeJS.Signals) => boolean = () => false,
+  cleanUp?: () => Promise<void>,
 ): Promise<void> {
   const passOn = (signal: NodeJS.Signals): void => void (hasGot(signal) || child.kill(signal));
   for (const signal of SIGNALS) process.on(signal, passOn);
   const child = spawn(program, args, { env, stdio: 'inherit' });
-  const [status, signal] = (await once(child, 'exit').finally(() => {
+  const [status, signal] = (await once(child, 'exit').finally(async () => {
+    await cleanUp?.();
     for (const one of SIGNALS) process.off(one, passOn);
   })) as [number | null, NodeJS.Signals | null];
   process.exitCode = status ?? 128 + os.constants.signals[signal!];

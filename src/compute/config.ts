@@ -93,6 +93,8 @@ export interface ComputeConfig {
   ofBranch: boolean;
   /** The volume's pages have rows from before a branch's init SQL, so base backups are refused. */
   isMasked: boolean;
+  /** ALTER ROLE leaves the superuser's password alone, because `aurora dev` has put it into URLs. */
+  keepsPassword: boolean;
   /** The cluster is a temporary copy, whose PostgreSQL connects to no other server. */
   isTrial: boolean;
   /** The computes on this host from whose files a branch's primary borrows blocks, the nearest ancestor's first. */
@@ -206,6 +208,7 @@ const DEFAULTS = {
   yields: false,
   ofBranch: false,
   isMasked: false,
+  keepsPassword: false,
   isTrial: false,
   lenders: [],
   host: '127.0.0.1',
@@ -309,7 +312,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
     throw bad('past', '{ moment, scratch, expiresAt, session }, or null');
   if (typeof config.yields !== 'boolean' || typeof config.failover.enabled !== 'boolean')
     throw bad('yields and failover.enabled', 'true or false');
-  for (const field of ['tcp', 'ofBranch', 'isMasked', 'isTrial'] as const)
+  for (const field of ['tcp', 'ofBranch', 'isMasked', 'keepsPassword', 'isTrial'] as const)
     if (typeof config[field] !== 'boolean') throw bad(field, 'true or false');
   if (!Array.isArray(config.lenders) || !config.lenders.every(isLender))
     throw bad('lenders', `a list of { ${LENDER_FIELDS.join(', ')} }`);

@@ -1,12 +1,21 @@
 /** Finds the database of a checkout. Each `aurora dev` runs this, so it imports little and asks no daemon. */
-import { BranchRegistry, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
+import { existsSync } from 'node:fs';
+import { BranchRegistry, identityOf, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from '../cluster/branches/url.js';
 import { Cluster } from '../cluster/directory/cluster.js';
 import { offerInstallation } from '../cluster/directory/installation.js';
+import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
+import { isBeingSetUp } from '../cluster/directory/lock.js';
 import { computePid, storagePid } from '../cluster/directory/running.js';
-import { createdMs, type Checkout } from './git.js';
-import { branchNameOf } from './names.js';
-import { clusterOf, findProject, hasCluster, isBeingChanged, namingOf, type Project } from './project.js';
+import { DbError } from '../engine/errors.js';
+import { majorOf } from '../engine/majors.js';
+import { CHOICES_FILE, type Choices } from './choices.js';
+import type { Checkout } from './git.js';
+import { gitBranchOf, helperPrefix } from './names.js';
+import { undisputed } from './owners.js';
+import { extensionMark, readyLinks } from './programs.js';
+import { clusterOf, findProject, hasCluster, isBeingChanged, prefixOf, type Project } from './project.js';
+import { readClaims } from './records.js';
 
 /** Not "postgres", because frameworks connect to that in order to drop and create their own. */
 export const OWN_DATABASE = 'app';
@@ -23,43 +32,108 @@ export interface DevDatabase extends Urls {
   readonly connection: Connection;
 }
 
-/** Null unless the database runs or sleeps, and nothing else is left to do or to say about it. */
-export async function readyDatabase(checkout: Checkout): Promise<DevDatabase | null> {
-  const project = findProject(checkout.commonDir);
-  if (project?.commonDir !== checkout.commonDir || !hasCluster(project) || isBeingChanged(project))
-    return null;
-  const found = lookUp(project, checkout);
-  if (!found || isOlderThanGitBranch(found.entry, checkout) || !hasStorage(clusterOf(project))) return null;
-  const isUp = Cluster.use(found.directory, ({ layout, manifest }) =>
-    manifest.computes.some(({ name }) => computePid(layout, name) !== null),
-  );
-  if (!isUp) return null;
-  offerInstallation(found.directory);
-  return describe(project, checkout, found);
-}
-
-interface Found {
+export interface Found {
+  /** "main", or the identity of the branch. It stays the same when the database gets another name or volume. */
+  readonly key: string;
   readonly entry: Branch;
   readonly directory: string;
 }
 
-export function lookUp(project: Project, { head }: Pick<Checkout, 'head'>): Found | null {
-  const [home, name] = [clusterOf(project), branchNameOf(namingOf(project), head)];
+/** A database that runs or sleeps. */
+export interface Ready extends Found {
+  readonly project: Project;
+  /** See programs.ts. */
+  readonly links: string;
+}
+
+/** Null unless nothing is left to do about the database. */
+export function readyDatabase({ commonDir, head }: Checkout, choices: Choices): Ready | null {
+  const project = findProject(commonDir);
+  if (project?.commonDir !== commonDir || project.awaitsRecords || !hasCluster(project)) return null;
+  if (isBeingChanged(project) || !hasStorage(clusterOf(project)) || abandonedCopies(project).length > 0)
+    return null;
+  const found =
+    inheritedCopy(project) ?? lookUp(clusterOf(project), undisputed(readClaims(commonDir), head)?.key);
+  if (!found || !isUp(found.directory) || lacksDestinations(found, choices)) return null;
+  const links = readyLinks(project, found.directory);
+  if (links === null || choices.extensions?.some((name) => !existsSync(extensionMark(links, name))))
+    return null;
+  offerInstallation(found.directory);
+  return { ...found, project, links };
+}
+
+/** `home`: the cluster's directory. */
+export function lookUp(home: string, key: string | null | undefined): Found | null {
   return BranchRegistry.use(home, (registry) => {
-    if (name === MAIN) return { entry: registry.main, directory: home };
-    const entry = registry.find(name);
-    return entry?.state === 'ready' ? { entry, directory: registry.directory(entry) } : null;
+    if (key === MAIN) return { key, entry: registry.main, directory: home };
+    const entry = registry.all.find((one) => identityOf(one) === key && one.state === 'ready');
+    return entry ? { key: key!, entry, directory: registry.directory(entry) } : null;
   });
 }
 
-/** Whether the database was made for an earlier Git branch of the same name, and has not been changed since. */
-export function isOlderThanGitBranch(
-  entry: Branch,
-  { commonDir, head }: Pick<Checkout, 'commonDir' | 'head'>,
-): boolean {
-  if (entry.name === MAIN || !('gitBranch' in head)) return false;
-  const changedMs = Math.max(Date.parse(entry.createdAt), Date.parse(entry.updatedAt ?? entry.createdAt));
-  return createdMs(commonDir, head.gitBranch) > changedMs;
+/** Lists the branches whose names begin so, the newest first. So children come before their parents. */
+export function branchesOf(project: Project, prefix = prefixOf(project)): Found[] {
+  return BranchRegistry.use(clusterOf(project), (registry) =>
+    registry.all
+      .filter(({ name }) => name.startsWith(prefix))
+      .sort((a, b) => b.createdAt.localeCompare(a.createdAt))
+      .map((entry) => ({ key: identityOf(entry), entry, directory: registry.directory(entry) })),
+  );
+}
+
+/** The temporary copies whose commands were killed. */
+export function abandonedCopies(project: Project): Found[] {
+  return branchesOf(project, helperPrefix(prefixOf(project), 'temporary')).filter(
+    ({ entry, directory }) => !entry.isProtected && !isBeingSetUp(clusterLayout(directory)),
+  );
+}
+
+export function isTemporary(project: Project, { entry }: Found): boolean {
+  return entry.name.startsWith(helperPrefix(prefixOf(project), 'temporary'));
+}
+
+/** The value of AURORA_DEV, by which `aurora` commands know the database of the `aurora dev` that they run under. */
+export function markOf(ready: Ready): string {
+  return [
+    ready.project.id,
+    ready.key,
+    isTemporary(ready.project, ready) ? 'temporary' : 'lasting',
+    ready.directory,
+  ].join(' ');
+}
+
+function inheritedMark(): { id?: string; key?: string; kind?: string; directory: string } {
+  const [id, key, kind, ...directory] = (process.env['AURORA_DEV'] ?? '').split(' ');
+  return { id, key, kind, directory: directory.join(' ') };
+}
+
+/** A test script that itself calls `aurora dev` must stay in its temporary copy. Throws DEV_UNKNOWN. */
+export function inheritedCopy(project: Project): Found | null {
+  const { id, key, kind } = inheritedMark();
+  if (id !== project.id || kind !== 'temporary') return null;
+  const found = lookUp(clusterOf(project), key);
+  if (found) return found;
+  throw new DbError('DEV_UNKNOWN', 'the temporary database that this command has inherited is gone', {
+    hint: "To use the Git branch's own database, unset AURORA_DEV.",
+  });
+}
+
+/** The database that `directory` was given for, which an undo may have moved since. Null if somebody else has set it. */
+export function inheritedDatabase(directory: string | undefined): Found | null {
+  const mark = inheritedMark();
+  if (mark.directory === '' || mark.directory !== directory) return null;
+  const home = homeLayout(clusterLayout(directory));
+  return existsSync(home.manifest) ? lookUp(home.root, mark.key) : null;
+}
+
+export function lacksDestinations({ key, entry }: Found, { allow }: Choices): boolean {
+  return key !== MAIN && allow !== undefined && allow.join() !== (entry.allowedDestinations ?? []).join();
+}
+
+export function isUp(directory: string): boolean {
+  return Cluster.use(directory, ({ layout, manifest }) =>
+    manifest.computes.some(({ name }) => computePid(layout, name) !== null),
+  );
 }
 
 export function hasStorage(home: string): boolean {
@@ -70,9 +144,8 @@ export function hasStorage(home: string): boolean {
 
 /** The URL names the server's own port even while a gateway runs, so that it never changes. */
 export async function describe(
-  project: Project,
+  { project, entry, directory }: Ready,
   { head }: Checkout,
-  { entry, directory }: Found,
 ): Promise<DevDatabase> {
   const { volume, computes } = Cluster.use(directory, ({ manifest: { volume, computes } }) => ({
     volume,
@@ -91,25 +164,32 @@ export async function describe(
     password: ownPassword ?? (project.source ? null : project.password),
     database: entry.database ?? (project.source ? DEFAULT_DATABASE : OWN_DATABASE),
   };
-  const gitBranch = 'gitBranch' in head ? head.gitBranch : null;
+  const { url, jdbcUrl } = urlsOf(connection);
   return {
     branch: entry.name,
-    gitBranch,
+    gitBranch: gitBranchOf(head),
     directory,
     isAttached: project.source !== undefined,
-    ...urlsOf(connection),
+    // Some drivers, such as Go's pq, require TLS by default, which a project's own cluster does not have.
+    url: project.source ? url : `${url}?sslmode=disable`,
+    jdbcUrl,
     connection,
   };
 }
 
-/** Says which database was chosen, where Git's state leaves room for doubt. */
-export function choiceNotes({ isInSubmodule }: Checkout, { branch, gitBranch }: DevDatabase): string[] {
+/** Says which database was chosen, where Git's state leaves room for doubt, and which choices it does not follow. */
+export function choiceNotes({ head, isInSubmodule }: Checkout, ready: Ready, choices: Choices): string[] {
+  const { project, entry } = ready;
+  const { postgresMajor } = majorOf(entry);
+  const { postgresVersion = postgresMajor, locale = project.locale } = choices;
+  const differs = (wanted: string, found: string): string =>
+    `warning: ${CHOICES_FILE} asks for ${wanted}, but the cluster was created ${found}. To begin again without any data, run: aurora dev destroy --force`;
   return [
-    ...(isInSubmodule
-      ? [`note: this is a submodule, so it uses "${branch}" of the repository around it`]
-      : []),
-    ...(gitBranch === null
-      ? [`note: HEAD is detached, so this work tree uses its own branch, "${branch}"`]
-      : []),
-  ];
+    isInSubmodule && `note: this is a submodule, so it uses "${entry.name}" of the repository around it`,
+    gitBranchOf(head) === null &&
+      !isTemporary(project, ready) &&
+      `note: HEAD is detached, so this work tree uses its own branch, "${entry.name}"`,
+    postgresVersion !== postgresMajor && differs(`PostgreSQL ${postgresVersion}`, `with ${postgresMajor}`),
+    !project.source && locale !== project.locale && differs(`locale "${locale}"`, 'without that choice'),
+  ].filter((line) => line !== false);
 }

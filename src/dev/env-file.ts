@@ -1,15 +1,15 @@
-/** Keeps DATABASE_URL current in a file of variables, such as .env. */
+/** Keeps variables current in a file of variables, such as .env. */
 import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { realPath } from '../cluster/directory/place.js';
 import { unlessAbsentNow } from '../engine/absent-files.js';
 import { DbError, errnoWords, isDbError } from '../engine/errors.js';
 import { replaceFileNow } from '../engine/replace-file.js';
-import { withUrl } from './env-text.js';
-import { git } from './git.js';
+import { withVariable } from './env-text.js';
+import { git, outsideHook } from './git.js';
 
 /** Leaves a file alone that is current, because development servers restart when it changes. Throws USAGE_PATH. */
-export function writeUrl(name: string, url: string): void {
+export function writeVariables(name: string, variables: Readonly<Record<string, string>>): void {
   try {
     const file = realPath(name);
     const stats = statSync(file, { throwIfNoEntry: false });
@@ -21,7 +21,7 @@ export function writeUrl(name: string, url: string): void {
       );
     const before = unlessAbsentNow(() => readFileSync(file, 'latin1'), '');
     if (before.includes('\0')) throw new Error('it seems to be in UTF-16; save it as UTF-8');
-    const after = withUrl(before, url);
+    const after = Object.entries(variables).reduce((text, pair) => withVariable(text, ...pair), before);
     const options = { mode: stats && stats.mode & 0o777, isShared: true };
     if (after !== before) replaceFileNow(file, Buffer.from(after, 'latin1'), options);
   } catch (cause) {
@@ -30,10 +30,8 @@ export function writeUrl(name: string, url: string): void {
 }
 
 function workTreeOf(cwd: string): string | undefined {
-  // In a hook, these would name the same work tree for every directory.
-  const env = { ...process.env, GIT_DIR: undefined, GIT_WORK_TREE: undefined };
   try {
-    return git(['rev-parse', '--show-toplevel'], { cwd, env })[0];
+    return git(['rev-parse', '--show-toplevel'], { cwd, env: outsideHook() })[0];
   } catch (err) {
     if (isDbError(err, 'USAGE_GIT')) return undefined;
     throw err;
@@ -43,7 +41,7 @@ function workTreeOf(cwd: string): string | undefined {
 export function couldBeCommitted(name: string): boolean {
   const file = realPath(name);
   try {
-    return git(['check-ignore', '--', file], { cwd: path.dirname(file) }).length === 0;
+    return git(['check-ignore', '--', file], { cwd: path.dirname(file), env: outsideHook() }).length === 0;
   } catch (err) {
     if (isDbError(err, 'USAGE_GIT')) return false; // it is in no work tree
     throw err;

@@ -4,13 +4,15 @@ import { readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 import { readIfThere, unlessAbsentNow } from '../engine/absent-files.js';
 import { DbError, errnoWords } from '../engine/errors.js';
-import type { Head } from './names.js';
+import { detachedHead, gitBranchOf, type Head } from './names.js';
 
 const HEADS = 'refs/heads/';
 
 export interface Checkout {
   /** The Git directory that all work trees share. */
   readonly commonDir: string;
+  /** The work tree's directory. */
+  readonly top: string;
   readonly head: Head;
   readonly isInSubmodule: boolean;
 }
@@ -37,36 +39,53 @@ export const gitIn = (gitDir: string, ...args: string[]): string[] => git([`--gi
 
 /** A submodule counts as part of the repository that contains it. Throws USAGE_GIT. */
 export function findCheckout(cwd = '.', env = process.env): Checkout {
-  const [gitDir, commonDir] = git(['rev-parse', '--git-dir', '--git-common-dir'], { cwd, env }).map((dir) =>
+  const found = git(['rev-parse', '--git-dir', '--git-common-dir', '--show-cdup'], { cwd, env });
+  const [gitDir, commonDir, top] = [found[0]!, found[1]!, found[2] ?? '.'].map((dir) =>
     realpathSync.native(path.isAbsolute(dir) ? dir : `${cwd}/${dir}`),
-  ) as [string, string];
+  ) as [string, string, string];
   // The question costs two more processes, so it is not asked in a repository that cannot be a submodule.
   const [outer] = commonDir.includes('/modules/')
     ? git(['rev-parse', '--show-superproject-working-tree'], { cwd, env })
     : [];
-  if (outer === undefined) return { commonDir, head: headOf(gitDir, commonDir), isInSubmodule: false };
-  // In a hook, these name the submodule.
-  return {
-    ...findCheckout(outer, { ...env, GIT_DIR: undefined, GIT_WORK_TREE: undefined }),
-    isInSubmodule: true,
-  };
+  if (outer !== undefined) return { ...findCheckout(outer, outsideHook(env)), isInSubmodule: true };
+  // Git sets that variable for its hooks.
+  const gitBranch = branchIn(gitDir) ?? (env['GIT_EXEC_PATH'] === undefined ? null : beginsRebase(gitDir));
+  return { commonDir, top, head: gitBranch ?? detachedIn(gitDir, commonDir), isInSubmodule: false };
 }
 
-function headOf(gitDir: string, commonDir: string): Head {
+/** In a hook, these variables would name the same work tree for every directory. */
+export function outsideHook(env = process.env): NodeJS.ProcessEnv {
+  return { ...env, GIT_DIR: undefined, GIT_WORK_TREE: undefined, GIT_INDEX_FILE: undefined };
+}
+
+const detachedIn = (gitDir: string, commonDir: string): Head =>
+  detachedHead(gitDir === commonDir ? '' : path.basename(gitDir));
+
+/** The branch that is checked out, or is being rebased; null: HEAD is detached. */
+function branchIn(gitDir: string): string | null {
   const read = (file: string): string | undefined => readIfThere(path.join(gitDir, file))?.trimEnd();
   let ref = /^ref: (.*)/.exec(read('HEAD') ?? '')?.[1];
   // A repository that keeps its references in a reftable has only this placeholder in the file.
   if (ref === `${HEADS}.invalid`) [ref] = gitIn(gitDir, 'symbolic-ref', '-q', 'HEAD');
   ref ??= read('rebase-merge/head-name') ?? read('rebase-apply/head-name');
-  if (ref?.startsWith(HEADS)) return { gitBranch: ref.slice(HEADS.length) };
-  return { workTree: gitDir === commonDir ? '' : path.basename(gitDir) };
+  return ref?.startsWith(HEADS) ? ref.slice(HEADS.length) : null;
 }
 
-/** Lists the heads of all work trees, the main one first. */
-export function workTreeHeads(commonDir: string): Head[] {
+/** "git rebase --apply" runs the hook post-checkout before it records its branch, which is then at ORIG_HEAD. */
+function beginsRebase(gitDir: string): string | null {
+  const [newest = ''] = gitIn(gitDir, 'log', '-g', '-1', '--no-show-signature', '--format=%gs', 'HEAD');
+  if (!/^(rebase|pull)\b.*: checkout /.test(newest)) return null;
+  const candidates = committedBranches(gitDir, '--points-at=ORIG_HEAD');
+  if (candidates.length < 2) return candidates[0] ?? null;
+  const [moved = ''] = gitIn(gitDir, 'log', '-g', '-1', '--format=%gs', '--grep-reflog=^checkout: ', 'HEAD');
+  return candidates.find((name) => moved.endsWith(` to ${name}`)) ?? null;
+}
+
+/** Lists all work trees, the main one first, each with the head that it has while it is detached. */
+export function workTrees(commonDir: string): { gitDir: string; detached: Head }[] {
   const linked = path.join(commonDir, 'worktrees');
   const gitDirs = unlessAbsentNow(() => readdirSync(linked), []).map((name) => path.join(linked, name));
-  return [commonDir, ...gitDirs].map((gitDir) => headOf(gitDir, commonDir));
+  return [commonDir, ...gitDirs].map((gitDir) => ({ gitDir, detached: detachedIn(gitDir, commonDir) }));
 }
 
 /** `filters` are options of `git for-each-ref`. */
@@ -74,11 +93,14 @@ export function committedBranches(commonDir: string, ...filters: string[]): stri
   return gitIn(commonDir, 'for-each-ref', '--format=%(refname:lstrip=2)', ...filters, HEADS);
 }
 
-/** Lists the local branches: first those that are checked out, which need not have a commit yet. */
-export function gitBranches(commonDir: string): string[] {
-  const checkedOut = workTreeHeads(commonDir).flatMap((head) => ('gitBranch' in head ? head.gitBranch : []));
+/** Lists the heads that can use a database now: first those of the work trees, whose branches need not have a commit yet. */
+export function allHeads(commonDir: string): Head[] {
+  const checkedOut = workTrees(commonDir).map(({ gitDir, detached }) => branchIn(gitDir) ?? detached);
   return [...new Set([...checkedOut, ...committedBranches(commonDir)])];
 }
+
+export const gitBranches = (commonDir: string): string[] =>
+  allHeads(commonDir).flatMap((head) => gitBranchOf(head) ?? []);
 
 /** Git does not record a default branch. This is the remote's, or one of `branches` that has a usual name. */
 export function usualDefault(commonDir: string, branches: readonly string[]): string | undefined {
@@ -88,18 +110,7 @@ export function usualDefault(commonDir: string, branches: readonly string[]): st
   return remote?.slice(origin.length) ?? usual.find((name) => branches.includes(name));
 }
 
-/** When a branch was created, in ms; 0 if Git has no file that says so. It starts no process. */
-export function createdMs(commonDir: string, gitBranch: string): number {
-  const log = unlessAbsentNow(
-    () => readIfThere(path.join(commonDir, 'logs', HEADS, gitBranch)),
-    null,
-    'ENOTDIR',
-    'EISDIR',
-  );
-  return 1000 * Number(/^.* (\d+) [+-]\d{4}\tbranch: Created from/.exec(log ?? '')?.[1] ?? 0);
-}
-
-/** Returns the entries of all reflogs that history.ts reads, the newest of each first. */
+/** Returns the entries of all reflogs that reflog.ts reads, the newest of each first. */
 export function reflogLines(commonDir: string): string[] {
   const only = ['-E', '--grep-reflog=^([Bb]ranch|checkout): '];
   return gitIn(

@@ -2,30 +2,39 @@
 import { createHash } from 'node:crypto';
 import { assertBranchName } from '../cluster/branches/registry/names.js';
 import { isDbError } from '../engine/errors.js';
-import { MAIN } from '../storage/branch-row.js';
 
-/** What a work tree has checked out: a Git branch, or else the name of the work tree, whose HEAD is detached. */
-export type Head = { readonly gitBranch: string } | { readonly workTree: string };
+/**
+ * What a work tree has checked out: the name of a Git branch, or detachedHead(). The two cannot collide, because no
+ * part of a Git branch's name can begin with a dot.
+ */
+export type Head = string;
 
-export interface Naming {
-  /** It sets these branches apart from those that people create, and from other projects'. */
-  readonly prefix: string;
-  /** The Git branch that uses main; null: none does. */
-  readonly mainFor: string | null;
-}
+/** `workTree`: Git's name for a linked work tree; empty for the main one. */
+export const detachedHead = (workTree: string): Head => `.detached${workTree && `-${workTree}`}`;
 
-/** No two heads get the same name, because no part of a Git branch's name can begin with a dot. */
-export function branchNameOf({ prefix, mainFor }: Naming, head: Head): string {
-  if ('workTree' in head) return usable(prefix, `.detached${head.workTree && `-${head.workTree}`}`);
-  return head.gitBranch === mainFor ? MAIN : usable(prefix, head.gitBranch);
-}
+export const gitBranchOf = (head: Head | undefined): string | null =>
+  head === undefined || head.startsWith('.') ? null : head;
 
-function usable(prefix: string, rest: string): string {
+/** `prefix` sets these branches apart from those that people create, and from other projects'. */
+export function branchNameOf(prefix: string, head: Head): string {
   try {
-    assertBranchName(prefix + rest);
-    return prefix + rest;
+    assertBranchName(prefix + head);
+    return prefix + head;
   } catch (err) {
     if (!isDbError(err, 'USAGE_BRANCH_NAME')) throw err;
-    return `${prefix}.${createHash('sha256').update(rest).digest('hex').slice(0, 32)}`;
+    return `${prefix}.${createHash('sha256').update(head).digest('hex').slice(0, 32)}`;
   }
+}
+
+/** The branches that serve a database: its previous states, its checkpoints, and temporary copies of it. */
+export type Helper = 'state' | 'checkpoint' | 'temporary';
+
+/** How the names of such branches begin. Without `key`, that holds for all databases. */
+export function helperPrefix(prefix: string, kind: Helper, key?: string): string {
+  return `${prefix}.${kind}-${key === undefined ? '' : `${key.slice(0, 8)}/`}`;
+}
+
+export function isHelper(prefix: string, name: string, key?: string): boolean {
+  const kinds: Helper[] = ['state', 'checkpoint', 'temporary'];
+  return kinds.some((kind) => name.startsWith(helperPrefix(prefix, kind, key)));
 }

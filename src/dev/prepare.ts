@@ -1,44 +1,49 @@
 /** Creates and starts whatever a checkout's database lacks. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { MAIN } from '../cluster/branches/registry/registry.js';
+import { deleteBranch } from '../cluster/branches/delete/delete.js';
+import { identityOf, MAIN } from '../cluster/branches/registry/registry.js';
+import { findProgram } from '../cluster/client-program.js';
 import { withUtf8 } from '../cluster/create/utf8.js';
+import { storeBindir } from '../cluster/daemons/start-needs.js';
 import { Cluster } from '../cluster/directory/cluster.js';
+import { branchLayouts, clusterLayout } from '../cluster/directory/layout.js';
 import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/directory/new-directory.js';
+import type { NewBranch, NewBranchOptions } from '../cluster/manager/branches.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
 import { shellWord } from '../cluster/shell-word.js';
 import { DbError, isDbError, reworded } from '../engine/errors.js';
+import type { Choices } from './choices.js';
 import {
-  describe,
+  abandonedCopies,
+  branchesOf,
   hasStorage,
-  isOlderThanGitBranch,
+  inheritedCopy,
+  isUp,
+  lacksDestinations,
   lookUp,
   OWN_DATABASE,
-  type DevDatabase,
+  type Found,
+  type Ready,
 } from './database.js';
-import {
-  committedBranches,
-  gitBranches,
-  gitIn,
-  reflogLines,
-  usualDefault,
-  workTreeHeads,
-  type Checkout,
-} from './git.js';
-import { History } from './history.js';
-import { branchNameOf, type Head } from './names.js';
+import { programsWith } from './extensions.js';
+import { gitBranches, usualDefault, type Checkout } from './git.js';
+import { branchNameOf, isHelper, type Head } from './names.js';
+import { databaseOf, freeName, parentFor, settle, type Ownership } from './ownership.js';
+import { makeLinks } from './programs.js';
 import {
   allProjects,
   clusterOf,
   hasCluster,
   hasRepository,
-  namingOf,
+  prefixOf,
   saveProject,
   withProject,
   type Project,
   type Say,
 } from './project.js';
+import { writeClaim } from './records.js';
 
 /** Sleep closes idle sessions, which should not happen during a short break. */
 const SUSPEND_AFTER_MS = 15 * 60_000;
@@ -46,67 +51,115 @@ const SUSPEND_AFTER_MS = 15 * 60_000;
 export const managerOf = (project: Project): ClusterManager =>
   new ClusterManager(clusterOf(project), { handleSignals: true });
 
-export function prepareDatabase(checkout: Checkout, say: Say): Promise<DevDatabase> {
+export const onlyWarnings =
+  (say: Say): Say =>
+  (line) =>
+    void (line.startsWith('warning:') && say(line));
+
+/** Runs `work` with the checkout's database, while no other command changes the project. */
+export function withDatabase<T>(
+  checkout: Checkout,
+  choices: Choices,
+  say: Say,
+  work: (ready: Ready, ownership: Ownership) => T | Promise<T>,
+): Promise<T> {
   return withProject(checkout.commonDir, say, async (stored) => {
-    if (!stored.source) await createIfMissing(stored, say);
-    await startCluster(stored, say);
-    const project = await followRenames(stored, say);
-    const cluster = managerOf(project);
-    const found = lookUp(project, checkout);
-    if (!found) await createBranch(project, checkout.head, say);
-    else {
-      const { name, expiresAt } = found.entry;
-      await cluster.forRunningBranch(name, { warn: say }).catch(withPortHint(found.directory));
-      if (isOlderThanGitBranch(found.entry, checkout)) {
-        say(
-          `note: "${name}" has the data of an earlier Git branch of this name. For a new copy, run: aurora dev reset`,
-        );
-        // This marks the branch as changed, so the note appears once.
-        await cluster.branches.setExpiration(name, expiresAt === null ? null : new Date(expiresAt));
-      }
+    let ownership = await startProject(
+      stored.source ? stored : await createIfMissing(stored, choices, say),
+      say,
+    );
+    const { project } = ownership;
+    let found = inheritedCopy(project) ?? databaseOf(ownership, checkout.head);
+    if (!found) {
+      await createDatabase(ownership, checkout.head, choices, say);
+      ownership = await settle(project, say);
+      found = databaseOf(ownership, checkout.head)!;
     }
-    return describe(project, checkout, lookUp(project, checkout)!);
+    if (lacksDestinations(found, choices))
+      await managerOf(project).branches.setDestinations(found.entry.name, choices.allow!);
+    return work(await withPrograms(project, found, choices, say), ownership);
   });
 }
 
-async function createIfMissing(project: Project, say: Say): Promise<void> {
+async function createIfMissing(
+  stored: Project,
+  { postgresVersion, locale }: Choices,
+  say: Say,
+): Promise<Project> {
+  let project = stored;
   const root = clusterOf(project);
   // Every daemon has a log, so nobody can have stored anything in a cluster without one.
-  if (existsSync(path.join(root, 'log'))) return;
+  if (existsSync(path.join(root, 'log'))) return project;
   if (isUnfinishedCluster(root)) removeUnfinishedCluster(root);
   if (!hasCluster(project)) {
     say(`creating a cluster in "${root}"; Git branch "${project.defaultBranch}" uses its branch "${MAIN}"`);
+    project = saveProject({ ...project, locale, awaitsRecords: true });
     await managerOf(project).create({
       port: await freePort(),
       storageNodes: 1,
+      postgresMajor: postgresVersion,
       superuser: 'postgres',
       password: project.password,
       database: OWN_DATABASE,
       authLocal: 'trust',
       authHost: 'scram-sha-256',
-      initdbArgs: await withUtf8([], process.env, say),
+      initdbArgs: await withUtf8(locale === undefined ? [] : [`--locale=${locale}`], process.env, say),
       warn: say,
     });
     if (!allProjects().every(hasRepository))
       say('note: some clusters belong to repositories that are gone. List them with: aurora dev list --all');
   }
   Cluster.use(root, ({ manifest }) => manifest.setSuspendAfter(manifest.computes[0]!.name, SUSPEND_AFTER_MS));
+  return project;
+}
+
+/** Starts the storage node, and catches up with what Git and killed commands have done. Throws as startStorage(). */
+export async function startProject(project: Project, say: Say): Promise<Ownership> {
+  await startStorage(project, say);
+  for (const { entry } of abandonedCopies(project))
+    await deleteBranch({
+      root: clusterOf(project),
+      name: entry.name,
+      evenIfShared: true,
+      progress: say,
+    }).catch((err: unknown) => {
+      if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err; // it has expired just now
+    });
+  return settle(project, say);
 }
 
 /** A cluster that the project has only named may have been stopped for a reason. Throws CLUSTER_NOT_RUNNING. */
-export async function startCluster(project: Project, say: Say): Promise<void> {
+export async function startStorage(project: Project, say: Say): Promise<void> {
   const cluster = managerOf(project);
-  if (project.source) {
-    if (!hasStorage(cluster.root))
-      throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${cluster.root}" is not running`, {
-        hint: `Start it with: aurora start -D ${shellWord(cluster.root)}`,
+  const { root } = cluster;
+  if (!project.source && project.awaitsRecords)
+    Cluster.use(root, ({ manifest }) => manifest.cluster.markForDevelopment());
+  if (!hasStorage(root)) {
+    if (project.source)
+      throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${root}" is not running`, {
+        hint: `Start it with: aurora start -D ${shellWord(root)}`,
       });
-    await cluster.finishReplacements({ warn: say });
-    return;
+    // Otherwise the next start of main would wait for every database that ran or slept before.
+    for (const branch of branchLayouts(clusterLayout(root)).filter(({ manifest }) => existsSync(manifest)))
+      Cluster.use(branch.root, ({ manifest }) => manifest.setAutostart(undefined));
+    await cluster.storage.start(undefined, { progress: onlyWarnings(say), warn: say });
   }
-  const progress: Say = (line) => void (line.startsWith('warning:') && say(line));
-  await cluster.start({ progress, warn: say }).catch((err: unknown) => {
-    if (!isDbError(err, 'CLUSTER_RUNNING')) withPortHint(cluster.root)(err);
+  await cluster.finishReplacements({ warn: say });
+}
+
+export async function startDatabase(
+  project: Project,
+  { key, entry, directory }: Found,
+  say: Say,
+): Promise<void> {
+  if (isUp(directory)) return;
+  const cluster = managerOf(project);
+  const start =
+    key === MAIN
+      ? cluster.start({ progress: onlyWarnings(say), warn: say })
+      : cluster.forRunningBranch(entry.name, { warn: say });
+  await start.catch((err: unknown) => {
+    if (!isDbError(err, 'CLUSTER_RUNNING')) withPortHint(directory)(err);
   });
 }
 
@@ -120,77 +173,71 @@ function withPortHint(directory: string): (err: unknown) => never {
   };
 }
 
-/** Gives each renamed Git branch the database of its former name, and returns the project as it is then. */
-export async function followRenames(stored: Project, say: Say): Promise<Project> {
-  let project = stored;
-  const { commonDir } = project;
-  const branches = gitBranches(commonDir);
-  const history = new History(reflogLines(commonDir));
-  const entryOf = (gitBranch: string) => lookUp(project, { head: { gitBranch } })?.entry;
-  const giveMain = (gitBranch: string): void => {
-    say(`note: Git branch "${project.defaultBranch}" is gone, so "${gitBranch}" now uses "${MAIN}"`);
-    project = saveProject({ ...project, defaultBranch: gitBranch });
+/** Starts the database, on a PostgreSQL that has the chosen extensions. */
+async function withPrograms(project: Project, found: Found, choices: Choices, say: Say): Promise<Ready> {
+  const root = found.directory;
+  const start = async (): Promise<string> => {
+    await startDatabase(project, found, say);
+    return makeLinks(project, path.dirname(await findProgram('postgres', root)));
   };
-  for (const gitBranch of branches)
-    for (const former of history.formerNames(gitBranch)) {
-      const entry = entryOf(former);
-      const overwritten = entryOf(gitBranch);
-      if (!entry) continue;
-      if (overwritten) {
-        // After "git branch -M", both names have a database.
-        const wasRenamed = Date.parse(entry.createdAt) < history.renamedMs(gitBranch, former);
-        if (branches.includes(former) || !wasRenamed || [entry.name, overwritten.name].includes(MAIN))
-          continue;
-        const aside = `${namingOf(project).prefix}.overwritten-${overwritten.volumeId.slice(0, 8)}`;
-        await managerOf(project).branches.rename(overwritten.name, aside);
-        say(`branch "${overwritten.name}" renamed to "${aside}", because its Git branch was overwritten`);
-      }
-      if (
-        branches.includes(former) &&
-        !isOlderThanGitBranch(entry, { commonDir, head: { gitBranch: former } })
-      )
-        continue;
-      if (entry.name === MAIN) giveMain(gitBranch);
-      else {
-        const name = branchNameOf(namingOf(project), { gitBranch });
-        await managerOf(project).branches.rename(entry.name, name);
-        say(`branch "${entry.name}" renamed to "${name}", like its Git branch`);
-      }
-    }
-  if (!project.source && !branches.includes(project.defaultBranch)) {
-    // Git does not record the renaming of a branch that has no commit yet.
-    const heir = usualDefault(commonDir, branches) ?? (branches.length === 1 ? branches[0] : undefined);
-    if (heir !== undefined && !entryOf(heir)) giveMain(heir);
+  let links = await start();
+  const bindir = await programsWith(choices.extensions ?? [], { project, root, links }, say);
+  if (bindir !== null) {
+    say("note: the project's databases are stopped, to run on that PostgreSQL from their next use on");
+    await managerOf(project).stop({ warn: say });
+    await Cluster.use(root, ({ layout, manifest }) => storeBindir(layout, manifest, bindir));
+    await startStorage(project, say);
+    links = await start();
   }
-  return project;
+  return { ...lookUp(clusterOf(project), found.key)!, project, links };
 }
 
-/** Maps the name of each branch that the repository can use now to its head. */
-export function headsByBranch(project: Project): Map<string, Head> {
-  const { commonDir } = project;
-  const heads = [...gitBranches(commonDir).map((gitBranch) => ({ gitBranch })), ...workTreeHeads(commonDir)];
-  return new Map(heads.map((head) => [branchNameOf(namingOf(project), head), head]));
+async function createDatabase(ownership: Ownership, head: Head, choices: Choices, say: Say): Promise<void> {
+  const { project, claims } = ownership;
+  const { source, commonDir } = project;
+  const parent = parentFor(ownership, head);
+  if (!source && parent.key === MAIN && !claims.some(({ key }) => key === MAIN)) {
+    // Its data would be a copy of main anyway. Git keeps no record of a branch that has no commit yet.
+    const branches = gitBranches(commonDir);
+    const heir =
+      usualDefault(commonDir, branches) ?? (branches.length === 1 ? branches[0] : project.defaultBranch);
+    if (head === heir) return writeClaim(commonDir, head, { key: MAIN, parent: MAIN });
+  }
+  const [name, from] = [branchNameOf(prefixOf(project), head), source?.parent ?? parent.entry.name];
+  // After a crash, only its primary can tell where the WAL of a volume ends.
+  if (!source) await startDatabase(project, parent, say);
+  await freeName(project, name);
+  const { branch, notice } = await createCopy(
+    project,
+    name,
+    { parent: from, allowedDestinations: choices.allow },
+    say,
+  );
+  await writeClaim(commonDir, head, { key: identityOf(branch), parent: parent.key });
+  for (const line of [`branch "${name}" created from "${from}"`, ...notice]) say(line);
+  const isUsed = ({ key, entry }: Found): boolean =>
+    entry.name === name ||
+    isHelper(prefixOf(project), entry.name) ||
+    claims.some((claim) => claim.key === key);
+  if (!branchesOf(project).every(isUsed))
+    say('note: some branches have lost their Git branches. Delete them with: aurora dev prune');
 }
 
-/** Lists the project's branches, except main, the newest first. So children come before their parents. */
-export async function branchNames(project: Project): Promise<string[]> {
-  return (await managerOf(project).branches.entries())
-    .filter(({ name }) => name.startsWith(namingOf(project).prefix))
-    .sort((a, b) => Date.parse(b.createdAt) - Date.parse(a.createdAt))
-    .map(({ name }) => name);
-}
-
-async function createBranch(project: Project, head: Head, say: Say): Promise<void> {
+/** Creates and starts a branch for commands. */
+export async function createCopy(
+  project: Project,
+  name: string,
+  options: NewBranchOptions & { readonly parent: string },
+  say: Say,
+): Promise<NewBranch> {
   const { source } = project;
+  const { parent } = options;
   const { branches } = managerOf(project);
-  const name = branchNameOf(namingOf(project), head);
-  const parent = source?.parent ?? parentFor(project, head);
-  const entry = (await branches.entries()).find((one) => one.name === parent);
+  const entry = source && (await branches.entries()).find((one) => one.name === parent);
   // The superuser may have a masked parent's password without anybody having asked for that.
   const role = entry?.isMasked ? (await branches.access(parent))?.connection.role : entry?.passwordRole;
   const creation = branches.create(name, {
-    parent,
-    ifNotExists: true,
+    ...options,
     suspendAfterMs: SUSPEND_AFTER_MS,
     warn: say,
     // The passwords of another cluster are not known, and must not end up in a work tree.
@@ -202,50 +249,10 @@ async function createBranch(project: Project, head: Head, say: Say): Promise<voi
         }
       : { database: OWN_DATABASE }),
   });
-  const { notice } = await creation.catch((err: unknown) => {
+  return creation.catch((err: unknown) => {
     if (!entry?.isMasked || !isDbError(err, 'USAGE_PASSWORD')) throw err;
     throw new DbError('USAGE_PASSWORD', err.message, {
       hint: `Create branch "${parent}" again with --password and --role, whose role the Git branches then get. Or let an ordinary role own the database.`,
     });
   });
-  for (const line of [`branch "${name}" created from "${parent}"`, ...notice]) say(line);
-  const used = headsByBranch(project);
-  if ((await branchNames(project)).some((one) => !used.has(one)))
-    say('note: some branches have lost their Git branches. Delete them with: aurora dev prune');
-}
-
-/** The branch of the Git branch that this one was created from, or main if that has none. */
-function parentFor(project: Project, head: Head): string {
-  if (!('gitBranch' in head)) return MAIN;
-  const { commonDir, defaultBranch } = project;
-  const entryOf = (gitBranch: string) => lookUp(project, { head: { gitBranch } })?.entry ?? [];
-  const origin = new History(reflogLines(commonDir)).origin(head.gitBranch);
-  const committed = committedBranches(commonDir);
-  if (origin !== null) {
-    // A remote's branch counts as the local one of its name.
-    const local = [origin, origin.replace(/^(refs\/remotes\/)?[^/]+\//, '')].find((one) =>
-      committed.includes(one),
-    );
-    return (local === undefined ? [] : [local]).flatMap(entryOf)[0]?.name ?? MAIN;
-  }
-  // "git worktree add -b" does not record it. So it is the latest branch that this one contains, and the default one lacks.
-  if (![head.gitBranch, defaultBranch].every((one) => committed.includes(one))) return MAIN;
-  const defaults = gitIn(
-    commonDir,
-    'for-each-ref',
-    '--format=%(refname)',
-    `refs/heads/${defaultBranch}`,
-    `refs/remotes/*/${defaultBranch}`,
-  );
-  const latest = committedBranches(
-    commonDir,
-    `--merged=refs/heads/${head.gitBranch}`,
-    ...defaults.map((ref) => `--no-merged=${ref}`),
-    '--sort=-committerdate',
-  ).find((one) => [one].flatMap(entryOf).length > 0);
-  if (latest === undefined) return MAIN;
-  // Others at the same commit are its children, which may have changed their databases already.
-  return committedBranches(commonDir, `--points-at=refs/heads/${latest}`)
-    .flatMap(entryOf)
-    .sort((a, b) => Date.parse(a.createdAt) - Date.parse(b.createdAt))[0]!.name;
 }

@@ -1,24 +1,26 @@
 /**
  * A repository's record and cluster. Both are in the user's data directory, where neither `git clean` nor a move of the
- * repository touches them. A file in the Git directory holds the ID that leads there.
+ * repository touches them. Two files in the Git directory lead there: one has the ID, and one the path, for a
+ * shell that has another data directory.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { developmentLock, isHeld, whileDeveloping } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/directory/new-directory.js';
-import { realPath } from '../cluster/directory/place.js';
 import { userData } from '../compute/postgres/machine.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../engine/absent-files.js';
 import { DbError } from '../engine/errors.js';
 import { replaceFileNow } from '../engine/replace-file.js';
 import { gitBranches, usualDefault } from './git.js';
-import type { Naming } from './names.js';
 
 const ID_FILE = 'aurora-dev-id';
+const PATH_FILE = 'aurora-dev-path';
 const ID = /^[0-9a-f]{8}$/;
-const FORMAT = 1;
+const FORMAT = 2;
+/** Its databases belong to Git branches by their names. */
+const FORMAT_BY_NAME = 1;
 
 export type Say = (line: string) => void;
 
@@ -35,9 +37,16 @@ export interface Project {
   readonly id: string;
   /** Where the repository's common Git directory was last seen. */
   readonly commonDir: string;
+  /** Has its record and its own cluster. It is not stored. */
+  readonly directory: string;
+  /** The Git branch that used main last, or is to use it first. */
   readonly defaultBranch: string;
+  /** Git has no records of its databases yet (records.ts). */
+  readonly awaitsRecords?: true | undefined;
   /** The superuser's, in the project's own cluster. */
   readonly password: string;
+  /** The locale that aurora-dev.json named when that cluster was created. */
+  readonly locale?: string | undefined;
   readonly source?: Source;
 }
 
@@ -51,65 +60,83 @@ function projectsDirectory(): string {
 }
 
 export const directoryOf = (id: string): string => path.join(projectsDirectory(), id);
-const recordOf = (id: string): string => path.join(directoryOf(id), 'project.json');
+const recordIn = (directory: string): string => path.join(directory, 'project.json');
 
-export function clusterOf({ id, source }: Project): string {
-  return source?.cluster ?? path.join(directoryOf(id), 'cluster');
+export function clusterOf({ directory, source }: Project): string {
+  return source?.cluster ?? path.join(directory, 'cluster');
 }
 
 export const hasCluster = (project: Project): boolean =>
   existsSync(clusterLayout(clusterOf(project)).manifest);
 
-export function namingOf({ id, source, defaultBranch }: Project): Naming {
-  return source ? { prefix: `git-${id}/`, mainFor: null } : { prefix: 'git/', mainFor: defaultBranch };
-}
+/** How the names of the project's branches begin. */
+export const prefixOf = ({ id, source }: Project): string => (source ? `git-${id}/` : 'git/');
 
-function idIn(commonDir: string): string | null {
-  const id = unlessAbsentNow(() => readIfThere(path.join(commonDir, ID_FILE)), null, 'ENOTDIR')?.trim() ?? '';
-  return ID.test(id) ? id : null;
+function lineIn(commonDir: string, file: string): string {
+  return unlessAbsentNow(() => readIfThere(path.join(commonDir, file)), null, 'ENOTDIR')?.trim() ?? '';
 }
 
 /** Throws CLUSTER_FORMAT. */
-export function readProject(id: string | null): Project | null {
-  const text = id !== null && ID.test(id) ? readIfThere(recordOf(id)) : null;
+export function readProject(directory: string): Project | null {
+  const id = path.basename(directory);
+  const text = ID.test(id) ? unlessAbsentNow(() => readIfThere(recordIn(directory)), null, 'EACCES') : null;
   if (text === null) return null;
-  const project = jsonOrNull<Project>(text);
-  if (project?.format === FORMAT && project.id === id) return project;
-  throw new DbError('CLUSTER_FORMAT', `file "${recordOf(id!)}" is damaged, or is from a later release`, {
-    hint: 'Use the release that wrote it. To begin again, stop the cluster beside it, and remove their directory.',
-  });
+  const stored = jsonOrNull<Project>(text);
+  if (stored?.id === id && stored.format === FORMAT) return { ...stored, directory };
+  if (stored?.id === id && stored.format === FORMAT_BY_NAME)
+    return { ...stored, directory, awaitsRecords: true };
+  throw new DbError(
+    'CLUSTER_FORMAT',
+    `file "${recordIn(directory)}" is damaged, or is from a later release`,
+    {
+      hint: 'Use the release that wrote it. To begin again, stop the cluster beside it, and remove their directory.',
+    },
+  );
 }
 
 export function saveProject(project: Project): Project {
-  makeDirectories(directoryOf(project.id), 0o700);
-  replaceFileNow(recordOf(project.id), `${JSON.stringify(project, null, 2)}\n`);
+  const { directory, ...stored } = project;
+  makeDirectories(directory, 0o700);
+  replaceFileNow(recordIn(directory), `${JSON.stringify({ ...stored, format: FORMAT }, null, 2)}\n`);
   return project;
 }
 
 export function allProjects(): Project[] {
-  return unlessAbsentNow(() => readdirSync(projectsDirectory()), []).flatMap((id) => readProject(id) ?? []);
+  const ids = unlessAbsentNow(() => readdirSync(projectsDirectory()), []);
+  return ids.flatMap((id) => readProject(directoryOf(id)) ?? []);
 }
 
 /** False after the repository was deleted or replaced by another clone, and after a move until it is used again. */
-export const hasRepository = ({ id, commonDir }: Project): boolean => idIn(commonDir) === id;
+export const hasRepository = ({ id, commonDir }: Project): boolean => lineIn(commonDir, ID_FILE) === id;
 
-const isOfOther = (project: Project, commonDir: string): boolean =>
-  realPath(project.commonDir) !== commonDir && hasRepository(project);
+/** A bind mount gives one repository two paths. */
+function isOfOther(project: Project, commonDir: string): boolean {
+  if (project.commonDir === commonDir || !hasRepository(project)) return false;
+  const [one, other] = [project.commonDir, commonDir].map((dir) => statSync(dir, { bigint: true }));
+  return one!.dev !== other!.dev || one!.ino !== other!.ino;
+}
 
-/** Null if the repository has none yet. A copy of a repository does not get the original's. */
+/** The project that the repository's files name. A copy of a repository has the original's files. */
+function namedProject(commonDir: string): Project | null {
+  const [id, elsewhere] = [lineIn(commonDir, ID_FILE), lineIn(commonDir, PATH_FILE)];
+  if (!ID.test(id)) return null;
+  return readProject(directoryOf(id)) ?? (path.basename(elsewhere) === id ? readProject(elsewhere) : null);
+}
+
+/** Null if the repository has none yet. */
 export function findProject(commonDir: string): Project | null {
-  const project = readProject(idIn(commonDir));
+  const project = namedProject(commonDir);
   return project && !isOfOther(project, commonDir) ? project : null;
 }
 
-export function isBeingChanged({ id }: Project): boolean {
-  return isHeld(developmentLock(clusterLayout(projectsDirectory()), id));
+export function isBeingChanged({ id, directory }: Project): boolean {
+  return isHeld(developmentLock(clusterLayout(path.dirname(directory)), id));
 }
 
-/** Runs `work` while no other command holds the lock of this name: a project's ID, or that for new IDs. */
-export function whileLocked<T>(name: string, work: () => Promise<T>): Promise<T> {
-  makeDirectories(projectsDirectory(), 0o700);
-  return whileDeveloping(clusterLayout(projectsDirectory()), name, work);
+/** Runs `work` while no other command holds the lock of this directory: a project's, or that for new IDs. */
+export function whileLocked<T>(directory: string, work: () => Promise<T>): Promise<T> {
+  makeDirectories(path.dirname(directory), 0o700);
+  return whileDeveloping(clusterLayout(path.dirname(directory)), path.basename(directory), work);
 }
 
 /** Finds or creates a repository's project, and runs `work` while no other command changes that. */
@@ -118,28 +145,34 @@ export async function withProject<T>(
   say: Say,
   work: (project: Project) => Promise<T>,
 ): Promise<T> {
-  const id = await whileLocked('ids', async () => claimId(commonDir, say));
-  return whileLocked(id, () => {
-    const project = readProject(id) ?? saveProject(newProject(id, commonDir));
+  const directory = await whileLocked(directoryOf('ids'), async () => claimDirectory(commonDir, say));
+  return whileLocked(directory, () => {
+    const project = readProject(directory) ?? saveProject(newProject(directory, commonDir));
     return work(project.commonDir === commonDir ? project : saveProject({ ...project, commonDir }));
   });
 }
 
-function claimId(commonDir: string, say: Say): string {
-  let id = idIn(commonDir);
-  const project = readProject(id);
-  if (project && isOfOther(project, commonDir))
+function claimDirectory(commonDir: string, say: Say): string {
+  const project = namedProject(commonDir);
+  const isCopy = project !== null && isOfOther(project, commonDir);
+  if (isCopy)
     say(`note: this repository is a copy of "${repositoryOf(project)}", and gets databases of its own`);
-  else if (id !== null) return id;
-  id = randomBytes(4).toString('hex');
-  replaceFileNow(path.join(commonDir, ID_FILE), `${id}\n`, { mode: 0o644 });
-  return id;
+  const [named, former] = [lineIn(commonDir, ID_FILE), lineIn(commonDir, PATH_FILE)];
+  const id = ID.test(named) && !isCopy ? named : randomBytes(4).toString('hex');
+  const directory = project && !isCopy ? project.directory : directoryOf(id);
+  if (!project && former !== '' && former !== directory)
+    say(`note: this repository has used databases in "${former}", which cannot be read here`);
+  if (id !== named) replaceFileNow(path.join(commonDir, ID_FILE), `${id}\n`, { mode: 0o644 });
+  if (directory !== former)
+    replaceFileNow(path.join(commonDir, PATH_FILE), `${directory}\n`, { mode: 0o644 });
+  return directory;
 }
 
-function newProject(id: string, commonDir: string): Project {
+function newProject(directory: string, commonDir: string): Project {
   const branches = gitBranches(commonDir);
   const defaultBranch = usualDefault(commonDir, branches) ?? branches[0] ?? 'main';
-  return { format: FORMAT, id, commonDir, defaultBranch, password: randomBytes(18).toString('hex') };
+  const [id, password] = [path.basename(directory), randomBytes(18).toString('hex')];
+  return { format: FORMAT, id, commonDir, directory, defaultBranch, awaitsRecords: true, password };
 }
 
 /** The directory by which a person knows the repository. */

@@ -1,18 +1,21 @@
-/** Lists, resets and deletes the databases of projects, and points a project at an existing cluster. */
+/** Lists, stops and deletes the databases of projects, and points a project at an existing cluster. */
 import { spawnSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
+import { deleteBranch } from '../cluster/branches/delete/delete.js';
 import type { ListedBranch } from '../cluster/branches/list/list.js';
-import { homeOf } from '../cluster/branches/registry/branch-directory.js';
 import { assertIdentifier } from '../cluster/branches/passwords/own-password.js';
+import { homeOf, stopComputes } from '../cluster/branches/registry/branch-directory.js';
 import { MAIN } from '../cluster/branches/registry/registry.js';
 import { destroyCluster } from '../cluster/destroy.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
+import { unlessAbsent } from '../engine/absent-files.js';
 import { DbError, isDbError } from '../engine/errors.js';
-import { hasStorage } from './database.js';
+import { branchesOf, hasStorage, isTemporary, isUp, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
-import { branchNameOf } from './names.js';
-import { branchNames, followRenames, headsByBranch, managerOf, startCluster } from './prepare.js';
+import { gitBranchOf, isHelper } from './names.js';
+import { settled } from './owners.js';
+import type { Ownership } from './ownership.js';
+import { managerOf, startProject, startStorage } from './prepare.js';
 import {
   allProjects,
   clusterOf,
@@ -20,7 +23,7 @@ import {
   findProject,
   hasCluster,
   hasRepository,
-  namingOf,
+  prefixOf,
   readProject,
   repositoryOf,
   saveProject,
@@ -30,6 +33,8 @@ import {
   type Say,
   type Source,
 } from './project.js';
+import { readClaims } from './records.js';
+import { stepsDirectory } from './steps.js';
 
 export interface DevBranch extends ListedBranch {
   /** Null if it is gone, and for a work tree whose HEAD is detached. */
@@ -51,48 +56,114 @@ export interface DevProject {
   readonly bytes: number | null;
 }
 
+export interface DevStatus extends Omit<DevProject, 'isGone' | 'bytes'> {
+  readonly databases: {
+    /** The name of its branch in the cluster. */
+    readonly branch: string;
+    /** Null if it is gone, for a detached HEAD, and for a temporary copy. */
+    readonly gitBranch: string | null;
+    readonly state: 'running' | 'asleep' | 'stopped';
+    readonly port: number | null;
+  }[];
+}
+
 function noProject(what: string): DbError {
   return new DbError('DEV_UNKNOWN', `${what} has no databases`, {
     hint: 'Create one with "aurora dev", or list all projects with "aurora dev list --all".',
   });
 }
 
-/** Starts the project's cluster, because only its storage node can measure or change branches. Throws DEV_UNKNOWN. */
-function whileRunning<T>(
-  { commonDir }: Checkout,
-  say: Say,
-  work: (project: Project) => Promise<T>,
-): Promise<T> {
+/** Throws DEV_UNKNOWN. */
+function existingProject({ commonDir }: Checkout): Project {
   const found = findProject(commonDir);
-  if (!found || !(found.source || hasCluster(found))) throw noProject('this repository');
-  return withProject(commonDir, say, async (project) => {
-    await startCluster(project, say);
-    return work(await followRenames(project, say));
-  });
+  if (found && (found.source || hasCluster(found))) return found;
+  throw noProject('this repository');
+}
+
+/** Starts the project's storage node, because only that can measure or change branches. Throws DEV_UNKNOWN. */
+function whileRunning<T>(
+  checkout: Checkout,
+  say: Say,
+  work: (ownership: Ownership) => Promise<T>,
+): Promise<T> {
+  existingProject(checkout);
+  return withProject(checkout.commonDir, say, async (project) => work(await startProject(project, say)));
+}
+
+/** Lists main, if it is the project's, and the branches that are or were a head's, by name. */
+function databasesOf(project: Project): Found[] {
+  const others = branchesOf(project).filter(({ entry }) => !isHelper(prefixOf(project), entry.name));
+  others.sort((a, b) => (a.entry.name < b.entry.name ? -1 : 1));
+  return project.source ? others : [lookUp(clusterOf(project), MAIN)!, ...others];
 }
 
 export function listBranches(checkout: Checkout, say: Say): Promise<DevBranch[]> {
-  return whileRunning(checkout, say, async (project) => {
-    const { branches } = managerOf(project);
-    const heads = headsByBranch(project);
-    const listed: ListedBranch[] = (await branches.list({ warn: say })).filter(({ name }) =>
-      name.startsWith(namingOf(project).prefix),
-    );
-    if (!project.source) {
-      // Those URLs would lack the password.
-      const main = {
-        ...(await branches.get(MAIN)),
-        url: undefined,
-        jdbcUrl: undefined,
-        connection: undefined,
-      };
-      listed.unshift(main);
+  return whileRunning(checkout, say, async ({ project, claims }) => {
+    const listed: DevBranch[] = [];
+    for (const { key, entry } of databasesOf(project)) {
+      const head = claims.find((claim) => claim.key === key)?.head;
+      const details = await managerOf(project).branches.get(entry.name, { warn: say });
+      const parent = lookUp(clusterOf(project), claims.find((claim) => claim.key === key)?.parent)?.entry
+        .name;
+      listed.push({
+        ...details,
+        // The registry names the checkpoint or the previous state that a rollback has copied.
+        ...(isHelper(prefixOf(project), details.parent ?? '') && {
+          parent: project.source?.parent ?? parent ?? null,
+        }),
+        // Those URLs would lack the password.
+        ...{ url: undefined, jdbcUrl: undefined, connection: undefined },
+        gitBranch: gitBranchOf(head),
+        isUnused: head === undefined && key !== MAIN,
+      });
     }
-    return listed.map((branch) => {
-      const head = heads.get(branch.name);
-      const gitBranch = head && 'gitBranch' in head ? head.gitBranch : null;
-      return { ...branch, gitBranch, isUnused: !head && branch.name !== MAIN };
-    });
+    return listed;
+  });
+}
+
+/** Starts and changes nothing. Throws DEV_UNKNOWN. */
+export async function statusOf(checkout: Checkout): Promise<DevStatus> {
+  const project = existingProject(checkout);
+  const claims = settled(readClaims(checkout.commonDir));
+  const copies = branchesOf(project).filter((found) => isTemporary(project, found));
+  const databases = [...databasesOf(project), ...copies].map(async ({ key, entry }) => {
+    const server = await managerOf(project).branches.server(entry.name);
+    return {
+      branch: entry.name,
+      gitBranch: gitBranchOf(claims.find((claim) => claim.key === key)?.head),
+      state: server?.asleepSince ? 'asleep' : server?.isUp ? 'running' : 'stopped',
+      port: server?.port ?? null,
+    } as const;
+  });
+  const [repository, cluster] = [repositoryOf(project), clusterOf(project)];
+  return {
+    id: project.id,
+    repository,
+    cluster,
+    isRunning: hasStorage(cluster),
+    databases: await Promise.all(databases),
+  };
+}
+
+/** In a cluster that the project has only named, this stops its branches and nothing else. False: nothing ran. */
+export function stopProject(checkout: Checkout, say: Say): Promise<boolean> {
+  const project = existingProject(checkout);
+  return whileLocked(project.directory, async () => {
+    if (!project.source)
+      return managerOf(project)
+        .stop({ warn: say })
+        .then(
+          () => true,
+          (err: unknown) => {
+            if (isDbError(err, 'CLUSTER_NOT_RUNNING')) return false;
+            throw err;
+          },
+        );
+    const running = branchesOf(project).filter(
+      ({ entry, directory }) => entry.state === 'ready' && isUp(directory),
+    );
+    for (const { directory } of running) await stopComputes(directory);
+    return running.length > 0;
   });
 }
 
@@ -103,7 +174,7 @@ export function listProjects(): DevProject[] {
     isGone: !hasRepository(project),
     cluster: clusterOf(project),
     isRunning: hasCluster(project) && hasStorage(clusterOf(project)),
-    bytes: project.source ? null : diskBytes(directoryOf(project.id)),
+    bytes: project.source ? null : diskBytes(project.directory),
   }));
 }
 
@@ -113,92 +184,103 @@ function diskBytes(directory: string): number | null {
   return kilobytes && 1024 * Number(kilobytes[0]);
 }
 
-/** A parent whose Git branch is gone has usually been merged, so main takes its place. Throws BRANCH_PROTECTED. */
-export function resetBranch(checkout: Checkout, say: Say): Promise<{ name: string; from: string }> {
-  return whileRunning(checkout, say, async (project) => {
-    const { branches } = managerOf(project);
-    const name = branchNameOf(namingOf(project), checkout.head);
-    if (name === MAIN)
-      throw new DbError(
-        'BRANCH_PROTECTED',
-        `Git branch "${project.defaultBranch}" uses "${MAIN}", which has no parent`,
-        {
-          hint: 'To begin again without any data, in all branches, run: aurora dev destroy --force',
-        },
-      );
-    const entries = await branches.entries();
-    const entry = entries.find((one) => one.name === name);
-    if (!entry) throw noProject('this Git branch');
-    const parent = entry.parent?.name ?? MAIN;
-    const from = project.source?.parent ?? (headsByBranch(project).has(parent) ? parent : MAIN);
-    const hasChildren = entries.some(({ parentId }) => parentId === entry.volumeId);
-    const preserveAs = hasChildren
-      ? `${namingOf(project).prefix}.before-reset-${randomBytes(4).toString('hex')}`
-      : undefined;
-    await branches.restore(name, from, { preserveAs, warn: say });
-    if (preserveAs)
-      say(`note: its previous state is kept as "${preserveAs}", because other branches share its pages`);
-    return { name, from };
-  });
-}
-
 /** `onDeleted` is called for each branch at once, so that a later failure hides no deletion. */
 export function pruneBranches(
   checkout: Checkout,
   say: Say,
   onDeleted: (name: string) => void,
 ): Promise<void> {
-  return whileRunning(checkout, say, async (project) => {
-    const used = headsByBranch(project);
-    for (const name of (await branchNames(project)).filter((one) => !used.has(one)))
+  return whileRunning(checkout, say, async ({ project, claims }) => {
+    const prefix = prefixOf(project);
+    const protectedKeys = branchesOf(project).flatMap(({ key, entry }) => (entry.isProtected ? key : []));
+    const used = [MAIN, ...claims.flatMap(({ key }) => key ?? [])];
+    const kept = [...used, ...protectedKeys];
+    for (const found of branchesOf(project)) {
+      const { name } = found.entry;
+      if (
+        used.includes(found.key) ||
+        isTemporary(project, found) ||
+        kept.some((key) => isHelper(prefix, name, key))
+      )
+        continue;
       try {
-        await managerOf(project).branches.delete(name, { warn: say });
-        onDeleted(name);
+        await deleteBranch({ root: clusterOf(project), name, evenIfShared: true, progress: say });
+        if (!isHelper(prefix, name)) onDeleted(name);
       } catch (err) {
-        if (!isDbError(err) || !['BRANCH_HAS_CHILDREN', 'BRANCH_PROTECTED'].includes(err.code)) throw err;
-        say(`note: not deleted: ${err.message}`);
+        if (isDbError(err, 'BRANCH_PROTECTED')) say(`note: not deleted: ${err.message}`);
+        else if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err; // it has expired meanwhile
       }
+    }
+    for (const key of await unlessAbsent(fs.readdir(stepsDirectory(project)), []))
+      if (!kept.includes(key)) await fs.rm(stepsDirectory(project, key), { recursive: true });
   });
 }
 
 /** Throws DEV_UNKNOWN. */
 export function projectToDestroy(which: string | Checkout): Project {
-  const project = typeof which === 'string' ? readProject(which) : findProject(which.commonDir);
+  const project =
+    typeof which === 'string'
+      ? /^\w+$/.test(which)
+        ? readProject(directoryOf(which))
+        : null
+      : findProject(which.commonDir);
   if (project) return project;
   throw noProject(typeof which === 'string' ? `project "${which}"` : 'this repository');
 }
 
 /** In a cluster that the project has only named, this deletes its branches and nothing else. */
-export function destroyProject(id: string, say: Say): Promise<void> {
-  return whileLocked(id, async () => {
-    const project = projectToDestroy(id);
+export function destroyProject({ id, directory }: Project, say: Say): Promise<void> {
+  return whileLocked(directory, async () => {
+    const project = readProject(directory);
+    if (!project) throw noProject(`project "${id}"`);
     if (!project.source) await destroyCluster(clusterOf(project));
     else if (!hasCluster(project))
       say(`warning: no branch is deleted, because "${clusterOf(project)}" has no cluster`);
     else {
-      await startCluster(project, say);
-      for (const name of await branchNames(project)) {
-        await managerOf(project).branches.delete(name, { warn: say });
-        say(`branch "${name}" deleted`);
+      await startStorage(project, say);
+      for (const { entry } of branchesOf(project)) {
+        await managerOf(project).branches.delete(entry.name, { ifExists: true, warn: say });
+        if (!isHelper(prefixOf(project), entry.name)) say(`branch "${entry.name}" deleted`);
       }
     }
-    await fs.rm(directoryOf(id), { recursive: true, force: true });
+    await fs.rm(directory, { recursive: true, force: true });
   });
 }
 
-/** Throws CLUSTER_MISSING, CLUSTER_DENIED, BRANCH_UNKNOWN, CLUSTER_NOT_EMPTY. */
+/** Throws CLUSTER_MISSING, CLUSTER_DENIED, BRANCH_UNKNOWN, CLUSTER_NOT_EMPTY, USAGE_OPTION. */
 export async function attachProject({ commonDir }: Checkout, wanted: Source, say: Say): Promise<void> {
   const source = { ...wanted, cluster: homeOf(wanted.cluster) };
   if (source.database !== undefined) assertIdentifier('database', source.database);
   const cluster = new ClusterManager(source.cluster);
   await cluster.admitCommand({ createsFiles: true });
   await cluster.forBranch(source.parent);
+  source.database ??= await onlyDatabase(cluster, source.parent, say);
   await withProject(commonDir, say, async (project) => {
     const isSame = project.source?.cluster === source.cluster;
-    if (!isSame && hasCluster(project) && (!project.source || (await branchNames(project)).length > 0))
+    if (!isSame && hasCluster(project) && (!project.source || branchesOf(project).length > 0))
       throw new DbError('CLUSTER_NOT_EMPTY', `this repository has databases in "${clusterOf(project)}"`, {
         hint: 'Delete them first, with: aurora dev destroy --force',
       });
     saveProject({ ...project, source });
+  });
+}
+
+/** The database that has the parent's data; undefined: the parent's URL names it. Throws USAGE_OPTION. */
+async function onlyDatabase(cluster: ClusterManager, parent: string, say: Say): Promise<string | undefined> {
+  if ((await cluster.branches.entries()).find(({ name }) => name === parent)?.database !== undefined)
+    return undefined;
+  const running = await cluster.forRunningBranch(parent, { warn: say });
+  if (!isUp(running.root))
+    throw new DbError(
+      'USAGE_OPTION',
+      `could not list the databases of "${parent}", whose server does not run here`,
+      {
+        hint: 'Start the cluster, or name the database with -d.',
+      },
+    );
+  const names = (await running.databases.inUse()).databases.map(({ name }) => name);
+  if (names.length <= 1) return names[0];
+  throw new DbError('USAGE_OPTION', `branch "${parent}" has several databases: ${names.join(', ')}`, {
+    hint: 'Name the one for this project with -d.',
   });
 }

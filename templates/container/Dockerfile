@@ -18,7 +18,7 @@ RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc
  && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common locales xz-utils zstd \
  && localedef -i en_US -f UTF-8 en_US.UTF-8 \
  && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y \
- && apt-get install --yes --no-install-recommends postgresql-18 && rm -rf /var/lib/apt/lists/*
+ && apt-get install --yes --no-install-recommends postgresql-18 postgresql-18-pgvector && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/openaurora-*.tgz /tmp/
 # client.sh gives PostgreSQL's clients their PGHOST, PGPORT and PGUSER.
 # /tokens and openaurora-member are for containers that are configured with MEMBER_* variables.

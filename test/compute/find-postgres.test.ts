@@ -131,7 +131,7 @@ done`;
       assert.equal(bindir, path.join(realpathSync(dir), 'kept', environment!, 'bin'));
       assert.equal(
         await fs.readFile(path.join(dir, 'calls'), 'utf8'),
-        `create -y -p ${path.join(dir, 'kept', environment!)} --override-channels -c conda-forge postgresql=18\n`,
+        `create -y -p ${path.join(dir, 'kept', environment!)} --override-channels -c conda-forge postgresql=18 pgvector\n`,
       );
       assert.equal(await first([environmentIn(path.join(dir, 'kept'))]), bindir);
     });

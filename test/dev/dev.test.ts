@@ -5,10 +5,9 @@ import path from 'node:path';
 import type { DevBranch, DevProject } from '../../src/dev/upkeep.js';
 import { signalTo } from '../../src/net/daemon/pid-file.js';
 import { eventually } from '../helpers/cluster.js';
-import { UserCluster } from '../mishaps/user-cluster.js';
+import type { UserCluster } from '../mishaps/user-cluster.js';
+import { COMMIT, developer, sql } from './shell.js';
 
-const COMMIT = 'git commit -q --allow-empty -m';
-const sql = (text: string): string => `aurora dev -- psql -XAtqc "${text}"`;
 const TABLES = sql(
   "select string_agg(tablename, ' ' order by tablename) from pg_tables where schemaname = 'public'",
 );
@@ -22,10 +21,7 @@ describe('aurora dev', function () {
     (JSON.parse(await must('.', 'aurora dev list --all --json')) as { projects: DevProject[] }).projects;
 
   before(async () => {
-    user = await UserCluster.place();
-    await user.must(
-      'git config --global user.name Alice && git config --global user.email alice@example.org',
-    );
+    user = await developer();
     await user.must(`git init -q -b production shop && cd shop && ${COMMIT} first`);
   });
   after(() => user?.destroy());
@@ -107,7 +103,7 @@ describe('aurora dev', function () {
     };
     assert.deepEqual(
       branches.map(({ gitBranch }) => gitBranch),
-      ['live', null, 'prices', 'vat'],
+      ['live', 'prices', 'vat'],
     );
     assert.ok(branches[0]!.bytes! > 0);
   });

@@ -1,54 +1,79 @@
 /** The parts of `aurora dev` that need neither Git nor a cluster. */
 import assert from 'node:assert/strict';
 import { assertBranchName } from '../../src/cluster/branches/registry/names.js';
-import { withUrl } from '../../src/dev/env-text.js';
-import { History } from '../../src/dev/history.js';
-import { branchNameOf, type Head } from '../../src/dev/names.js';
+import { withVariable } from '../../src/dev/env-text.js';
+import { branchNameOf, detachedHead } from '../../src/dev/names.js';
+import { settled, undisputed, type Claim } from '../../src/dev/owners.js';
+import { originOf } from '../../src/dev/reflog.js';
+import { titleOf } from '../../src/dev/steps.js';
 
 describe('the name of a development branch', () => {
-  const naming = { prefix: 'git/', mainFor: 'trunk' };
-
-  it('is main only for the default branch', () => {
-    const names = ['trunk', 'main', 'fix/#42'].map((gitBranch) => branchNameOf(naming, { gitBranch }));
-    assert.deepEqual(names, ['main', 'git/main', 'git/fix/#42']);
-  });
-
   it('is valid, and differs for each head', () => {
     const long = 'ü'.repeat(200);
     const texts = ['Main', 'ep-main', 'main@1', 'detached', 'a\u009b', 'a\u009c', `${long}1`, `${long}2`];
-    const heads: Head[] = [
-      { workTree: '' },
-      ...texts.flatMap((text) => [{ gitBranch: text }, { workTree: text }]),
-    ];
-    const names = heads.map((head) => branchNameOf(naming, head));
+    const heads = [detachedHead(''), ...texts, ...texts.map(detachedHead)];
+    const names = heads.map((head) => branchNameOf('git/', head));
     names.forEach(assertBranchName);
     assert.equal(new Set(names).size, heads.length);
   });
 });
 
-describe('the history of a Git branch', () => {
-  const history = new History([
-    'HEAD@{300} checkout: moving from other to plain',
-    'refs/heads/c@{220} Branch: renamed refs/heads/b to refs/heads/c',
-    'refs/heads/c@{210} Branch: renamed refs/heads/a to refs/heads/b',
-    'HEAD@{200} checkout: moving from base to a',
-    'refs/heads/c@{200} branch: Created from HEAD',
-    'refs/heads/plain@{150} branch: Created from HEAD',
-    'refs/heads/named@{140} branch: Created from refs/heads/base',
-    'HEAD@{100} checkout: moving from earlier to a',
-  ]);
+describe('the owner of a database', () => {
+  const claim = (head: string, key: string, writtenFor = head): Claim => ({
+    head,
+    key,
+    writtenFor,
+    parent: 'main',
+  });
 
-  it('has its former names', () => assert.deepEqual(history.formerNames('c'), ['b', 'a']));
+  it('is the original, and not its copy, also after a rename', () => {
+    const claims = [claim('c', 'A', 'a'), claim('b', 'A', 'a')];
+    assert.deepEqual(settled(claims), [claims[0], { ...claims[1], key: null, parent: 'A' }]);
+    assert.equal(undisputed([claim('a', 'A'), claim('b', 'A', 'a')], 'a'), null);
+  });
 
-  it('has its origin, which no earlier or later checkout is taken for', () => {
-    const origins = ['c', 'named', 'plain', 'unknown'].map((name) => history.origin(name));
-    assert.deepEqual(origins, ['base', 'base', null, null]);
+  it('is the branch that has overwritten another, if that can be told', () => {
+    assert.deepEqual(settled([claim('b', 'A', 'a'), claim('b', 'B')]), [claim('b', 'A', 'a')]);
+    assert.equal(settled([claim('c', 'A', 'a'), claim('c', 'B', 'b')]).length, 2);
+  });
+});
+
+describe('the origin of a Git branch', () => {
+  it('is not taken from an earlier or later checkout', () => {
+    const lines = [
+      'HEAD@{300} checkout: moving from other to plain',
+      'refs/heads/c@{220} Branch: renamed refs/heads/b to refs/heads/c',
+      'refs/heads/c@{210} Branch: renamed refs/heads/a to refs/heads/b',
+      'HEAD@{200} checkout: moving from base to a',
+      'refs/heads/c@{200} branch: Created from HEAD',
+      'refs/heads/plain@{150} branch: Created from HEAD',
+      'refs/heads/named@{140} branch: Created from refs/heads/base^0',
+      'HEAD@{100} checkout: moving from earlier to a',
+    ];
+    const origins = ['c', 'named', 'plain', 'unknown'].map((name) => originOf(lines, name)?.from);
+    assert.deepEqual(origins, ['base', 'base', undefined, undefined]);
+  });
+});
+
+describe('the title of a command', () => {
+  it('has its task, and no argument that could be a secret', () => {
+    for (const [command, title] of [
+      ['npm run migrate', 'npm run migrate'],
+      ['bin/rails db:migrate', 'rails db:migrate'],
+      ['python3 manage.py changepassword hunter', 'python3 manage.py changepassword ...'],
+      ['npm run seed hunter', 'npm run seed ...'],
+      ['./login hunter', 'login ...'],
+      ['make TOKEN=hunter', 'make ...'],
+      ['node postgres://hunter', 'node ...'],
+    ] as const)
+      assert.equal(titleOf(command.split(' ')), title);
   });
 });
 
 describe('a file of variables', () => {
   it('changes only in the line of DATABASE_URL', () => {
-    const others = '# DATABASE_URL=a\nTEST_DATABASE_URL=b\nDATABASE_URL_2=c\nKEY="x\nDATABASE_URL=d\n"\n';
+    const others =
+      '# DATABASE_URL=a\nTEST_DATABASE_URL=b\nDATABASE_URL_2=c\nKEY="x\nDATABASE_URL=d\n"\nB=`\nDATABASE_URL=e\n`\n';
     for (const [before, after] of [
       ['', 'DATABASE_URL=$&\n'],
       ['A=1', 'A=1\nDATABASE_URL=$&\n'],
@@ -57,8 +82,18 @@ describe('a file of variables', () => {
       ['DATABASE_URL=1\nDATABASE_URL=2\n', 'DATABASE_URL=$&\nDATABASE_URL=$&\n'],
       [others, `${others}DATABASE_URL=$&\n`],
     ] as const) {
-      assert.equal(withUrl(before, '$&'), after);
-      assert.equal(withUrl(after, '$&'), after);
+      assert.equal(withVariable(before, 'DATABASE_URL', '$&'), after);
+      assert.equal(withVariable(after, 'DATABASE_URL', '$&'), after);
     }
+  });
+
+  it("keeps another host's URL as a comment, and the application's parameters", () => {
+    const [remote, local] = [
+      'postgres://u:pw@db.example.org/x?sslmode=require&schema=shop',
+      'postgresql://127.0.0.1/app?sslmode=disable',
+    ];
+    const after = withVariable(`URL='${remote}'\n`, 'URL', local);
+    assert.equal(after, `URL="${local}&schema=shop"\n# URL='${remote}'\n`);
+    assert.equal(withVariable(after, 'URL', local), after);
   });
 });

@@ -41,7 +41,7 @@ describe('restore in place', function () {
   const restore = (to: string, stop = new AbortController().signal): Promise<RestoredInPlace> =>
     restoreInPlace({
       root: cluster.layout.root,
-      to: to.startsWith('before-') ? to : parseMoment(to, new Date()),
+      to: to.startsWith('before-') ? to : { name: 'main', moment: parseMoment(to, new Date()) },
       timeoutMs: PATIENCE_MS,
       stop,
       progress: () => undefined,

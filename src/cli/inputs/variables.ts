@@ -224,6 +224,11 @@ const VARIABLES: readonly Variables[] = [
       'Set by the commands: the directory that such a daemon belongs to, and that of the links to the last installation that was used.',
   },
   {
+    names: ['AURORA_DEV'],
+    kind: 'internal',
+    about: "Set by `aurora dev`: its command's database, which the `aurora` commands under it then mean.",
+  },
+  {
     names: ['AURORA_SPARE'],
     kind: 'internal',
     about: 'Set by the commands: the compute of a new branch waits until its start is due.',
@@ -246,6 +251,7 @@ const VARIABLES: readonly Variables[] = [
       'AURORA_PAGEIN_ALLOWED',
       'AURORA_PAGEIN_CONFINED',
       'AURORA_PAGEIN_MASKED',
+      'AURORA_PAGEIN_KEEPS_PASSWORD',
       'AURORA_PAGEIN_OWN_HOSTS',
       'AURORA_PAGEIN_OWN_SOCKETS',
       'AURORA_PAGEIN_CERTIFICATE',

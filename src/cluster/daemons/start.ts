@@ -42,6 +42,9 @@ import { autostartBranches } from './autostart.js';
 import { storeBindir, unwritableForStart, warnOfMovedPrograms } from './start-needs.js';
 import { lastStartOf } from './last-start.js';
 
+/** A command can be undone only while its beginning is in the history: after a weekend, or after it has loaded a dump. */
+export const DEVELOPMENT_HISTORY = { timeMs: 7 * 86_400_000, bytes: 4 * 2 ** 30 };
+
 export interface StartOptions {
   root: string;
   /** Listen on this port from now on. */
@@ -443,7 +446,7 @@ export function storageConfig(
   node: StorageNodeInfo,
   tls: TlsFiles | null,
 ): Record<string, unknown> {
-  const { firstVolume, mainId, historyMs } = manifest.cluster;
+  const { firstVolume, mainId, historyMs, isForDevelopment } = manifest.cluster;
   const { volumeId } = firstVolume;
   return {
     volumeId,
@@ -460,6 +463,7 @@ export function storageConfig(
     redoVerify: volume.redoVerify ?? false,
     leaveOut: volume.leaveOut ?? [],
     ...(historyMs !== undefined && { retention: { timeMs: historyMs } }),
+    ...(isForDevelopment && { retention: DEVELOPMENT_HISTORY }),
     ...keptPoolSettings(volume.isBranch ? homeOfBranch(layout) : layout.root),
     ...logLevel(),
   };
@@ -492,6 +496,7 @@ export function computeConfig(
       lenders: lendersOf(homeOfBranch(layout), volume.volumeId),
     }),
     ...(options.isTrial && { isTrial: true }),
+    ...(manifest.cluster.isForDevelopment && { keepsPassword: true }),
     dir: compute.dir,
     socketDir: volume.socketDir,
     host: listenAddresses(volume.network),

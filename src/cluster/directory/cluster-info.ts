@@ -30,6 +30,8 @@ export interface VolumeInfo {
   readonly createdAt: string;
   /** Stored in a cluster's file only: the history window until a command sets one. Absent: the nodes' default. */
   readonly historyMs?: number | undefined;
+  /** Stored in a cluster's file only: `aurora dev` owns it, so it keeps more history and its superuser's password. */
+  readonly isForDevelopment?: true | undefined;
   /** Storage nodes compare what they replay with the page images in the WAL; default off. */
   readonly redoVerify?: boolean;
   /** LSNs of records that storage nodes leave out if they cannot replay them. */

@@ -70,6 +70,16 @@ export class ClusterRecord {
     return this.file.info.historyMs;
   }
 
+  /** See VolumeInfo. */
+  get isForDevelopment(): boolean {
+    return this.file.info.isForDevelopment === true;
+  }
+
+  /** Daemons notice it at their next start. */
+  markForDevelopment(): void {
+    this.file.atomically(() => this.file.update({ isForDevelopment: true }));
+  }
+
   /**
    * The volume that the cluster was made with. Its members are the cluster's storage nodes, so both are in
    * one file, and change in one transaction.

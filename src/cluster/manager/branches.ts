@@ -30,6 +30,8 @@ export interface NewBranchOptions extends BranchOptions {
   readonly suspendAfterMs?: number;
   /** Whether to start its server. Default: true. */
   readonly start?: boolean;
+  /** Settings for the command line of its PostgreSQL. */
+  readonly settings?: Record<string, string>;
   /**
    * Return an existing branch of this name, other than main, and start it if `start` says so. It must have the
    * parent, password, init SQL and destinations that are asked for; the other options are not compared.
@@ -107,6 +109,7 @@ export class Branches {
       port,
       suspendAfterMs,
       start,
+      settings: options.settings ?? {},
       ifNotExists,
       database,
       password,

@@ -366,10 +366,11 @@ export class ClusterManager {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { parseMoment } = await import('../../engine/moment.js');
     const { Interrupt } = await import('../daemons/interrupt.js');
+    const { MAIN } = await import('../../storage/branch-row.js');
     const { isName, restoreInPlace } = await import('../restore/in-place.js');
     const interrupt = new Interrupt(undefined, cancellation);
     try {
-      const target = isName(root, to) ? to : parseMoment(to, new Date());
+      const target = isName(root, to) ? to : { name: MAIN, moment: parseMoment(to, new Date()) };
       return await restoreInPlace({ root, to: target, timeoutMs, stop: interrupt.signal, progress });
     } finally {
       interrupt.release();

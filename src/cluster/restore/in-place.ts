@@ -4,7 +4,9 @@
  * undone by another one.
  */
 import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
+import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { deleteBranch } from '../branches/delete/delete.js';
+import type { BranchAt } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { changeMain, withStorage } from './change-main.js';
 import { isInterrupted } from './journal.js';
@@ -20,13 +22,16 @@ import { shellWord } from '../shell-word.js';
 import { withComputes } from '../status/all-computes.js';
 import { DbError } from '../../engine/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
-import type { Moment } from '../../engine/moment.js';
 import { bringBack, removeKept } from './kept-nodes.js';
 
 export interface RestoreOptions {
   readonly root: string;
-  /** A point in time, or the name of a branch, such as a state that an earlier restore has kept. */
-  readonly to: Moment | string;
+  /** The name of the branch that becomes main, such as a state that an earlier restore has kept; or what to copy. */
+  readonly to: string | BranchAt;
+  /** The name of the previous state. Default: one with the present time. */
+  readonly preserveAs?: string;
+  /** If the source of the copy was stopped cleanly at that moment, main gets its unlogged rows. */
+  readonly keepsUnlogged?: boolean;
   /** Applies to the stop and to the start separately. */
   readonly timeoutMs: number;
   /**
@@ -66,7 +71,7 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
       await syncBranches(home);
       if (isInterrupted(home))
         await withStorage(cluster, timeoutMs, () => finishReplacements(cluster, options));
-      const keptAs = freeName(home);
+      const keptAs = options.preserveAs ?? freeName(home);
       const old = KeptVolumes.use(home, (kept) => kept.all.find(({ name }) => name === to));
       if (old) {
         await requireAllHere(cluster);
@@ -74,12 +79,12 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
         return { lsn: null, keptAs, running };
       }
       const found = typeof to === 'string' ? branchOf(home, to) : null;
-      const temporary = keptAs.replace(PREFIX, 'restoring-');
+      const temporary = freeName(home).replace(PREFIX, 'restoring-');
       const planned = { identity: MAIN, ...(!found && { temporary }) };
       return replaceVolume(cluster, planned, { timeoutMs, progress, isLocked: true }, async (journal) => {
         const { branch: next, clockWarning } = found
           ? { branch: found, clockWarning: null }
-          : await branchAt(home, to as Moment, temporary, options);
+          : await branchAt(home, to as BranchAt, temporary, options);
         stop.throwIfAborted();
         const { timeline, notice, running } = await withStorage(cluster, timeoutMs, () =>
           changeMain(cluster, journal, { next, aside: keptAs, timeoutMs, progress }),
@@ -151,21 +156,22 @@ export async function giveUpKept(
   await deleteBranch({ root, name, progress: warn });
 }
 
-/** Makes a branch of main at a moment, under a temporary name. */
+/** Makes the branch that is to become main, under a temporary name. */
 async function branchAt(
   home: string,
-  moment: Moment,
+  from: BranchAt,
   name: string,
-  { stop, progress }: RestoreOptions,
+  { keepsUnlogged, timeoutMs, stop, progress }: RestoreOptions,
 ): Promise<CreatedBranch> {
   const made = await makeBranch(home, {
     root: home,
     name,
-    from: { name: MAIN, moment },
+    from,
     expiresAt: null,
     stop,
     progress,
   });
+  if (keepsUnlogged) await inheritUnlogged(made, timeoutMs);
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;
   progress(`the cluster as of ${lsn} is a branch now${newest}`);

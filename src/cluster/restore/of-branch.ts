@@ -5,6 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
+import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
 import { assertInitSql, digestOf, storedInitSql } from '../branches/init-sql/stored-script.js';
 import { homeOf, type BranchAt } from '../branches/registry/branch-directory.js';
@@ -41,6 +42,8 @@ export interface RestoreBranchOptions extends BranchChangeOptions {
   readonly preserveAs: string | null;
   /** Keep it also without `preserveAs`, under a name that is chosen here. */
   readonly keeps?: boolean;
+  /** If the source was stopped cleanly at that moment, the branch gets its unlogged rows. */
+  readonly keepsUnlogged?: boolean;
   /** Init SQL that replaces the branch's, now and for later resets. */
   readonly initSql?: string | undefined;
   /** Stops its init SQL, and nothing after that. */
@@ -90,6 +93,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
           assertSameBranch(first, plan);
           await assertUnused(plan.oldRoot);
           const made = prepared ?? (await makeBranch(home, wishesOf(home, plan, temporary, options)));
+          if (options.keepsUnlogged && !prepared) await inheritUnlogged(made, timeoutMs);
           return exchange(home, journal, plan, made, options);
         }),
       );

@@ -52,6 +52,7 @@ export async function startPostgres(
     ...paging,
     ...outboundEnvironment(config, wanted['listen_addresses'] ?? ''),
     ...(config.isMasked && { AURORA_PAGEIN_MASKED: '1' }),
+    ...(config.keepsPassword && { AURORA_PAGEIN_KEEPS_PASSWORD: '1' }),
   };
   const logFile = config.postgresLog ?? dirs.postgresLog;
   const values = await settingValues(dirs.data);

@@ -48,6 +48,7 @@ export interface WantedBranch {
   readonly port: number | undefined;
   readonly suspendAfterMs: number | undefined;
   readonly start: boolean;
+  readonly settings: Record<string, string>;
   readonly ifNotExists: boolean;
   readonly database: string | undefined;
   /** True: a random one. False: none. */
@@ -163,10 +164,10 @@ function shown(home: string, branch: Branch): ShownBranch {
 
 async function startOrDelete(
   root: string,
-  { name, timeoutMs, warn, cancellation }: WantedBranch,
+  { name, settings, timeoutMs, warn, cancellation }: WantedBranch,
 ): Promise<void> {
   try {
-    await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, cancellation);
+    await startOrUndo({ root, timeoutMs, wait: true, settings }, cancellation);
   } catch (err) {
     // A session may have started it first.
     if (isDbError(err, 'CLUSTER_RUNNING')) return;

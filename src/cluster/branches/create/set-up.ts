@@ -59,6 +59,8 @@ export interface SetUpOptions extends CreateBranchOptions {
   /** For each start and stop of its server. */
   readonly timeoutMs: number;
   readonly cancellation: Cancellation | undefined;
+  /** For the command line of the server that runs on return. */
+  readonly settings?: Record<string, string>;
 }
 
 /**
@@ -104,7 +106,7 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
 async function withPassword(
   home: string,
   made: CreatedBranch,
-  { name, timeoutMs, isAwaited, formerPasswords = [], isOwnHistory }: SetUpOptions,
+  { name, timeoutMs, isAwaited, settings = {}, formerPasswords = [], isOwnHistory }: SetUpOptions,
   interrupt: Interrupt,
 ): Promise<CreatedBranch> {
   const { root, branch } = made;
@@ -118,7 +120,7 @@ async function withPassword(
       await setOwnPassword(wire, home, chosen.password ?? branch.password!);
       return chosen;
     });
-  if (isAwaited) await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, signal);
+  if (isAwaited) await startOrUndo({ root, timeoutMs, wait: true, settings }, signal);
   const chosen = await (isAwaited
     ? setPassword(defaultServer(root)!)
     : withPrivateServer(root, { timeoutMs, signal }, setPassword));

@@ -33,6 +33,8 @@ const EXPIRY_WAIT_MS = 10_000;
 export interface DeleteBranchOptions {
   readonly root: string;
   readonly name: string;
+  /** Treat it like a state that a restore has kept, if other branches share its pages. */
+  readonly evenIfShared?: boolean;
   readonly progress: (line: string) => void;
 }
 
@@ -41,7 +43,8 @@ export interface DeleteBranchOptions {
  * state that a restore has kept is deleted even while others share its pages, as main does. Throws
  * BRANCH_UNKNOWN, BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
-export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<ShownBranch> {
+export async function deleteBranch(options: DeleteBranchOptions): Promise<ShownBranch> {
+  const { root, name, evenIfShared = false, progress } = options;
   const home = homeOf(root);
   useSpareSpace(clusterLayout(home));
   await syncBranches(home);
@@ -51,7 +54,8 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
       const { branch, isShared } = BranchRegistry.use(home, (registry) => {
         if (name === MAIN) throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch');
         const found = registry.get(name);
-        const kept = found.keptAt !== undefined && registry.sharing(found.volumeId).length > 0;
+        const kept =
+          (evenIfShared || found.keptAt !== undefined) && registry.sharing(found.volumeId).length > 0;
         return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
       });
       await assertUnused(BranchRegistry.use(home, (registry) => registry.directory(branch)));

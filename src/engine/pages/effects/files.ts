@@ -100,12 +100,17 @@ const HEADER_LINE_MAX = 4096;
  * The time in the LogicalMessage record of a file, in microseconds since 1970, or null. It is not authenticated, since
  * backups may lack the secret. A forged time can neither add a commit to a state nor remove one.
  */
-export function fileTimeOf({ mainData }: WalRecord): number | null {
+export function fileTimeOf(rec: WalRecord): number | null {
+  const ms = fileHeaderOf(rec)?.ms;
+  return typeof ms === 'number' && ms > 0 && Number.isSafeInteger(ms * 1000) ? ms * 1000 : null;
+}
+
+/** The header in a LogicalMessage record, without authentication; null unless the record carries a file. */
+export function fileHeaderOf({ mainData }: WalRecord): { name: string; ms: unknown } | null {
   const payloadAt = PREFIX_AT + FILE_PREFIX.length;
   if (!mainData.subarray(PREFIX_AT, payloadAt).equals(FILE_PREFIX)) return null;
   const [line] = mainData.toString('utf8', payloadAt, payloadAt + HEADER_LINE_MAX).split('\n', 1);
-  const ms = parseHeader(line!)?.ms;
-  return typeof ms === 'number' && ms > 0 && Number.isSafeInteger(ms * 1000) ? ms * 1000 : null;
+  return parseHeader(line!);
 }
 
 function prefixBytes(prefix: string): Buffer {

@@ -80,6 +80,32 @@ static const struct alter_role *as_alter_role(void *statement)
     return strncmp(server.nodeToString(node), type, sizeof type - 1) == 0 ? node : NULL;
 }
 
+static bool changes_password(const struct option *option)
+{
+    return strcmp(option->name, "password") == 0 || strcmp(option->name, "validUntil") == 0;
+}
+
+/*
+ * A file from pg_dumpall sets the superuser's password, and then connects again with the former one. An error
+ * would end its loading, so the rest of the statement runs. The original may belong to a cached plan.
+ */
+static void *without_password(void *statement, const struct alter_role *alter)
+{
+    const char *ours = getenv("AURORA_PAGEIN_SUPERUSER");
+    if (!ours || !alter->options || strcmp(server.get_rolespec_name(alter->role), ours) != 0)
+        return statement;
+    struct list *rest = NULL;
+    for (int i = 0; i < alter->options->length; i++)
+        if (!changes_password(alter->options->elements[i]))
+            rest = server.lappend(rest, server.copyObjectImpl(alter->options->elements[i]));
+    if (rest && rest->length == alter->options->length) return statement;
+    raise_error(LEVEL_WARNING, "01000",
+                "the superuser's password is not changed, because \"aurora dev\" connects with it", NULL);
+    void *copy = server.copyObjectImpl(statement);
+    ((struct alter_role *) statement_of(copy))->options = rest;
+    return copy;
+}
+
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
                     void *dest, void *completion)
 {
@@ -89,6 +115,7 @@ static void utility(void *statement, const char *query, bool read_only, int cont
             LEVEL_ERROR, "0A000",
             "this role must keep LOGIN and SUPERUSER: the compute sends its WAL to storage through it",
             "To keep clients from using the role, remove its password or reject it in pg_hba.conf.");
+    if (alter && getenv("AURORA_PAGEIN_KEEPS_PASSWORD")) statement = without_password(statement, alter);
     next_utility(statement, query, read_only, context, params, env, dest, completion);
 }
 

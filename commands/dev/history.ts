@@ -1,0 +1,47 @@
+import { Flags } from '@oclif/core';
+import { AuroraCommand } from '../../src/cli/command.js';
+import { say } from '../../src/cli/run-dev.js';
+import { findCheckout } from '../../src/dev/git.js';
+import { listStates, withStates, type DevState } from '../../src/dev/undo.js';
+import { tableText, type Column } from '../../src/terminal/table.js';
+import { shortAge } from '../../src/terminal/units.js';
+
+const COLUMNS: readonly Column<DevState>[] = [
+  { title: 'state', cell: ({ name }) => name },
+  { title: 'age', align: 'right', cell: ({ time }) => shortAge(Date.now() - Date.parse(time)) },
+  {
+    title: 'is',
+    cell: ({ before, hasChanged }) =>
+      before === null ? 'a checkpoint' : `before: ${before}${hasChanged ? '' : ' (no change)'}`,
+  },
+];
+
+interface DevHistory {
+  /** The oldest comes first. */
+  readonly states: DevState[];
+}
+
+export default class DevHistoryCommand extends AuroraCommand {
+  static override summary = "List the earlier states of the current Git branch's database.";
+  static override description =
+    'These are its checkpoints, and the state before each recent command, undo, rollback and reset. "aurora dev rollback" returns to any of them.';
+  static override examples = ['<%= config.bin %> dev history'];
+  static override flags = {
+    limit: Flags.integer({
+      char: 'n',
+      description: 'number of commands to list',
+      default: 20,
+      min: 1,
+      helpValue: 'N',
+    }),
+  };
+  static override enableJsonFlag = true;
+  protected override syncsMain = false;
+
+  async run(): Promise<DevHistory> {
+    const { flags } = await this.parse(DevHistoryCommand);
+    const states = await withStates(findCheckout(), say, (work) => listStates(work, flags.limit));
+    this.log(states.length === 0 ? 'This database has no earlier state yet.' : tableText(COLUMNS, states));
+    return { states };
+  }
+}

@@ -1,0 +1,30 @@
+import { Args } from '@oclif/core';
+import { AuroraCommand } from '../../src/cli/command.js';
+import { say } from '../../src/cli/run-dev.js';
+import { findCheckout } from '../../src/dev/git.js';
+import { rollBack, withStates } from '../../src/dev/undo.js';
+
+export default class DevRollback extends AuroraCommand {
+  static override summary =
+    "Return the current Git branch's data to a checkpoint, or to another earlier state.";
+  static override description =
+    'Sessions are ended, and the URL stays the same. "aurora dev undo" takes a rollback back.';
+  static override examples = [
+    '<%= config.bin %> dev rollback seeded',
+    '<%= config.bin %> dev rollback 3fa85f',
+  ];
+  static override args = {
+    state: Args.string({
+      description: 'a name from "aurora dev history"',
+      required: true,
+      ignoreStdin: true,
+    }),
+  };
+  protected override syncsMain = false;
+
+  async run(): Promise<void> {
+    const { args } = await this.parse(DevRollback);
+    await withStates(findCheckout(), say, (work) => rollBack(work, args.state));
+    this.log(`the data is as it was at "${args.state}"`);
+  }
+}

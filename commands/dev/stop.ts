@@ -1,0 +1,15 @@
+import { AuroraCommand } from '../../src/cli/command.js';
+import { say } from '../../src/cli/run-dev.js';
+import { findCheckout } from '../../src/dev/git.js';
+import { stopProject } from '../../src/dev/upkeep.js';
+
+export default class DevStop extends AuroraCommand {
+  static override summary = "Stop all of this repository's databases, until their next use.";
+  static override examples = ['<%= config.bin %> dev stop'];
+  protected override syncsMain = false;
+
+  async run(): Promise<void> {
+    await this.parse(DevStop);
+    this.log((await stopProject(findCheckout(), say)) ? 'all databases stopped' : 'No database was running.');
+  }
+}

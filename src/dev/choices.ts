@@ -1,0 +1,73 @@
+/** Reads aurora-dev.json, the optional file in which a team commits its choices. */
+import path from 'node:path';
+import { checkedDestinations } from '../compute/outbound.js';
+import { unlessAbsentNow } from '../engine/absent-files.js';
+import { DbError, errnoWords, isDbError } from '../engine/errors.js';
+import { MAJORS } from '../engine/majors.js';
+import { readUserText } from '../engine/user-file.js';
+
+export const CHOICES_FILE = 'aurora-dev.json';
+/** The variables that name a database to a command. */
+export const VARIABLES = ['DATABASE_URL', 'PGHOST', 'PGPORT', 'PGUSER', 'PGPASSWORD', 'PGDATABASE'] as const;
+export type Variable = (typeof VARIABLES)[number];
+
+export interface Choices {
+  readonly postgresVersion?: number;
+  readonly locale?: string;
+  /** They must be available. The project's migrations create them. */
+  readonly extensions?: readonly string[];
+  /** The servers that branches may connect to. */
+  readonly allow?: readonly string[];
+  /** Further variables, each with the one whose value it gets. */
+  readonly variables?: Readonly<Record<string, Variable>>;
+}
+
+const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+const isText = (value: unknown, form: RegExp): boolean => typeof value === 'string' && form.test(value);
+const isList = (value: unknown, form: RegExp): boolean =>
+  Array.isArray(value) && value.every((one) => isText(one, form));
+const VERSIONS: readonly unknown[] = MAJORS.map(({ postgresMajor }) => postgresMajor);
+const isVariable = (name: unknown): boolean => VARIABLES.includes(name as Variable);
+
+const KEYS: Readonly<Record<keyof Choices, readonly [expected: string, (value: unknown) => boolean]>> = {
+  postgresVersion: [`the number ${VERSIONS.join(' or ')}`, (value) => VERSIONS.includes(value)],
+  locale: ['the name of a locale, such as "en_US.UTF-8"', (value) => isText(value, /^\w[\w.@-]*$/)],
+  extensions: ['a list of names, such as ["vector"]', (value) => isList(value, /^\w[\w-]{0,62}$/)],
+  allow: ['a list of servers, such as ["db.example.org:5432"]', (value) => isList(value, /./)],
+  variables: [
+    `an object such as {"DB_HOST": "PGHOST"}, with new names as keys, and values from ${VARIABLES.join(', ')}`,
+    (value) =>
+      isObject(value) &&
+      Object.entries(value).every(
+        ([name, of]) => /^(?!PATH$|AURORA_)[A-Za-z_]\w*$/.test(name) && !isVariable(name) && isVariable(of),
+      ),
+  ],
+};
+
+/** `top`: the work tree's directory. Throws USAGE_DEV_FILE. */
+export function readChoices(top: string): Choices {
+  const file = path.join(top, CHOICES_FILE);
+  try {
+    return checked(JSON.parse(unlessAbsentNow(() => readUserText(file), '{}')));
+  } catch (cause) {
+    const hint =
+      (isDbError(cause) && cause.hint) ||
+      `It is a JSON object with any of these keys: ${Object.keys(KEYS).join(', ')}.`;
+    throw new DbError('USAGE_DEV_FILE', `could not use file "${file}": ${errnoWords(cause)}`, {
+      hint,
+      cause,
+    });
+  }
+}
+
+function checked(parsed: unknown): Choices {
+  if (!isObject(parsed)) throw new Error('it is not a JSON object');
+  for (const [key, value] of Object.entries(parsed)) {
+    if (!Object.hasOwn(KEYS, key)) throw new Error(`unrecognized key "${key}"`);
+    const [expected, isValid] = KEYS[key as keyof Choices];
+    if (!isValid(value)) throw new Error(`"${key}" must be ${expected}`);
+  }
+  const { allow } = parsed as Choices;
+  return { ...parsed, allow: allow && checkedDestinations(allow) };
+}

@@ -1,0 +1,40 @@
+/** What a Git branch was created from, which only the reflogs record. That chooses a new database's parent. Pure. */
+
+interface Entry {
+  readonly ref: string;
+  readonly seconds: number;
+  readonly message: string;
+}
+
+export interface Origin {
+  /** A local or remote branch, a tag or a commit. */
+  readonly from: string;
+  readonly seconds: number;
+  /** The reflog of the work tree that had `from` checked out, as "HEAD" or "worktrees/NAME/HEAD"; null: it was named. */
+  readonly checkedOutIn: string | null;
+}
+
+/** Each line is `REF@{SECONDS} MESSAGE`, the newest of each reference first. Null: it is not recorded. */
+export function originOf(lines: readonly string[], gitBranch: string): Origin | null {
+  const entries = lines.flatMap((line): Entry[] => {
+    const [, ref, seconds, message] = /^([^ ]+)@\{(\d+)\} (.*)/s.exec(line) ?? [];
+    return ref && message ? [{ ref, seconds: Number(seconds), message }] : [];
+  });
+  const own = entries.filter(({ ref }) => ref === `refs/heads/${gitBranch}`);
+  const prefix = 'branch: Created from ';
+  const created = own.find(({ message }) => message.startsWith(prefix));
+  if (!created) return null;
+  // Some editors add "^0" to the name.
+  const from = created.message.slice(prefix.length).replace(/^refs\/heads\/|\^0$/g, '');
+  if (from !== 'HEAD') return { from, seconds: created.seconds, checkedOutIn: null };
+  // "git switch -c" records the name only as a checkout, at the same moment.
+  const names = own.flatMap(
+    ({ message }) => /^Branch: \w+ refs\/heads\/([^ ]+) to /.exec(message)?.[1] ?? [],
+  );
+  for (const { ref, seconds, message } of entries.toReversed()) {
+    const [, left, entered] = /^checkout: moving from ([^ ]+) to ([^ ]+)$/.exec(message) ?? [];
+    if (entered === (names.at(-1) ?? gitBranch) && [0, 1].includes(seconds - created.seconds))
+      return { from: left!, seconds, checkedOutIn: ref };
+  }
+  return null;
+}

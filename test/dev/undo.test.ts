@@ -1,0 +1,242 @@
+/** Undo, checkpoints, temporary copies and the command's environment, as an ordinary user. Each test continues the one before. */
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import type { DevDatabase } from '../../src/dev/database.js';
+import type { DevState } from '../../src/dev/undo.js';
+import type { DevStatus } from '../../src/dev/upkeep.js';
+import { eventually } from '../helpers/cluster.js';
+import type { UserCluster } from '../mishaps/user-cluster.js';
+import { COMMIT, developer, sql } from './shell.js';
+
+const COUNT = sql('select count(*) from item');
+
+describe('the earlier states of aurora dev', function () {
+  this.timeout(240_000);
+  let user: UserCluster;
+  let cluster: string;
+  const must = async (...lines: string[]): Promise<string> =>
+    (await user.must(['cd shop', ...lines].join(' && '))).trim();
+  const last = async (...lines: string[]): Promise<string> => (await must(...lines)).split('\n').at(-1)!;
+  const failure = async (line: string): Promise<string> => {
+    const { status, stderr } = await user.run(`cd shop && ${line}`);
+    assert.notEqual(status, 0, line);
+    return stderr;
+  };
+  const history = async (): Promise<DevState[]> =>
+    (JSON.parse(await must('aurora dev history --json')) as { states: DevState[] }).states;
+  const databases = async (): Promise<string[]> => {
+    const { stdout } = await user.run('cd shop && aurora dev status --json');
+    return (JSON.parse(stdout) as DevStatus).databases.map(({ branch, state }) => `${branch} ${state}`);
+  };
+  const ancestors = (name: string): number =>
+    BranchRegistry.use(cluster, ({ volumes }) => {
+      const above = (id: string): number =>
+        1 +
+        (volumes.filter(({ volumeId }) => volumeId === id).map(({ parentId }) => above(parentId))[0] ?? 0);
+      return above(volumes.find((one) => one.name === name)!.parentId);
+    });
+
+  before(async () => {
+    user = await developer();
+    await user.must(`git init -q -b main shop && cd shop && ${COMMIT} first`);
+    await must(sql('create table item as select generate_series(1, 100) id'));
+    cluster = (JSON.parse(await must('aurora dev --json')) as DevDatabase).directory;
+  });
+  after(() => user?.destroy());
+
+  it('undoes commands on main one by one, without what changed nothing, and takes an undo back', async () => {
+    const url = await must(
+      'aurora dev',
+      'git worktree add -qb other ../other',
+      'cd ../other',
+      sql('delete from item where id > 7'),
+    );
+    await must(
+      sql('delete from item where id > 50'),
+      'aurora dev -- sh -c "psql -qc \'drop table item\' # hunter2"',
+    );
+    const harmless = [
+      'vacuum analyze',
+      'begin; create table t (); rollback',
+      'select from pg_class for share',
+    ];
+    await must(...harmless.map((text) => sql(text)));
+    const said = await must('aurora dev undo');
+    assert.match(said, /before "sh \.\.\."/);
+    assert.equal(await must(COUNT), '50');
+    assert.equal(await last('aurora dev undo', COUNT), '100');
+    assert.deepEqual([await must('aurora dev'), await must('cd ../other', COUNT)], [url, '7']);
+    await must(/aurora dev rollback \w+/.exec(said)![0]);
+    assert.match(await failure(COUNT), /"item" does not exist/);
+    assert.equal(await last('aurora dev undo', COUNT), '100');
+    assert.equal(await must(`grep -rc hunter2 ${path.dirname(cluster)}/steps | grep -vc ':0$' || true`), '0');
+  });
+
+  it("takes autovacuum's work for no change, but a change of settings for one", async () => {
+    const table = 'create table busy with (autovacuum_enabled = off) as select generate_series(1, 300000) n';
+    await must(
+      'git switch -qc auto',
+      sql(table),
+      sql('delete from busy'),
+      sql('alter system set autovacuum_naptime = 1'),
+    );
+    const done =
+      "select 1 from pg_stat_user_tables where relname = 'busy' and autoanalyze_count > 0 and pg_relation_size(relid) = 0";
+    const enable = 'psql -qc "alter table busy reset (autovacuum_enabled)"';
+    await must(`aurora dev -- ${enable}`);
+    await must(
+      `aurora dev -- sh -c "psql -qc 'select pg_reload_conf()'; until psql -Atc \\"${done}\\" | grep -q 1; do sleep 0.2; done"`,
+    );
+    assert.deepEqual(
+      (await history()).map(({ hasChanged }) => hasChanged),
+      [true, true, true, true, false],
+    );
+    assert.equal(await last('aurora dev undo', 'aurora dev undo', sql('show autovacuum_naptime')), '1min');
+  });
+
+  it('keeps a checkpoint beyond the history window, and gets no more ancestors by going back', async () => {
+    await must(
+      'git switch -qc prices main',
+      sql('delete from item where id > 20'),
+      'aurora dev checkpoint seeded',
+    );
+    assert.match(await failure('aurora dev checkpoint seeded'), /already exists/);
+    await must(sql('delete from item'), 'aurora dev rollback seeded');
+    const depth = ancestors('git/prices');
+    for (const back of ['undo', 'rollback seeded', 'undo'])
+      await must(sql('delete from item'), `aurora dev ${back}`);
+    assert.ok(ancestors('git/prices') <= depth);
+    await must(
+      sql('delete from item'),
+      'aurora dev checkpoint none',
+      'aurora dev -- aurora storage configure --history-window 1s',
+    );
+    await must(sql('insert into item values (1)'));
+    const [insert] = (await history()).slice(-1) as [DevState];
+    await eventually(
+      'the history is gone',
+      async () => {
+        await must(sql('insert into item values (2); select pg_switch_wal(); checkpoint'));
+        return !(await history()).some(({ name }) => name === insert.name);
+      },
+      120_000,
+    );
+    assert.match(await failure(`aurora dev rollback ${insert.name}`), /no longer kept/);
+    assert.equal(await last('aurora dev rollback none', 'aurora dev checkpoint --delete none', COUNT), '0');
+    assert.equal(await last('aurora dev rollback seeded', COUNT), '20');
+  });
+
+  it('resets from another Git branch or to nothing, and prunes all that a database has kept', async () => {
+    await must('git switch -qc taxes', sql('create unlogged table cache as select 1 n'));
+    assert.equal(await last('aurora dev reset --from other', COUNT), '7');
+    assert.equal(await last('aurora dev undo', sql('table cache')), '1');
+    assert.equal(await last('aurora dev reset', COUNT), '20');
+    assert.equal(await last('aurora dev reset --empty', sql("select to_regclass('item') is null")), 't');
+    assert.equal(
+      await last('aurora dev undo', 'git branch -qD prices auto', 'aurora dev prune', COUNT),
+      '20',
+    );
+    await must('git switch -q main', 'git branch -qD taxes', 'aurora dev prune');
+    const left = BranchRegistry.use(cluster, ({ volumes }) => volumes.map(({ name }) => name));
+    assert.deepEqual(
+      left.filter((name) => !name.startsWith('git/.state-main/')),
+      ['git/other', 'main'],
+    );
+  });
+
+  it('gives several commands temporary copies at once, and leaves none after a kill', async () => {
+    const script = `psql -qc 'delete from item'; ${COUNT}; psql -Atc 'show synchronous_commit'; exit 3`;
+    writeFileSync(path.join(user.home, 'suite'), script);
+    const runs = await Promise.all(
+      [1, 2].map(() => user.run('cd shop && aurora dev --temporary -- sh ../suite')),
+    );
+    assert.deepEqual(
+      runs.map(({ status, stdout }) => [status, stdout]),
+      [
+        [3, '0\noff\n'],
+        [3, '0\noff\n'],
+      ],
+    );
+    assert.match(
+      await failure('aurora dev --temporary -- aurora dev reset --empty'),
+      /temporary database has no earlier/,
+    );
+    await failure(`aurora dev --temporary -- sh -c 'kill -9 $PPID'`);
+    assert.equal((await databases()).length, 3);
+    assert.equal(await must(COUNT), '100');
+    assert.deepEqual(await databases(), ['main running', 'git/other running']);
+  });
+
+  it('lets the commands under it mean its database, also after an undo', async () => {
+    const script = `psql -qc 'delete from item where id > 3'; ${sql('delete from item')}; aurora dev undo; aurora branch create mine`;
+    writeFileSync(path.join(user.home, 'script'), script);
+    await must('cd ../other', 'aurora dev -- sh -e ../script');
+    assert.equal(
+      await must(`aurora dev -- aurora psql --branch mine -Atc 'select count(*) from item' app`),
+      '3',
+    );
+  });
+
+  it('keeps its password through a dump of roles, its sessions through idle time, and TLS for other servers', async () => {
+    const dump =
+      "alter role postgres with createdb password 'other' valid until '2000-01-01';\\n\\\\connect app\\nselect 1";
+    assert.match(
+      await must(`printf "${dump}" | aurora dev -- psql -XAtq -v ON_ERROR_STOP=1 2>&1`),
+      /not changed.*\n1$/,
+    );
+    await must('aurora dev -- aurora compute set primary --suspend-after 2s');
+    assert.equal(
+      await must(`(echo 'select 1;'; sleep 8; echo 'select 2;') | aurora dev -- psql -XAt`),
+      '1\n2',
+    );
+    await must('aurora dev -- aurora compute set primary --suspend-after never');
+    const both = `sh -c 'echo $PGSSLMODE; psql -Atc "select 1"; psql -Atc "select 2" "$DATABASE_URL"'`;
+    assert.equal(await must(`PGSSLMODE=require aurora dev -- ${both}`), 'require\n1\n2');
+  });
+
+  it("follows a team's file, and refuses an unknown key", async () => {
+    const choose = (choices: object): void =>
+      writeFileSync(path.join(user.home, 'other/aurora-dev.json'), JSON.stringify(choices));
+    choose({ allow: ['db.example.org:5432'], extensions: ['pg_trgm'], variables: { DB_NAME: 'PGDATABASE' } });
+    assert.equal(
+      await must('mkdir ../other/sub', 'cd ../other/sub', 'aurora dev -- printenv DB_NAME'),
+      'app',
+    );
+    assert.deepEqual(
+      BranchRegistry.use(cluster, (registry) => registry.get('git/other').allowedDestinations),
+      ['db.example.org:5432'],
+    );
+    choose({ extensions: ['no_such'] });
+    assert.match(await failure('cd ../other && aurora dev'), /lacks extension "no_such"/);
+    choose({ extension: [] });
+    assert.match(await failure('cd ../other && aurora dev -- true'), /unrecognized key "extension"/);
+    choose({});
+  });
+
+  it('stops a project, and then starts only the database that is asked for', async () => {
+    await must('aurora dev stop');
+    assert.deepEqual(await databases(), ['main stopped', 'git/other stopped']);
+    await must('cd ../other', COUNT);
+    assert.deepEqual(await databases(), ['main stopped', 'git/other running']);
+  });
+
+  it('keeps the databases and URLs of a project of 0.13.0, also in a shell with another data directory', async () => {
+    const both = ['aurora dev', 'cd ../other', 'aurora dev', COUNT];
+    const before = await must(...both);
+    const file = path.join(cluster, '../project.json');
+    const { id, commonDir, password } = JSON.parse(readFileSync(file, 'utf8')) as Record<string, string>;
+    writeFileSync(file, JSON.stringify({ format: 1, id, commonDir, defaultBranch: 'main', password }));
+    await must(
+      'git config --remove-section branch.main',
+      'git config --remove-section branch.other',
+      'rm .git/aurora-dev-path',
+    );
+    assert.equal(await must(...both), before);
+    assert.equal(
+      await must('git branch -m other renamed', 'export XDG_DATA_HOME=$HOME/snap', ...both),
+      before,
+    );
+  });
+});
