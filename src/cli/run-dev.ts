@@ -9,6 +9,8 @@ import { errnoWords, hasErrno } from '../engine/errors.js';
 import { printable } from '../engine/printable.js';
 import { runToItsEnd } from './run-program.js';
 
+const TESTS = /\b(test|rspec|pytest|jest|vitest|mocha|phpunit)\b/;
+
 /** Writes to standard error, because standard output belongs to the user's command. */
 export function say(line: string): void {
   process.stderr.write(`aurora dev: ${printable(line, '\n')}\n`);
@@ -52,6 +54,8 @@ export async function runWith(
     : noting(() =>
         beginStep(stepsDirectory(project, key), { title: titleOf(command), volumeId: entry.volumeId }),
       );
+  if (step && TESTS.test(titleOf(command)))
+    say('note: tests may empty this database. Give them a copy, with: aurora dev --temporary -- COMMAND');
   let ending: Promise<void> | undefined;
   const end = async (): Promise<void> => {
     letSleep();

@@ -53,7 +53,7 @@ export function readyDatabase({ commonDir, head }: Checkout, choices: Choices): 
   if (isBeingChanged(project) || !hasStorage(clusterOf(project)) || abandonedCopies(project).length > 0)
     return null;
   const found =
-    inheritedCopy(project) ?? lookUp(clusterOf(project), undisputed(readClaims(commonDir), head)?.key);
+    inheritedCopy(project) ?? lookUp(clusterOf(project), undisputed(readClaims(project), head)?.key);
   if (!found || !isUp(found.directory) || lacksDestinations(found, choices)) return null;
   const links = readyLinks(project, found.directory);
   if (links === null || choices.extensions?.some((name) => !existsSync(extensionMark(links, name))))

@@ -22,32 +22,35 @@ export interface Ownership {
 /** The caller holds the project's lock. Each step may be repeated after a crash. Throws USAGE_GIT. */
 export async function settle(stored: Project, say: Say): Promise<Ownership> {
   let project = stored.awaitsRecords ? await recordByName(stored) : stored;
-  const { commonDir } = project;
-  const [home, heads] = [clusterOf(project), allHeads(commonDir)];
+  const heads = allHeads(project.commonDir);
+  const keys = [
+    null,
+    ...(project.source ? [] : [MAIN]),
+    ...branchesOf(project, '').flatMap(({ key, entry }) => (entry.state === 'ready' ? key : [])),
+  ];
   await passOnDetached(project, heads);
-  const recorded = readClaims(commonDir);
+  const recorded = readClaims(project);
   const isValid = ({ head, key }: Claim): boolean =>
-    (heads.includes(head) || gitBranchOf(head) === null) &&
-    (key === MAIN ? !project.source : key === null || lookUp(home, key) !== null);
+    (heads.includes(head) || gitBranchOf(head) === null) && keys.includes(key);
   const claims = settled(recorded.filter(isValid));
   for (const head of new Set(recorded.map((claim) => claim.head))) {
     const [claim, other] = claims.filter((one) => one.head === head);
-    if (other) throw ambiguous(home, claim!, other);
+    if (other) throw ambiguous(project, claim!, other);
     if (claim?.key === MAIN && head !== project.defaultBranch)
       project = saveProject({ ...project, defaultBranch: head });
     else if (claim?.key && claim.key !== MAIN && claim.writtenFor !== head)
       await giveName(project, claim, say);
     const before = recorded.filter((one) => one.head === head);
     if (before.length > 1 || before[0] !== claim || claim?.writtenFor !== head)
-      await writeClaim(commonDir, head, claim ?? null);
+      await writeClaim(project, head, claim ?? null);
   }
   return { project, claims: claims.filter(({ head }) => heads.includes(head)) };
 }
 
-function ambiguous(home: string, ...claims: Claim[]): DbError {
+function ambiguous(project: Project, ...claims: Claim[]): DbError {
   const ways = claims.map((claim) => {
-    const words = [settingOf(claim.head), valueOf(claim)].map(shellWord).join(' ');
-    return `\n    git config --replace-all ${words}  # ${lookUp(home, claim.key)?.entry.name ?? 'a new one'}`;
+    const words = [settingOf(project, claim.head), valueOf(claim)].map(shellWord).join(' ');
+    return `\n    git config --replace-all ${words}  # ${lookUp(clusterOf(project), claim.key)?.entry.name ?? 'a new one'}`;
   });
   return new DbError(
     'USAGE_GIT',
@@ -63,9 +66,6 @@ async function recordByName(project: Project): Promise<Project> {
   const [home, branches] = [clusterOf(project), branchesOf(project)];
   const keyOf = (name: string | null): string | undefined =>
     branches.find(({ entry }) => entry.name === name)?.key;
-  // A copy of a repository has the original's.
-  for (const head of new Set(readClaims(project.commonDir).map((claim) => claim.head)))
-    await writeClaim(project.commonDir, head, null);
   for (const head of allHeads(project.commonDir)) {
     const key =
       head === project.defaultBranch && !project.source ? MAIN : keyOf(branchNameOf(prefixOf(project), head));
@@ -73,7 +73,7 @@ async function recordByName(project: Project): Promise<Project> {
     const { entry } = lookUp(home, key) ?? {};
     const parent =
       entry && BranchRegistry.use(home, ({ volumes, main }) => parentOf(volumes, entry, main.volumeId));
-    await writeClaim(project.commonDir, head, { key, parent: keyOf(parent ?? null) ?? MAIN });
+    await writeClaim(project, head, { key, parent: keyOf(parent ?? null) ?? MAIN });
   }
   return saveProject({ ...project, awaitsRecords: undefined });
 }
@@ -81,7 +81,7 @@ async function recordByName(project: Project): Promise<Project> {
 /** Moves the database of a detached HEAD to the Git branch that was created there. */
 async function passOnDetached(project: Project, heads: readonly Head[]): Promise<void> {
   const { commonDir } = project;
-  const claims = readClaims(commonDir);
+  const claims = readClaims(project);
   const without = heads.filter((head) => !claims.some((claim) => claim.head === head));
   for (const { gitDir, detached } of workTrees(commonDir)) {
     const claim = claims.find(({ head }) => head === detached);
@@ -94,7 +94,7 @@ async function passOnDetached(project: Project, heads: readonly Head[]): Promise
       return checkedOutIn === 'HEAD' && seconds >= since && /^[0-9a-f]{40,}$/.test(from);
     });
     // The work tree's own record is then a copy, because those of Git branches come first.
-    if (heir !== undefined) await writeClaim(commonDir, heir, claim, detached);
+    if (heir !== undefined) await writeClaim(project, heir, claim, detached);
   }
 }
 

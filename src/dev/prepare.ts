@@ -201,7 +201,7 @@ async function createDatabase(ownership: Ownership, head: Head, choices: Choices
     const branches = gitBranches(commonDir);
     const heir =
       usualDefault(commonDir, branches) ?? (branches.length === 1 ? branches[0] : project.defaultBranch);
-    if (head === heir) return writeClaim(commonDir, head, { key: MAIN, parent: MAIN });
+    if (head === heir) return writeClaim(project, head, { key: MAIN, parent: MAIN });
   }
   const [name, from] = [branchNameOf(prefixOf(project), head), source?.parent ?? parent.entry.name];
   // After a crash, only its primary can tell where the WAL of a volume ends.
@@ -213,7 +213,7 @@ async function createDatabase(ownership: Ownership, head: Head, choices: Choices
     { parent: from, allowedDestinations: choices.allow },
     say,
   );
-  await writeClaim(commonDir, head, { key: identityOf(branch), parent: parent.key });
+  await writeClaim(project, head, { key: identityOf(branch), parent: parent.key });
   for (const line of [`branch "${name}" created from "${from}"`, ...notice]) say(line);
   const isUsed = ({ key, entry }: Found): boolean =>
     entry.name === name ||

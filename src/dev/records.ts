@@ -3,6 +3,7 @@
  * rename and ends with the branch. That of a detached HEAD is a file in the work tree's Git directory.
  * Both are: the key or "-", the parent's key, and the head.
  */
+import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,24 +12,31 @@ import { replaceFileNow } from '../engine/replace-file.js';
 import { gitIn, workTrees } from './git.js';
 import type { Head } from './names.js';
 import type { Claim } from './owners.js';
+import type { Project } from './project.js';
 
-const NAME = 'aurora-database';
 /** Git does not wait for the lock of its configuration, which an editor may hold for a moment. */
 const ATTEMPTS = 20;
 const RETRY_MS = 50;
 
-export const settingOf = (gitBranch: string): string => `branch.${gitBranch}.${NAME}`;
+/** A development container and its host share the Git directory, and so the ID, but each has its own project. */
+function nameOf({ password }: Project): string {
+  return `aurora-dev-${createHash('sha256').update(password).digest('hex').slice(0, 6)}`;
+}
+
+export const settingOf = (project: Project, gitBranch: string): string =>
+  `branch.${gitBranch}.${nameOf(project)}`;
 
 export function valueOf({ key, parent, writtenFor }: Claim): string {
   return `${key ?? '-'} ${parent} ${writtenFor}`;
 }
 
-export function readClaims(commonDir: string): Claim[] {
-  const ofBranches = gitIn(commonDir, 'config', '--local', '--get-regexp', `^branch\\..+\\.${NAME}$`).map(
-    (line) => line.slice('branch.'.length).replace(`.${NAME} `, ' '),
+export function readClaims(project: Project): Claim[] {
+  const [{ commonDir }, name] = [project, nameOf(project)];
+  const ofBranches = gitIn(commonDir, 'config', '--local', '--get-regexp', `^branch\\..+\\.${name}$`).map(
+    (line) => line.slice('branch.'.length).replace(`.${name} `, ' '),
   );
   const ofWorkTrees = workTrees(commonDir).map(
-    ({ gitDir, detached }) => `${detached} ${readIfThere(path.join(gitDir, NAME))?.trim() ?? ''}`,
+    ({ gitDir, detached }) => `${detached} ${readIfThere(path.join(gitDir, name))?.trim() ?? ''}`,
   );
   return [...ofBranches, ...ofWorkTrees].flatMap((line) => {
     const [head, key, parent, writtenFor] = line.split(' ');
@@ -40,19 +48,22 @@ export function readClaims(commonDir: string): Claim[] {
 
 /** Replaces the head's records; null removes them, and then it must have some. Throws USAGE_GIT. */
 export async function writeClaim(
-  commonDir: string,
+  project: Project,
   head: Head,
   database: Pick<Claim, 'key' | 'parent'> | null,
   writtenFor = head,
 ): Promise<void> {
+  const { commonDir } = project;
   const value = database && valueOf({ ...database, head, writtenFor });
   const workTree = workTrees(commonDir).find(({ detached }) => detached === head);
   if (workTree) {
-    const file = path.join(workTree.gitDir, NAME);
+    const file = path.join(workTree.gitDir, nameOf(project));
     return value === null ? rmSync(file) : replaceFileNow(file, `${value}\n`, { mode: 0o644 });
   }
   const change =
-    value === null ? ['--unset-all', settingOf(head)] : ['--replace-all', settingOf(head), value];
+    value === null
+      ? ['--unset-all', settingOf(project, head)]
+      : ['--replace-all', settingOf(project, head), value];
   for (let attempt = 1; ; attempt++)
     try {
       return void gitIn(commonDir, 'config', '--local', ...change);

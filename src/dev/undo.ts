@@ -1,10 +1,12 @@
 /** Undo, checkpoints, rollback and reset: each gives a database a copy of another state, and keeps the previous one. */
+import { rm } from 'node:fs/promises';
 import pg from 'pg';
 import { deleteBranch, setExpiration } from '../cluster/branches/delete/delete.js';
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { defaultServer } from '../cluster/default-server.js';
+import { Cluster } from '../cluster/directory/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
 import { DbError, isDbError } from '../engine/errors.js';
@@ -17,6 +19,7 @@ import { managerOf, onlyWarnings, startDatabase, withDatabase } from './prepare.
 import { clusterOf, prefixOf, type Say } from './project.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
+import { existingProject } from './upkeep.js';
 
 /** Each previous state takes up to a segment of WAL, besides its own changes. */
 const STATES_MAX = 30;
@@ -43,12 +46,13 @@ interface Work {
   readonly say: Say;
 }
 
-/** Throws USAGE_OPTION under `aurora dev --temporary`. */
+/** Throws DEV_UNKNOWN, and USAGE_OPTION under `aurora dev --temporary`. */
 export function withStates<T>(
   checkout: Checkout,
   say: Say,
   operation: (work: Work) => Promise<T>,
 ): Promise<T> {
+  existingProject(checkout);
   return withDatabase(checkout, readChoices(checkout.top), say, (ready, ownership) => {
     if (isTemporary(ready.project, ready))
       throw new DbError('USAGE_OPTION', 'a temporary database has no earlier states', {
@@ -226,12 +230,17 @@ async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'und
 async function limitStates({ project, key }: Ready, say: Say): Promise<void> {
   const root = clusterOf(project);
   let unshared = 0;
-  for (const { entry } of branchesOf(project, helperPrefix(prefixOf(project), 'state', key))) {
+  for (const { entry, directory } of branchesOf(project, helperPrefix(prefixOf(project), 'state', key))) {
     const { name, volumeId, expiresAt, isProtected } = entry;
     const isShared = BranchRegistry.use(root, (registry) => registry.sharing(volumeId).length > 0);
     const isOver = isShared ? Date.parse(expiresAt ?? '') < Date.now() : ++unshared > STATES_MAX;
     if (isOver && !isProtected) await deleteBranch({ root, name, evenIfShared: true, progress: say });
-    else if (expiresAt === null) await setExpiration(root, name, new Date(Date.now() + KEPT_MS));
+    else if (expiresAt === null) {
+      // The cache of its compute may be as large as the database.
+      for (const { dir } of Cluster.use(directory, ({ manifest }) => manifest.computes))
+        await rm(dir, { recursive: true, force: true });
+      await setExpiration(root, name, new Date(Date.now() + KEPT_MS));
+    }
   }
 }
 

@@ -33,7 +33,7 @@ import {
   type Say,
   type Source,
 } from './project.js';
-import { readClaims } from './records.js';
+import { readClaims, writeClaim } from './records.js';
 import { stepsDirectory } from './steps.js';
 
 export interface DevBranch extends ListedBranch {
@@ -74,7 +74,7 @@ function noProject(what: string): DbError {
 }
 
 /** Throws DEV_UNKNOWN. */
-function existingProject({ commonDir }: Checkout): Project {
+export function existingProject({ commonDir }: Checkout): Project {
   const found = findProject(commonDir);
   if (found && (found.source || hasCluster(found))) return found;
   throw noProject('this repository');
@@ -124,7 +124,7 @@ export function listBranches(checkout: Checkout, say: Say): Promise<DevBranch[]>
 /** Starts and changes nothing. Throws DEV_UNKNOWN. */
 export async function statusOf(checkout: Checkout): Promise<DevStatus> {
   const project = existingProject(checkout);
-  const claims = settled(readClaims(checkout.commonDir));
+  const claims = settled(readClaims({ ...project, commonDir: checkout.commonDir }));
   const copies = branchesOf(project).filter((found) => isTemporary(project, found));
   const databases = [...databasesOf(project), ...copies].map(async ({ key, entry }) => {
     const server = await managerOf(project).branches.server(entry.name);
@@ -244,6 +244,8 @@ export function destroyProject({ id, directory }: Project, say: Say): Promise<vo
       }
     }
     await fs.rm(directory, { recursive: true, force: true });
+    for (const head of new Set(hasRepository(project) ? readClaims(project).map((claim) => claim.head) : []))
+      await writeClaim(project, head, null);
   });
 }
 

@@ -111,14 +111,14 @@ describe('the earlier states of aurora dev', function () {
     await must(
       sql('delete from item'),
       'aurora dev checkpoint none',
-      'aurora dev -- aurora storage configure --history-window 1s',
+      'aurora dev -- aurora storage configure --history-bytes 64MB',
     );
     await must(sql('insert into item values (1)'));
     const [insert] = (await history()).slice(-1) as [DevState];
     await eventually(
       'the history is gone',
       async () => {
-        await must(sql('insert into item values (2); select pg_switch_wal(); checkpoint'));
+        await must(sql('insert into item values (2); select pg_switch_wal()'), sql('checkpoint'));
         return !(await history()).some(({ name }) => name === insert.name);
       },
       120_000,
