@@ -1,0 +1,74 @@
+/** Clusters of 0.12.12 and 0.13.0 open in this release, as do their backups: stored/backed-up/make.sh. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import path from 'node:path';
+import { freePort } from '../../src/cluster/ports.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
+import { PATIENCE_MS } from '../helpers/cluster.js';
+import { unpackCluster } from '../helpers/stored-cluster.js';
+
+const ITEMS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
+
+for (const name of ['4017c42c', 'd6599608'])
+  describe(`a cluster with backups and a WAL directory that was made by ${name}`, function () {
+    this.timeout(PATIENCE_MS * 3);
+    let dir: string;
+    let remove: () => Promise<void>;
+    let root: string;
+    let url: string;
+
+    const run = async (home: string, ...args: string[]): Promise<string> => {
+      const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: home } });
+      assert.equal(status, 0, `aurora ${args.join(' ')}: ${stdout}${stderr}`);
+      return stdout.trim();
+    };
+    const expected = (file: string): string => readFileSync(path.join(root, 'expected', file), 'utf8').trim();
+    const restored = async (...target: string[]): Promise<string> => {
+      const port = String(await freePort());
+      const copy = path.join(dir, port);
+      await run(copy, 'restore', url, '-D', copy, '-p', port, '--storage-nodes', '1', ...target);
+      await run(copy, 'start');
+      const items = await run(copy, ...ITEMS);
+      await run(copy, 'stop', '-m', 'immediate');
+      return items;
+    };
+
+    before(async () => {
+      ({ dir, remove } = await tempDirectory());
+      root = await unpackCluster(`backed-up/${name}`, dir);
+      url = `file://${root}/backups`;
+      // As the manual says for a cluster that was moved with its WAL directories.
+      const [link, wal] = [path.join(root, 'storage/1/wal'), path.join(root, 'wal/1')];
+      for (const file of [link, path.join(wal, 'owner.json')]) rmSync(file);
+      symlinkSync(wal, link);
+    });
+    after(async () => {
+      for (const each of readdirSync(dir))
+        await aurora(['stop', '-m', 'immediate', '-D', path.join(dir, each)]);
+      await remove();
+    });
+
+    it('has backups that are intact, and restore a time', async () => {
+      await run(root, 'backup', 'verify', '--all', url);
+      assert.equal(await restored('--target-time', expected('archived.time')), 'first archived');
+    });
+
+    it('has its rows, its history, and its branch with its password', async () => {
+      await run(root, 'start', '-p', String(await freePort()));
+      assert.equal(await run(root, ...ITEMS), 'first archived last');
+      assert.equal(await run(root, ...ITEMS, '--as-of', expected('archived.time')), 'first archived');
+      assert.equal(await run(root, ...ITEMS, '--branch', 'dev'), 'first archived dev');
+      const [login] = /\/\/stored:[^@]+@/.exec(expected('dev.url'))!;
+      assert.ok((await run(root, 'branch', 'get', 'dev')).includes(login));
+      // Those releases emptied unlogged tables at every stop.
+      assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select count(*) from scratch'), '0');
+    });
+
+    it('continues its backups with their settings', async () => {
+      await run(root, 'backup', 'configure', '--to', url, '--take-over');
+      assert.match(await run(root, 'backup', 'show'), /base every +4(\.0)? GB of WAL/);
+      await run(root, 'psql', 'postgres', '-c', `insert into item values (1000, 'continued')`);
+      await run(root, 'stop');
+      assert.equal(await restored(), 'first archived last continued');
+    });
+  });
