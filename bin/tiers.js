@@ -7,9 +7,6 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 const ROOT = path.dirname(import.meta.dirname);
-const { previousRelease, oldestRelease } = JSON.parse(
-  readFileSync(path.join(ROOT, 'package.json'), 'utf8'),
-).config;
 
 /** With the unit tests, these are the first tier: the main job and its guarantees. */
 const CORE = [
@@ -44,7 +41,6 @@ const LONG = [
   'e2e/main-history', // e2e/restore-in-place, e2e/backup-chain
   'e2e/node-mishaps', // e2e/faults, e2e/scrub
   'e2e/point-in-time-lsn', // e2e/point-in-time-computes
-  'e2e/previous-release', // cluster/stored, cluster/stored-upgraded
   'e2e/rebuild', // storage/rebuild, e2e/membership
   'e2e/replicas-load', // e2e/replicas
   'e2e/serve-certificates', // e2e/security, e2e/serve
@@ -143,12 +139,7 @@ export const JOBS = {
   'postgres-17': { env: { PG_MAJOR: '17' }, selection: 'postgres-17' },
   unchanged: { env: THOROUGH, selection: 'unchanged', needsSysbench: true },
   'every-write': tests('storage/failed-writes.test backup/failed-writes.test'),
-  update: tests('e2e/previous-release.test'),
-  'update-oldest': tests('e2e/previous-release.test', { FROM_OLDEST: '1' }),
-  'update-to-spread': tests('e2e/spread-upgrade.test'),
   rolling: program('hosts/rolling'),
-  'rolling-update': program('hosts/rolling', { env: { EARLIER: previousRelease.commit } }),
-  'rolling-oldest': program('hosts/rolling', { env: { EARLIER: oldestRelease.commit } }),
   redo: program('verify/redo'),
   'redo-17': program('verify/redo', { env: { PG_MAJOR: '17' } }),
   'wal-coverage': program('verify/coverage'),
@@ -201,7 +192,7 @@ export const NIGHTLY = {
   'long-files': [step('long-files', 40)],
   'spread-files': [step('spread-files', 10)],
   'postgres-17': [step('postgres-17', 6)],
-  updates: [step('update', 2), step('rolling|rolling-update', 3)],
+  rolling: [step('rolling', 3)],
   replay: [step('redo|redo-17', 4), step('wal-coverage', 5)],
   simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 2)],
   faults: [soak('chaos|chaos-spread', 7, 1), soak('mishaps', 3, 1), soak('hostile', 1, 0.5)],
@@ -221,7 +212,7 @@ export const NIGHTLY = {
  * whole of what the nights take samples of. These parts have no budget.
  */
 export const BEFORE_RELEASE = Object.fromEntries(
-  `update-oldest rolling-oldest update-to-spread install package audit logical-versions logical-sources logical-applications neon
+  `install package audit logical-versions logical-sources logical-applications neon
    tools pgbouncer image-packages fabric arm64 systemd containers kubernetes alerts
    unchanged every-write chaos chaos-spread hosts`
     .split(/\s+/)

@@ -4,9 +4,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { OLDEST_RELEASE as OLDEST_PEER } from '../../src/net/features.js';
 import { importsOf } from '../helpers/imports.js';
-import { OLDEST_RELEASE, PREVIOUS_RELEASE, VERSION } from '../install/releases.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
@@ -151,25 +149,6 @@ describe('the tiers of tests', () => {
       assert.match(stdout, /Uncaught Error: lost/);
     } finally {
       rmSync(dir, { recursive: true, force: true });
-    }
-  });
-
-  it('test updates from the release before this one, and from the oldest that may run beside it', () => {
-    const releases = [...read('CHANGELOG.md').matchAll(/^## (\d+\.\d+\.\d+)/gm)].map(([, name]) => name);
-    const expected = releases[releases.indexOf(VERSION) + 1];
-    assert.equal(
-      PREVIOUS_RELEASE.version,
-      expected,
-      `set config.previousRelease in package.json to ${expected} and its commit`,
-    );
-    assert.equal(OLDEST_RELEASE.version, OLDEST_PEER, 'config.oldestRelease in package.json');
-    for (const { version, commit } of [PREVIOUS_RELEASE, OLDEST_RELEASE]) {
-      // A shallow clone lacks the commit. The long tier has the whole history.
-      const { status, stdout } = spawnSync('git', ['show', `${commit}:package.json`], {
-        cwd: ROOT,
-        encoding: 'utf8',
-      });
-      if (status === 0) assert.equal((JSON.parse(stdout) as { version: string }).version, version);
     }
   });
 

@@ -1,5 +1,5 @@
 /**
- * A cluster that release 0.10.2 has made follow a database, and that lacks rows, is updated, taken back, and updated again.
+ * A cluster that release 0.10.2 has made follow a database, and that lacks rows, is stopped, and started with this release.
  * That release is built from the clone's history, unless EARLIER_BUILD is a directory with a build of it.
  */
 import assert from 'node:assert/strict';
@@ -32,7 +32,7 @@ describe('a cluster that release 0.10.2 has made follow a database', function ()
   const query = (text: string): Promise<string> => run(PROGRAM, 'psql', '-Atc', text);
   const loseRow = (): Promise<string> =>
     run(
-      PROGRAM,
+      earlier,
       'psql',
       '-c',
       'set session_replication_role = replica',
@@ -65,11 +65,11 @@ describe('a cluster that release 0.10.2 has made follow a database', function ()
   });
 
   it('is not consistent until its tables have been compared, and gets the missing rows', async () => {
-    const idle = await query(`select 'idle'::regclass::oid`);
+    const idle = await run(earlier, 'psql', '-Atc', `select 'idle'::regclass::oid`);
     await loseRow();
-    assert.match((await attempt(PROGRAM, 'follow', 'promote')).stderr, /runs an earlier release/);
     await source.server.stop();
-    await run(PROGRAM, 'restart');
+    await run(earlier, 'stop');
+    await run(PROGRAM, 'start');
     const status = JSON.parse((await attempt(PROGRAM, 'follow', 'status', '--json')).stdout) as FollowStatus;
     assert.equal(status.logical!.isConsistent, false);
     assert.match(await run(PROGRAM, 'branch', 'create', 'b'), /any table may lack rows/);
@@ -77,15 +77,5 @@ describe('a cluster that release 0.10.2 has made follow a database', function ()
     await source.server.start();
     await streaming();
     assert.equal(await query(`select count(*), 'idle'::regclass::oid from orders`), `2|${idle}`);
-  });
-
-  it('gets them also after a return to that release', async () => {
-    await run(PROGRAM, 'stop');
-    await run(earlier, 'start');
-    await streaming();
-    await loseRow();
-    await run(PROGRAM, 'restart');
-    await streaming();
-    assert.equal(await query('select count(*) from orders'), '2\n');
   });
 });

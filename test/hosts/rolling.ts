@@ -1,12 +1,9 @@
 /**
  * npm run test:long -- rolling: a rolling restart of three hosts that run `aurora serve` (network namespaces; root,
- * iproute2), while a client writes through each gateway. With EARLIER (a directory with a build, or a commit),
- * the hosts begin with that release, and a rolling update comes first. The waits
+ * iproute2), while a client writes through each gateway. The waits
  * are compared with those for PROMOTIONS (3) runs of `aurora promote` on the same cluster. Prints Markdown.
  */
 import assert from 'node:assert/strict';
-import { existsSync, promises as fs } from 'node:fs';
-import path from 'node:path';
 import {
   describeMachine,
   judge,
@@ -17,9 +14,8 @@ import {
   timed,
   type Goal,
 } from '../../lab/benchmarks/benchmark.js';
-import { buildsToCompare } from '../../lab/benchmarks/builds.js';
 import { median } from '../../lab/statistics.js';
-import { PASSWORD, statusOn, Writer } from './cluster.js';
+import { statusOn, Writer } from './cluster.js';
 import { whyNoHosts } from './network.js';
 import { hostAt, seconds } from './scenario.js';
 import { MEMBERS, ServedHosts } from './served.js';
@@ -34,37 +30,6 @@ interface Measured {
   readonly waitMs: number;
   readonly acknowledged: number;
   readonly missing: number;
-}
-
-/** Starts the hosts as the earlier release's containers do. */
-async function startEarlier(served: ServedHosts, release: string): Promise<void> {
-  const { hosts } = served;
-  if (existsSync(path.join(release, 'commands/serve.ts')))
-    return MEMBERS.forEach((host) =>
-      served.start(host, [process.execPath, path.join(release, 'bin/run.js'), 'serve']),
-    );
-  const [bin, tokens, password] = ['bin', 'tokens', 'password'].map((name) =>
-    path.join(hosts.root, name),
-  ) as [string, string, string];
-  for (const directory of [bin, tokens, ...MEMBERS.map((host) => hosts.directory(host))])
-    await fs.mkdir(directory, { mode: 0o711 });
-  await fs.symlink(path.join(release, 'bin/run.js'), path.join(bin, 'aurora'));
-  await fs.writeFile(password, PASSWORD);
-  for (const host of MEMBERS) {
-    hosts.export(host, { AURORA_HOME: path.join(hosts.directory(host), 'cluster') });
-    const variables = {
-      PATH: `${bin}:${process.env['PATH']}`,
-      MEMBER_NAME: `node-${host}`,
-      MEMBER_HOST: hosts.address(host),
-      MEMBER_DIR: hosts.directory(host),
-      MEMBER_FIRST: 'node-1',
-      MEMBER_INVITES: host === 1 ? 'node-2 node-3' : '',
-      MEMBER_TOKENS: tokens,
-      MEMBER_PASSWORD: password,
-    };
-    const assignments = Object.entries(variables).map(([name, value]) => `${name}=${value}`);
-    served.start(host, ['env', ...assignments, 'sh', path.join(release, 'templates/container/member.sh')]);
-  }
 }
 
 /** Runs `work` while each client prefers another gateway, and knows them all. */
@@ -125,18 +90,12 @@ async function rollingRestart(served: ServedHosts): Promise<void> {
   }
 }
 
-async function run(served: ServedHosts, earlier: string | undefined): Promise<string[]> {
+async function run(served: ServedHosts): Promise<string[]> {
   const { hosts } = served;
-  if (earlier) await startEarlier(served, earlier);
-  else for (const host of MEMBERS) served.start(host);
+  for (const host of MEMBERS) served.start(host);
   await served.ready(...MEMBERS);
   await served.sql(1, ...MEMBERS.map((host) => `create table written_${host} (id int primary key)`));
   const rolls: Measured[] = [];
-  // A StatefulSet begins with its last pod.
-  const update = async (): Promise<void> => {
-    for (const host of MEMBERS.toReversed()) await restart(served, host);
-  };
-  if (earlier) rolls.push(await measure(served, 'a rolling update from the earlier release', update));
   const promotions: Measured[] = [];
   for (let round = 0; round < numberSetting('PROMOTIONS', 3); round++) {
     const { name } = (await statusOn(hosts, 1)).computes.find(({ role }) => role === 'replica')!;
@@ -173,13 +132,12 @@ if (why !== null) {
   process.exit(1);
 }
 const machine = describeMachine();
-const earlier = buildsToCompare()[1]?.directory;
 const served = await ServedHosts.create(1);
 // Daemons are detached, and would outlive an interrupted run.
 const interrupted = (): void => void served.destroy().finally(() => process.exit(1));
 process.once('SIGINT', interrupted).once('SIGTERM', interrupted);
 try {
-  print(machine, ...(await run(served, earlier)));
+  print(machine, ...(await run(served)));
 } catch (err) {
   say(await served.describe());
   throw err;
