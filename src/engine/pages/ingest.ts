@@ -70,8 +70,6 @@ export interface IngesterOptions {
   readonly leavesOut?: (rec: WalRecord, reason: unknown) => boolean;
   /** Called with each record that copies a database. Return true to skip it. */
   readonly skipsCopy?: (rec: WalRecord) => boolean;
-  /** @deprecated Ignored: a store holds one branch. */
-  readonly branch?: number;
 }
 
 /**

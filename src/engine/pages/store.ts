@@ -93,7 +93,6 @@ export interface PooledRead {
   readonly versions: Lsn[];
 }
 
-// The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
   private readonly major: { at: Lsn; version?: number | undefined } = { at: INVALID_LSN };
   /** Counts resets and reopenings of the store. */
@@ -276,35 +275,18 @@ export class PageStore implements PageReader {
     return { ...this.parts.counters };
   }
 
-  getPage(key: PageKey, lsn: Lsn): Buffer;
-  /** @deprecated Leave `branch` out. */
-  getPage(key: PageKey, lsn: Lsn, branch: number | undefined): Buffer;
   getPage(key: PageKey, lsn: Lsn): Buffer {
     return this.getPages(key, key.fork, key.blkno, 1, lsn);
   }
 
-  getPages(rel: RelFileLocator, fork: number, first: number, count: number, lsn: Lsn, out?: Buffer): Buffer;
-  /** @deprecated Leave `branch` out. */
   getPages(
     rel: RelFileLocator,
     fork: number,
     first: number,
     count: number,
     lsn: Lsn,
-    branch: number | undefined,
-    out?: Buffer,
-  ): Buffer;
-  getPages(
-    rel: RelFileLocator,
-    fork: number,
-    first: number,
-    count: number,
-    lsn: Lsn,
-
-    outOrBranch?: Buffer | number,
-    outAfterBranch?: Buffer,
+    given?: Buffer,
   ): Buffer {
-    const given = typeof outOrBranch === 'object' ? outOrBranch : outAfterBranch;
     const out = given ?? Buffer.allocUnsafeSlow(BLCKSZ * count);
     this.readPages(rel, fork, first, count, lsn, out, null);
     return out;
@@ -379,9 +361,6 @@ export class PageStore implements PageReader {
    * Unlike getPage() it may be called in the middle of a batch, and does not see that batch. Throws REDO_* on
    * damage, PAGE_NOT_HERE.
    */
-  appliedPage(key: PageKey): Buffer | null;
-  /** @deprecated Leave `branch` out. */
-  appliedPage(key: PageKey, branch: number | undefined): Buffer | null;
   appliedPage(key: PageKey): Buffer | null {
     const lsn = this.appliedLsn;
     const fork = this.parts.forks.asOf(key, key.fork, lsn);
@@ -392,18 +371,12 @@ export class PageStore implements PageReader {
     return out;
   }
 
-  relationSize(rel: RelFileLocator, fork: number, lsn: Lsn): number | null;
-  /** @deprecated Leave `branch` out. */
-  relationSize(rel: RelFileLocator, fork: number, lsn: Lsn, branch: number | undefined): number | null;
   relationSize(rel: RelFileLocator, fork: number, lsn: Lsn): number | null {
     this.assertApplied(lsn);
     if (this.isPast(lsn)) return sizeBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
     return this.parts.forks.asOf(rel, fork, lsn)?.nblocks ?? null;
   }
 
-  getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null;
-  /** @deprecated Leave `branch` out. */
-  getSlruPage(slru: SlruName, pageno: number, lsn: Lsn, branch: number | undefined): Buffer | null;
   getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null {
     this.assertApplied(lsn);
     const key = this.slruKey.setPage(slru, pageno);
@@ -417,9 +390,6 @@ export class PageStore implements PageReader {
     return Buffer.from(page as Buffer);
   }
 
-  controlSnapshot(lsn: Lsn): ControlSnapshot | null;
-  /** @deprecated Leave `branch` out. */
-  controlSnapshot(lsn: Lsn, branch: number | undefined): ControlSnapshot | null;
   controlSnapshot(lsn: Lsn): ControlSnapshot | null {
     const fact = this.partsAsOf(lsn, 'the control state').facts.get(FactClass.control, EMPTY_ID, lsn);
     return fact && { lsn: fact.since, state: JSON.parse(fact.data.toString()) as ControlState };
@@ -500,9 +470,6 @@ export class PageStore implements PageReader {
     };
   }
 
-  versions(key: PageKey, lsn: Lsn): VersionInfo[];
-  /** @deprecated Leave `branch` out. */
-  versions(key: PageKey, lsn: Lsn, branch: number | undefined): VersionInfo[];
   versions(key: PageKey, lsn: Lsn): VersionInfo[] {
     const { builder } = this.partsAsOf(lsn, 'a version chain');
     const fork = this.forkAt(key, key.fork, lsn);
@@ -514,9 +481,6 @@ export class PageStore implements PageReader {
    * Starts filling this empty store with the state at `lsn`. Leftovers of an interrupted import are removed.
    * Throws PAGE_STORE_NOT_EMPTY.
    */
-  beginImport(lsn: Lsn): BaseImport;
-  /** @deprecated Leave `branch` out. */
-  beginImport(lsn: Lsn, branch: number | undefined): BaseImport;
   beginImport(lsn: Lsn): BaseImport {
     if (this.appliedLsn !== 0) {
       throw new DbError(
@@ -578,11 +542,6 @@ export class PageStore implements PageReader {
    */
   openAgain(setAside: string | null = null): Promise<void> {
     return this.reopen(setAside);
-  }
-
-  /** @deprecated Use openAgain(). */
-  openAnew(setAside: string | null = null): Promise<void> {
-    return this.openAgain(setAside);
   }
 
   /** Like openAgain(), with an empty store in place of this one, which is removed. */

@@ -423,10 +423,9 @@ describe('the page store, compared with a replay of the same WAL,', function () 
       0,
       'none is asked for',
     );
-    // Programs that use the library may still pass a branch before the buffer.
     const out = Buffer.alloc(8192);
-    assert.equal(store.getPages(catalog, catalog.fork, 0, 1, store.appliedLsn, 0, out), out);
-    assert.deepEqual(store.getPage({ ...catalog, blkno: 0 }, store.appliedLsn, 0), out);
+    assert.equal(store.getPages(catalog, catalog.fork, 0, 1, store.appliedLsn, out), out);
+    assert.deepEqual(store.getPage({ ...catalog, blkno: 0 }, store.appliedLsn), out);
     const beyondEnd = store.getPages(catalog, catalog.fork, catalog.nblocks - 1, 3, store.appliedLsn);
     assert.ok(beyondEnd.subarray(BLCKSZ).equals(Buffer.alloc(2 * BLCKSZ)));
     assert.deepEqual(
