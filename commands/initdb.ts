@@ -167,7 +167,7 @@ export default class Initdb extends ClusterCommand {
    * there.
    */
   private directory(argument: string | undefined, flag: string | undefined): string | undefined {
-    const named = this.argv.some((word) => /^(-D|--pgdata\b|--dir\b)/.test(word));
+    const named = this.argv.some((word) => /^(-D|--pgdata\b)/.test(word));
     if (argument !== undefined && named)
       throw new DbError('USAGE_ARGUMENTS', `too many command-line arguments (first is "${argument}")`, {
         hint: `Try "${this.program} --help" for more information.`,

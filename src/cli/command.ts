@@ -13,7 +13,6 @@ import { directoryHint } from './hints/directory-hint.js';
 export const directoryFlag = {
   pgdata: Flags.string({
     char: 'D',
-    aliases: ['dir'],
     description: 'directory of the cluster',
     env: 'AURORA_HOME',
     helpValue: 'DIR',

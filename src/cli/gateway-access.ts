@@ -104,7 +104,7 @@ function sleeperOf(dir: string): { name: string; host: string; port: number } | 
 
 /** Replaces -D and --branch in a gateway's arguments by the directory that its branch has now. */
 export function withDirectory(argv: readonly string[], dir: string): string[] {
-  const takesNext = (word = ''): boolean => /^(-D|--pgdata|--dir|--branch)$/.test(word);
+  const takesNext = (word = ''): boolean => /^(-D|--pgdata|--branch)$/.test(word);
   const isJoined = (word: string): boolean => /^(-D|--(pgdata|dir|branch)=)/.test(word);
   return [
     ...argv.filter((word, i) => !takesNext(word) && !takesNext(argv[i - 1]) && !isJoined(word)),

@@ -1,7 +1,7 @@
 /** Finds PostgreSQL's client programs, such as pg_dump, for a cluster. */
 import path from 'node:path';
 import { findPostgres, postgresOf } from '../compute/postgres/install.js';
-import { installAdvice, installedPostgres, isProgram } from '../compute/postgres/machine.js';
+import { installAdvice, isProgram } from '../compute/postgres/machine.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../engine/errors.js';
 import { Cluster } from './directory/cluster.js';
@@ -23,9 +23,6 @@ export async function findProgram(
     ? (lastInstall(volume) ?? (await postgresOf(volume, { progress })))
     : await findPostgres({ progress });
   if (isProgram(path.join(bindir, name))) return path.join(bindir, name);
-  // The npm package of earlier releases had only the server.
-  const other = installedPostgres();
-  if (other !== null && isProgram(path.join(other, name))) return path.join(other, name);
   throw new DbError('CLUSTER_NO_PROGRAM', `the PostgreSQL in ${bindir} has no ${name}`, {
     hint: `Install one with its client programs. ${installAdvice({ postgres: true })}`,
   });

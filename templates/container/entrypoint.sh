@@ -11,10 +11,10 @@ esac
 
 home=$AURORA_HOME previous=
 for word; do
-  case $previous in -D | --pgdata | --dir) home=$word ;; esac
+  case $previous in -D | --pgdata) home=$word ;; esac
   case $word in
     --) break ;;
-    --pgdata=* | --dir=*) home=${word#*=} ;;
+    --pgdata=*) home=${word#*=} ;;
     -D?*) home=${word#-D} ;;
   esac
   previous=$word

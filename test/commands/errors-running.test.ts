@@ -44,9 +44,9 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
   const cases: Cases = {
     ...simple('start', /already running/, /aurora status/),
     ...simple('dropdb -i template1', /"template1" was not removed: there was no answer/, /-i/),
-    ...simple('storage add 4 --at zz', /invalid address "zz"/, /HOST:PORT/),
+    ...simple('storage add 4 --address zz', /invalid address "zz"/, /HOST:PORT/),
     ...simple('storage add a/b', /invalid storage node name "a\/b"/, /letters/),
-    ...simple('storage add 4 --at 127.0.0.1:1', /cannot connect to 127\.0\.0\.1:1/),
+    ...simple('storage add 4 --address 127.0.0.1:1', /cannot connect to 127\.0\.0\.1:1/),
     ...simple('storage remove 9', /there is no storage node 9/, /There are 1, 2, 3/),
     ...simple('storage replace 9', /there is no storage node 9/, /There are 1, 2, 3/),
     ...simple('storage replace 1 2', /storage node 2 is already a member/, /storage remove 1/),

@@ -158,7 +158,7 @@ describe('aurora storage', function () {
     await ok('storage', 'start', '-D', lone);
     assert.equal(Math.round((await loneStatus()).metrics.poolLimitBytes! / 1024 ** 2), 4);
     assert.match(
-      await ok('storage', 'replace', '3', 'far', '--at', address),
+      await ok('storage', 'replace', '3', 'far', '--address', address),
       /storage node 3 replaced by far/,
     );
     const after = await report();

@@ -88,7 +88,7 @@ describe('e2e: a spread cluster whose members change', function () {
     const members = storage.map(({ host, port }) => `${host}:${port}`).join(',');
     const identity = ['--secret-file', cluster.layout.secret, '--volume', volume.id, '--node', 'far'];
     await rig.aurora('storage', 'start', '-D', lone, '--join', members, '--listen', address, ...identity);
-    await rig.aurora('storage', 'add', 'far', '--at', address);
+    await rig.aurora('storage', 'add', 'far', '--address', address);
     await rig.aurora('branch', 'create', 'meanwhile', '--no-compute');
     const groupsOfFar = async (): Promise<number | null | undefined> =>
       (await cluster.status()).storage.find(({ id }) => id === 'far')?.groups?.held;

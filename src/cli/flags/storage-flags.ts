@@ -39,7 +39,6 @@ export const newNodeFlags = {
   'wal-dir': walDirFlag({ exclusive: ['address'] }),
   zone: Flags.string({ description: 'zone of the new node (default: the emptiest)', helpValue: 'ZONE' }),
   address: Flags.string({
-    aliases: ['at'],
     description: 'address of a node that runs elsewhere (aurora storage start --join)',
     helpValue: 'HOST:PORT',
   }),

@@ -15,7 +15,7 @@ import { lastingDir, whereReachable } from './caches.js';
 import { makeEnvironment } from './conda.js';
 import { condaTool, environmentIn, installAdvice, keptDirs, onPath, systemDirectories } from './machine.js';
 import { platformProblem } from './platform.js';
-import { firstPostgres, packagedBindir, versionOf, type Known, type Programs } from './search.js';
+import { firstPostgres, versionOf, type Known, type Programs } from './search.js';
 
 /** A usable PostgreSQL: where its programs are and whom they run as. */
 export interface PgInstall {
@@ -128,8 +128,6 @@ async function namedPostgres(named: string, known: Known, major: number): Promis
 async function* places(major: number): AsyncGenerator<string> {
   yield* systemDirectories(major);
   yield* keptDirs().map((dir) => environmentIn(dir, major));
-  const packaged = await packagedBindir();
-  if (packaged !== null) yield packaged;
 }
 
 /** Throws CLUSTER_NO_POSTGRES if there is no tool to download it with, and like makeEnvironment. */

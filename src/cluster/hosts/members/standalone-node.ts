@@ -2,7 +2,7 @@
  * A standalone storage node, which runs without a cluster directory, typically on another host. Its own
  * directory holds everything: node.json (its start options), node/ (WAL, pages, identity), run/ and log/. It
  * finds the other nodes through the members that it is told to join, and is added with `aurora storage add ID
- * --at`.
+ * --address`.
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
