@@ -2,7 +2,6 @@ import { AuroraCommand } from '../src/cli/command.js';
 import {
   dropServiceLinks,
   prepareEnvironment,
-  servedDirectory,
   serveFlags,
   serveSettings,
 } from '../src/cli/serve/serve-settings.js';
@@ -36,12 +35,7 @@ Arguments after -- are options for each PostgreSQL on this host, such as -c NAME
     const serverWords = this.argv.slice(end + 1);
     const { flags } = await this.parse(Serve, this.argv.slice(0, end));
     const output = new Output((text) => process.stdout.write(text));
-    const settings = serveSettings(
-      this.requireCluster(servedDirectory(flags)),
-      flags,
-      serverWords,
-      output.say,
-    );
+    const settings = serveSettings(this.requireCluster(flags.pgdata), flags, serverWords, output.say);
     prepareEnvironment(flags, settings);
     this.failureStatus = 1;
     const { Host } = await import('../src/serve/serve.js');

@@ -100,7 +100,7 @@ export class Host {
     const { root } = settings;
     const { say } = this.output;
     await restoreModes(root, say);
-    const hasCluster = clearUnfinished(root, settings.tokens !== null);
+    const hasCluster = clearUnfinished(root);
     if (hasCluster && settings.creation.password !== null)
       say('note: the cluster exists, so POSTGRES_PASSWORD changes no role; use ALTER ROLE for that');
     if (hasCluster && settings.restore)
@@ -225,7 +225,6 @@ export class Host {
     const down = daemons.filter((name) => !isActive(layout.run, name));
     return [
       ...down.map((name) => `${name} is not running`),
-      ...(this.upkeep.hasCheckedPrimary ? [] : ["the primary's release is being checked"]),
       ...(this.upkeep.hasFollowedRecord
         ? []
         : ["the cluster's record of this host's branches is being read"]),

@@ -28,8 +28,6 @@ export interface ServeSettings {
   readonly port: number | undefined;
   /** Null: this host knows of no others. */
   readonly peers: PeerSettings | null;
-  /** Null unless the container was made for member.sh. */
-  readonly tokens: TokenSettings | null;
   readonly creation: CreationSettings;
   /** For the command line of each PostgreSQL on this host. */
   readonly serverSettings: Readonly<Record<string, string>>;
@@ -85,14 +83,6 @@ export interface PeerSettings {
   readonly port: number;
   /** Called for each connection, so that the secret's file may change. */
   readonly secret: () => string;
-}
-
-/** Join tokens in files, each named after its host. */
-export interface TokenSettings {
-  readonly directory: string;
-  readonly name: string;
-  /** This host makes the cluster, unless there are signs of one. */
-  readonly isFirst: boolean;
 }
 
 /** What a new cluster begins with. */

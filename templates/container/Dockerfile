@@ -21,13 +21,11 @@ RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc
  && apt-get install --yes --no-install-recommends postgresql-18 && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/openaurora-*.tgz /tmp/
 # client.sh gives PostgreSQL's clients their PGHOST, PGPORT and PGUSER.
-# /tokens and openaurora-member are for containers that are configured with MEMBER_* variables.
 RUN npm install --global --ignore-scripts /tmp/openaurora-*.tgz && rm /tmp/openaurora-*.tgz \
- && install -d -o node -g node /data /tokens && install -d /docker-entrypoint-initdb.d \
+ && install -d -o node -g node /data && install -d /docker-entrypoint-initdb.d \
  && install "$(npm root --global)/openaurora/templates/container/entrypoint.sh" /usr/local/bin/openaurora-entrypoint \
  && for name in psql pg_isready pg_dump pg_dumpall pg_restore pg_basebackup pgbench createdb dropdb createuser dropuser vacuumdb reindexdb; do \
-      install "$(npm root --global)/openaurora/templates/container/client.sh" "/usr/local/bin/$name" || exit 1; done \
- && ln -s "$(npm root --global)/openaurora/templates/container/member.sh" /usr/local/bin/openaurora-member
+      install "$(npm root --global)/openaurora/templates/container/client.sh" "/usr/local/bin/$name" || exit 1; done
 # The account node, by number: Kubernetes cannot tell from a name that it is not root.
 USER 1000:1000
 ENV AURORA_HOME=/data/cluster AURORA_LISTEN=0.0.0.0 AURORA_PLAIN_HTTP=on LANG=C.UTF-8

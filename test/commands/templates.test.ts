@@ -148,13 +148,7 @@ describe('templates', () => {
   });
 
   it('have scripts that the shell can parse', () => {
-    for (const script of [
-      'container/client.sh',
-      'container/member.sh',
-      'container/entrypoint.sh',
-      'systemd/watch.sh',
-      'kubernetes/update.sh',
-    ]) {
+    for (const script of ['container/client.sh', 'container/entrypoint.sh', 'kubernetes/update.sh']) {
       const { status, stderr } = spawnSync('sh', ['-n', path.join(TEMPLATES, script)], { encoding: 'utf8' });
       assert.deepEqual([status, stderr], [0, '']);
     }

@@ -11,7 +11,6 @@ import {
   answers,
   assertLogs,
   attempt,
-  formerTemplate,
   PASSWORD,
   PATIENCE_MS,
   ROOT,
@@ -199,26 +198,5 @@ describe('compose.yaml', function () {
     await project.compose('up --detach node-1');
     await project.whole();
     assert.equal(await sql(urlOf(GATEWAYS[0]!), 'table kept'), '42');
-  });
-});
-
-describe('a Compose file with MEMBER_* variables', function () {
-  const project = new Project('former');
-  showOnFailure(this, lastOutput);
-
-  it('forms a cluster with the new image', async () => {
-    // Podman lacks its log driver, and its limit of open files may be above this machine's.
-    const former = (await formerTemplate('compose/compose.yaml')).replace(/^ +(logging|ulimits):.*\n/gm, '');
-    await fs.writeFile(path.join(project.dir, 'compose.yaml'), former);
-    await fs.mkdir(path.join(project.dir, 'secrets'));
-    await fs.writeFile(path.join(project.dir, 'secrets/password'), `${PASSWORD}\n`);
-    await project.compose('up --detach');
-    await project.whole();
-  });
-
-  it('is replaced by the shipped one, container by container, beginning with the first', async () => {
-    await project.install();
-    await project.roll(SERVICES);
-    await project.whole();
   });
 });

@@ -48,11 +48,6 @@ export function until<T>(what: string, probe: () => Promise<T | null | undefined
   return eventually(what, probe, PATIENCE_MS);
 }
 
-/** A template of the last release that had no `aurora serve`. Needs the repository's history. */
-export function formerTemplate(name: string): Promise<string> {
-  return sh('git -C "$1" show "e4d11911:templates/$2"', ROOT, name);
-}
-
 export async function answers(url: string): Promise<boolean> {
   return (await attempt('curl --silent --fail --noproxy "*" --max-time 5 "$1"', url)).ok;
 }

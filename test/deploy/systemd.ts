@@ -12,7 +12,6 @@ import {
   assertLogs,
   attempt,
   CACHE,
-  formerTemplate,
   PASSWORD,
   SECRET,
   sh,
@@ -201,30 +200,12 @@ describe('the units on one host', function () {
   before(() => host.create());
   after(() => host.shutDown());
 
-  it('keep working as they were installed before "aurora serve"', async () => {
-    for (const name of ['openaurora.service', 'openaurora-gateway.service'])
-      await host.write(`/etc/systemd/system/${name}`, await formerTemplate(`systemd/${name}`));
-    await host.write('/var/password', PASSWORD);
-    await host.sh(
-      'install -d -o openaurora -g openaurora /var/lib/openaurora; chown openaurora /var/password',
-    );
-    await host.aurora(`initdb -U postgres --pwfile /var/password --listen ${host.address}`);
-    await host.sh('systemctl enable --now openaurora openaurora-gateway');
-    await host.ready();
-    await sql(url, 'create table kept as select 42');
-    await host.killCompute();
-    assert.equal(await sql(url, 'table kept'), '42');
-    await host.sh('systemctl stop openaurora');
-    assert.equal(await host.unit('Result'), 'success');
-    await host.sh('systemctl start openaurora');
-  });
-
-  it("are replaced by the new one, which takes the gateway's place and makes backups", async () => {
+  it('make a cluster with a gateway and backups', async () => {
     await host.sh('install -d -o openaurora -g openaurora /var/backups/openaurora');
     await host.install(['AURORA_LISTEN=0.0.0.0', 'AURORA_BACKUP_TO=file:///var/backups/openaurora']);
-    await host.sh('systemctl disable --now openaurora-gateway; systemctl restart openaurora');
+    await host.sh('systemctl enable --now openaurora');
     await host.ready();
-    assert.equal(await sql(url, 'table kept'), '42');
+    await sql(url, 'create table kept as select 42');
     const check = `runuser -u openaurora -- aurora backup check -D ${CLUSTER}`;
     await until('a base backup', async () => (await host.attempt(check)).ok);
     await host.aurora('status --check');

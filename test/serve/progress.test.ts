@@ -25,7 +25,7 @@ describe('a directory that was being made', () => {
   it('is emptied if a start has recorded that it was building it', () => {
     recordProgress(root, { step: 'building' });
     put(...HALF, 'cluster.db');
-    assert.equal(clearUnfinished(root, false), false);
+    assert.equal(clearUnfinished(root), false);
     assert.deepEqual(left(), ['lost+found', 'serve']);
   });
 
@@ -33,7 +33,7 @@ describe('a directory that was being made', () => {
     put('lost+found/aurora-new-1/pgdata/PG_VERSION');
     for (const name of ['aurora-new-1', 'aurora-new-1', 'file']) {
       recordProgress(root, { step: 'building', scratch: path.join(root, 'lost+found', name) });
-      clearUnfinished(root, false);
+      clearUnfinished(root);
       assert.deepEqual(readdirSync(path.join(root, 'lost+found')), ['file']);
     }
   });
@@ -41,16 +41,15 @@ describe('a directory that was being made', () => {
   it('is kept once a daemon has run in it', () => {
     recordProgress(root, { step: 'building' });
     put(...HALF, 'cluster.db', 'log/storage-1.log');
-    assert.equal(clearUnfinished(root, true), true);
+    assert.equal(clearUnfinished(root), true);
     rmSync(path.join(root, 'cluster.db'));
-    assert.throws(() => clearUnfinished(root, true), { code: 'CLUSTER_NOT_EMPTY' });
+    assert.throws(() => clearUnfinished(root), { code: 'CLUSTER_NOT_EMPTY' });
     assert.ok(left().includes('storage'));
   });
 
   it('is refused if a person has begun it, which may have been a restore', () => {
     put(...HALF, 'cluster.db');
-    assert.throws(() => clearUnfinished(root, false), { code: 'CLUSTER_NOT_EMPTY' });
-    assert.equal(clearUnfinished(root, true), false);
+    assert.throws(() => clearUnfinished(root), { code: 'CLUSTER_NOT_EMPTY' });
   });
 
   it('is refused, and not touched, if it holds something else', () => {

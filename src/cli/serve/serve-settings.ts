@@ -20,7 +20,6 @@ import { pgVersionFlag } from '../flags/flags.js';
 import { apiKey, textIn } from '../flags/input-files.js';
 import { parseServerWords } from '../flags/server-options.js';
 import { creationOf, SCRIPT_DIRECTORY } from './creation-settings.js';
-import { memberVariables } from './member-variables.js';
 import { backupWish, restoreWish, sslSettings, upkeepFlags } from './serve-upkeep.js';
 import { withoutEffect } from './without-effect.js';
 import { variablesOf } from '../inputs/variables.js';
@@ -163,22 +162,15 @@ export function dropServiceLinks(): void {
     if (/^AURORA_\w*PORT$/.test(name) && value?.startsWith('tcp://')) delete process.env[name];
 }
 
-/** Returns the cluster's directory, which the variables of member.sh may name too. */
-export function servedDirectory(flags: ServeFlags): string | undefined {
-  return memberVariables(flags)?.flags.pgdata ?? flags.pgdata;
-}
-
 /** `serverWords`: the arguments for PostgreSQL. Throws USAGE_*. */
 export function serveSettings(
   root: string,
-  given: ServeFlags,
+  flags: ServeFlags,
   serverWords: readonly string[],
   warn: (line: string) => void,
 ): ServeSettings {
-  const member = memberVariables(given);
-  const flags = { ...given, ...member?.flags };
-  const peers = member ? member.peers() : peersOf(flags);
-  const isAlone = !peers && !member;
+  const peers = peersOf(flags);
+  const isAlone = !peers;
   const wanted = flags.listen ?? (isAlone ? LOOPBACK : '0.0.0.0');
   const { listen, advertise } = networkOf(wanted, flags.advertise ?? 'localhost')!;
   const creation = creationOf(root, flags, warn);
@@ -218,7 +210,6 @@ export function serveSettings(
     advertise: flags.advertise,
     port: flags.port,
     peers,
-    tokens: member?.tokens ?? null,
     creation,
     serverSettings: serverSettingsOf(serverWords, listen),
     httpPort: flags['http-port'] || null,

@@ -4,7 +4,7 @@ import { DEFAULT_PEER_PORT, type ServeSettings } from '../../serve/settings.js';
 
 export function withoutEffect(
   flags: Readonly<Record<string, unknown>>,
-  { root, peers, tokens, gateway, api, ssl, backups, restore }: ServeSettings,
+  { root, peers, gateway, api, ssl, backups, restore }: ServeSettings,
   env: NodeJS.ProcessEnv,
 ): string[] {
   const lines: string[] = [];
@@ -13,7 +13,7 @@ export function withoutEffect(
     for (const name of isUsed ? [] : names)
       if (flags[name] ?? env[name]) lines.push(`${name in flags ? `--${name}` : name} has no effect ${why}`);
   };
-  unless(peers && !tokens, 'without --peers', 'secret-file', 'AURORA_SECRET');
+  unless(peers, 'without --peers', 'secret-file', 'AURORA_SECRET');
   unless(peers || flags['peer-port'] === DEFAULT_PEER_PORT, 'without --peers', 'peer-port');
   unless(!flags['secret-file'], 'beside a file with the secret', 'AURORA_SECRET');
   unless(gateway, 'without a gateway', 'public-address', 'branches');

@@ -44,7 +44,7 @@ export interface JoinOptions {
 export function unfinishedJoin(settings: ServeSettings): Joining | null {
   const progress = readProgress(settings.root);
   if (progress?.step === 'joining') return progress;
-  if (progress?.step === 'member' || !(settings.peers || settings.tokens)) return null;
+  if (progress?.step === 'member' || !settings.peers) return null;
   return Cluster.use(settings.root, ({ manifest }) => {
     const { network } = manifest.volume;
     const own = ownMember({ manifest });
@@ -61,9 +61,7 @@ export async function finishJoin(joining: Joining, options: JoinOptions): Promis
   for (let failures = 0; ;) {
     try {
       await attempt(joining, options);
-      await recordOwnHost(settings.root, { hasJoined: true }).catch((err: unknown) => {
-        if (!isDbError(err, 'CLUSTER_OLD_NODES')) throw err;
-      });
+      await recordOwnHost(settings.root, { hasJoined: true });
       break;
     } catch (err) {
       stop.throwIfAborted();

@@ -25,7 +25,6 @@ import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
 import type { PeerMembers, Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
-import { TokenFiles } from './token-files.js';
 
 const ROUND_MS = 500;
 /** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */
@@ -47,15 +46,11 @@ type Outcome = 'formed' | { readonly reason: string | null };
 export class Forming {
   /** The entry of the peers that leads to this host, once that is known. */
   self: string | null = null;
-  private readonly tokens: TokenFiles | null;
   /** Since when all other voters have answered. */
   private allPresentMs: number | null = null;
   private before: PeerAnswer[] | null = null;
 
-  constructor(private readonly options: FormOptions) {
-    const { settings, say } = options;
-    this.tokens = settings.tokens && new TokenFiles(settings.tokens, withoutRepeats(say));
-  }
+  constructor(private readonly options: FormOptions) {}
 
   /** Throws the stop's reason, and what createCluster throws. */
   async run(): Promise<void> {
@@ -77,14 +72,9 @@ export class Forming {
   }
 
   private async round(): Promise<Outcome> {
-    const { settings, peers, hasCluster, stop } = this.options;
-    const { tokens } = this;
-    const invitation = hasCluster ? null : await tokens?.fetch();
-    if (invitation) return this.whileBusy(() => this.join(invitation));
+    const { peers, hasCluster } = this.options;
     if (peers) return this.askPeers(peers);
     if (hasCluster) return 'formed';
-    if (tokens && !(await tokens.mayCreate(ownNetwork(settings, null)!, stop)))
-      return { reason: `${tokens.file} has no token that works` };
     return this.create();
   }
 
@@ -102,7 +92,6 @@ export class Forming {
       case 'confirm':
         return { reason: null };
       case 'create':
-        if (this.tokens?.hasAny) return { reason: 'there are join tokens, so a cluster may exist' };
         return this.whileBusy(() => this.create());
       case 'join':
         if (this.self === null && settings.advertise === undefined)
@@ -202,7 +191,6 @@ export class Forming {
     await makeJoinedDirectory(clusterLayout(root), invitation, { network, ownNode: undefined }, options);
     const { parts, name } = invitation;
     recordProgress(root, { step: 'joining', parts, name: name ?? computeName(settings, network) });
-    this.tokens?.markJoined();
     return 'formed';
   }
 

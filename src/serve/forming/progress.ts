@@ -60,15 +60,15 @@ export function assertUsable(root: string): void {
 
 /**
  * Removes a directory's contents that a start of ours did not finish building, and returns whether a cluster is left.
- * `isAllOurs`: no person runs commands that make clusters here. Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY.
+ * Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY.
  */
-export function clearUnfinished(root: string, isAllOurs: boolean): boolean {
+export function clearUnfinished(root: string): boolean {
   const progress = readProgress(root);
   if (progress?.step === 'building' && progress.scratch) removeScratch(progress.scratch);
   // Every daemon has a log. A person may have started what a killed process had just finished.
   const hasRun = existsSync(path.join(root, 'log'));
   const isUnfinished = !hasRun && (progress ? progress.step === 'building' : isUnfinishedCluster(root));
-  if (isUnfinished && (progress || isAllOurs)) removeUnfinishedCluster(root);
+  if (isUnfinished && progress) removeUnfinishedCluster(root);
   else if (!isUnfinished && existsSync(clusterLayout(root).manifest)) return true;
   assertEmpty(root, BESIDE_CLUSTER);
   return false;

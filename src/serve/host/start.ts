@@ -20,11 +20,11 @@ const PATIENCE_MS = 10_000;
 
 /** Adapts a directory that may have been copied or moved. One that has nothing to do with other hosts is left to the start. */
 export async function settleDirectory(settings: ServeSettings, say: Say): Promise<void> {
-  const { root, peers, tokens, cacheDir } = settings;
+  const { root, peers, cacheDir } = settings;
   if (peers) markIfCopied(root);
   await linkCache(root, cacheDir);
   const hasOthers = Cluster.use(root, ({ manifest }) => manifest.storageNodes.some(({ dir }) => dir === ''));
-  if (peers || tokens || hasOthers)
+  if (peers || hasOthers)
     await settleAsSameMember(clusterLayout(root), { timeoutMs: START_MS, progress: say });
 }
 
