@@ -29,7 +29,7 @@ The exit status is 1 if anything differs, is missing, or cannot be compared. Wha
             ? `DIFFERS  ${printable(table)}: its generated columns`
             : `DIFFERS  ${printable(table)}: ${rows} rows here, ${sourceRows} at the source`,
       );
-    const { notCompared = [], missing = [] } = verified;
+    const { notCompared, missing } = verified;
     for (const line of [...notCompared, ...missing]) this.log(`MISSING  ${printable(line)}`);
     for (const line of verified.leftOut.filter((one) => !missing.includes(one)))
       this.printNotice(`warning: not as at the source: ${printable(line)}`);

@@ -52,7 +52,7 @@ export default class StorageStatus extends ClusterCommand {
       this.log(
         `  epoch ${promisedEpoch}  SCL ${formatLsn(scl)}  commit ${formatLsn(commitLsn)}  applied ${formatLsn(appliedLsn)}`,
       );
-      if (status.restarts?.count) this.log(`  ${printable(restartsText(status.restarts))}`);
+      if (status.restarts.count) this.log(`  ${printable(restartsText(status.restarts))}`);
       const problem = problemText(status);
       if (problem) this.log(`  ${printable(problem)}`);
     }

@@ -449,9 +449,9 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
     const errors: string[] = [];
     for (const { name, host, own = this.plan.compute } of [this.primary, ...this.readers.values()]) {
       if (!hasPolicy(own)) continue;
-      const { policyErrors = [], pages } = await host.status(name);
+      const { policyErrors, pages } = await host.status(name);
       errors.push(...policyErrors.map((text) => `compute ${name}: ${text}`));
-      const [{ evictedByDefault = 0 }, before] = [pages, this.evictedByDefault.get(name) ?? 0];
+      const [{ evictedByDefault }, before] = [pages, this.evictedByDefault.get(name) ?? 0];
       // The counter begins again at a promotion.
       const blocks = evictedByDefault < before ? evictedByDefault : evictedByDefault - before;
       if (blocks > 0)

@@ -39,7 +39,6 @@ export const ERROR_CODES = {
     BRANCH_NO_HOLDER: 'Some pages are only on storage nodes that cannot create the branch.',
     BRANCH_NO_INIT_SQL: "This host does not have the branch's init SQL.",
     BRANCH_NO_URL: 'No connection URL is available for the branch.',
-    BRANCH_OLDER: 'Only from earlier releases: a storage node is too old.',
     BRANCH_PROTECTED: 'The operation is not allowed on main or on a protected branch.',
     BRANCH_SUBSCRIBED:
       'A kept state may not connect to others while it has the subscriptions or jobs of its original.',
@@ -56,7 +55,6 @@ export const ERROR_CODES = {
     CLUSTER_NO_CA: 'This host has no usable certificate authority for the cluster.',
     CLUSTER_NO_NETWORK: 'The cluster accepts no connections from other hosts.',
     CLUSTER_NO_TLS: 'The cluster has no certificates.',
-    CLUSTER_OLD_NODES: 'A storage node runs a release that is too old for the operation.',
     CLUSTER_PORT_IN_USE: 'The port is in use, or is assigned to another compute.',
     CLUSTER_PRIMARY: 'The operation is for replicas, and the compute is the primary.',
     CLUSTER_RUNNING: 'The cluster or a daemon is running, and must be stopped first.',
@@ -64,7 +62,6 @@ export const ERROR_CODES = {
     CLUSTER_SPREAD: "This host's addresses cannot change, because other hosts use them.",
     CLUSTER_TABLE_EXISTS: 'The table that a restore would create already exists.',
     COMPUTE_BUSY: 'The compute cannot sleep, because it is in use.',
-    COMPUTE_OLDER: 'A compute runs, or may run, a release that is too old for the operation.',
     DATABASE_EXISTS: 'The database already exists.',
     EPOCH_CONTENDED: 'Other writers repeatedly took a newer epoch during the election.',
     EPOCH_FENCED: 'Another compute has become the primary, so this one must stop writing.',
@@ -84,7 +81,7 @@ export const ERROR_CODES = {
     MEMBER_UNSAFE_STEP: 'The new configuration of members cannot safely follow the present one.',
     RESTORE_CLAIMED: 'The storage node has already been restored from the backups.',
     RESTORE_GONE: 'A storage node of the state to be brought back no longer exists.',
-    RESTORE_HOSTS: 'A daemon on another host, or of an older release, prevents the restore.',
+    RESTORE_HOSTS: 'A daemon on another host prevents the restore.',
     RESTORE_OWN_PASSWORD: "The restore would make a branch's own password valid for main.",
     RESTORE_WRONG_HOST: 'The restore first needs the storage nodes of another host.',
     ROLE_EXISTS: 'The role already exists.',
@@ -96,11 +93,8 @@ export const ERROR_CODES = {
     UPGRADE_FAILED: 'pg_upgrade has failed, or its result cannot be used.',
     UPGRADE_OBSTACLE: 'Something in the database or on a host prevents the upgrade.',
     USAGE_NODE_ELSEWHERE: 'The storage node is on another host.',
-    USAGE_OLD_NODE: 'Only from earlier releases: a storage node is too old.',
     USAGE_ROLE: 'The operation does not apply to a compute in this role.',
     VOLUME_FOLLOWING: 'The volume follows another server, so nothing else can write to it.',
-    VOLUME_HAS_MODES:
-      'The volume follows another server, or once did, and the writer is of an older release.',
     VOLUME_NOT_FOLLOWING: 'The volume does not follow another server.',
   },
   /** The request itself is wrong, and repeating it cannot help. */
@@ -352,7 +346,6 @@ export const ERROR_CODES = {
     COMPUTE_NO_STREAM: "The compute daemon cannot receive PostgreSQL's WAL.",
     COMPUTE_MINOR_RELEASE: 'The data needs a later minor release of PostgreSQL than this host has.',
     COMPUTE_OLD_POSTGRES: 'A PostgreSQL process from an earlier start could not be terminated.',
-    COMPUTE_OLD_STORAGE: 'Only from earlier releases: a storage node is too old.',
     COMPUTE_PG_CRASH: 'PostgreSQL exited unexpectedly.',
     COMPUTE_PG_START: 'PostgreSQL did not start properly.',
     COMPUTE_PREWARM: 'The blocks with which to warm the cache could not be listed or fetched.',
@@ -361,7 +354,6 @@ export const ERROR_CODES = {
     COMPUTE_SETTINGS_IGNORED: 'A configuration file or setting was not applied (in logs only).',
     COMPUTE_STOPPED:
       'The work was abandoned, because the compute or session is stopping, or a time limit passed.',
-    COMPUTE_STORAGE_TOO_OLD: 'A storage node runs a release that is too old for this compute.',
     COMPUTE_STORE_FILE: 'A file is too large for the volume, or could not be stored in it.',
     COMPUTE_SWEEPER: 'The compute could not free space in its cache.',
     COMPUTE_WRONG_SYSTEM: "PostgreSQL's system identifier or timeline is not the volume's.",
@@ -384,7 +376,6 @@ export const ERROR_CODES = {
     GATEWAY_CONNECT: 'The gateway could not connect to a server.',
     GATEWAY_LISTEN: 'The gateway could not listen on its port.',
     GOSSIP_BAD_MESSAGE: 'A peer sent an invalid gossip message.',
-    HISTORY_WINDOW_OLDER: 'Only from earlier releases: a storage node is too old.',
     INGEST_FAILED: "An unexpected error has stopped a storage node's replay of the WAL.",
     INGEST_STOPPED: 'The pages are not available, because replay has stopped at an error.',
     INSPECT_WAL_END: 'The WAL ends with an invalid or incomplete record.',
@@ -505,7 +496,7 @@ export const ERROR_CODES = {
     WIRE_TOO_LONG: 'A message exceeds its size limit.',
     WIRE_TRAILING: 'A message has extra bytes after its end.',
     WIRE_UNKNOWN_CODE: 'A message is of an unknown type.',
-    WIRE_VERSION: 'The peer uses another version of the storage protocol.',
+    WIRE_VERSION: 'The peer runs a release with another version of the protocol.',
   },
 };
 

@@ -15,8 +15,6 @@ export interface Announcement {
   readonly advertise: { readonly host: string; readonly port: number } | null;
   readonly domain: string | null;
   readonly hasSqlPort: boolean;
-  /** It finds a branch's label in a user name. Absent for a gateway of an earlier release. */
-  readonly readsUser?: boolean;
 }
 
 interface Stored extends Announcement {

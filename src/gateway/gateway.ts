@@ -23,14 +23,7 @@ import type { Purpose, Routing, Target } from './routing.js';
 import { ServerCertificate } from './server-certificate.js';
 import { passOn, sendCancel, sessionsOf, SOCKET_OPTIONS, type Session } from './session.js';
 import type { SqlOptions, SqlServer } from './sql/server.js';
-import {
-  causeOfFailure,
-  isUnmet,
-  OLDER_SERVER,
-  UnmetRules,
-  type GatewayRefusal,
-  type LoginError,
-} from './unmet-rules.js';
+import { causeOfFailure, isUnmet, UnmetRules, type GatewayRefusal, type LoginError } from './unmet-rules.js';
 import { forwardingKey } from '../pgwire/forwarding.js';
 import { FOLLOWING_REFUSAL } from '../engine/computes/types.js';
 import { ASLEEP_STATE } from '../pgwire/ping.js';
@@ -67,8 +60,6 @@ export interface GatewayOptions extends RouteOptions {
 const OPENING_MS = 60_000;
 /** Pause before a server that could not be reached is tried again. */
 const RETRY_MS = 100;
-/** The same for a server of an earlier release, which logs each attempt. */
-const OLDER_RETRY_MS = 1000;
 const CANCEL_MS = 5000;
 /** Time that clients without a session get to disconnect when the gateway stops. */
 const GOODBYE_MS = 1000;
@@ -261,7 +252,6 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         advertise,
         domain: branches.domain,
         hasSqlPort,
-        readsUser: true,
       });
       this.stopping.signal.addEventListener('abort', withdraw);
     } catch (err) {
@@ -398,7 +388,6 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       return refusal;
     };
     return within(this.options.waitMs, ends, async (over) => {
-      let isOlder = false;
       for (let isFirst = true; !over.aborted; isFirst = false) {
         const picked = await pick(isFirst);
         if ('sqlstate' in picked) return picked;
@@ -408,19 +397,13 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         route.waiting++;
         try {
           const socket = server && (await reach({ route, server, purpose, origin, key: this.key }, ends));
-          isOlder = socket === OLDER_SERVER;
-          if (socket && !isOlder)
-            return 'sqlstate' in socket ? noted(socket) : { route, server, socket, origin };
-          if (isOlder && purpose === 'read' && route.avoid(server!)) continue;
-          // In a rolling update, a compute of this release is about to take over.
-          const untilMs = performance.now() + (isOlder ? OLDER_RETRY_MS : 0);
-          do await this.waitForRouting(route, purpose, over);
-          while (performance.now() < untilMs && !over.aborted);
+          if (socket) return 'sqlstate' in socket ? noted(socket) : { route, server, socket, origin };
+          await this.waitForRouting(route, purpose, over);
         } finally {
           route.waiting--;
         }
       }
-      return this.isStopping ? STOPPING : isOlder ? noted(OLDER_SERVER) : null;
+      return this.isStopping ? STOPPING : null;
     });
   }
 

@@ -11,7 +11,7 @@ import { addressFor, type Origin } from './origin.js';
 import type { Route } from './route.js';
 import type { Purpose, Target } from './routing.js';
 import { connectTo, type Session } from './session.js';
-import { FOREIGN_SERVER, NO_CERTIFICATE, OLDER_SERVER } from './unmet-rules.js';
+import { FOREIGN_SERVER, NO_CERTIFICATE } from './unmet-rules.js';
 
 const CONNECT_MS = 3000;
 /** Longer than an activator lets a client wait for its server. */
@@ -60,7 +60,6 @@ export async function reach(
 async function connectAs({ server, origin, key }: Attempt, over: AbortSignal): Promise<Socket | Refusal> {
   const socket = await connectTo(server, CONNECT_MS, over);
   const address = addressFor(socket, origin.address);
-  const isOwnAddress = address === socket.localAddress;
   const request = forwardingRequest(randomBytes(NONCE_BYTES), origin.packet);
   socket.write(request);
   const answer = await answerOf(socket, over);
@@ -77,9 +76,8 @@ async function connectAs({ server, origin, key }: Attempt, over: AbortSignal): P
     throw new DbError('GATEWAY_CONNECT', `${server.name} did not answer`, { reaction: 'retry' });
   const fields = errorFields(answer.body);
   // Any other error is an activator's, and is meant for the client.
-  if (fields.get('C') !== NOT_SUPPORTED)
-    return { sqlstate: fields.get('C') ?? '08P01', message: fields.get('M') ?? '' };
-  return isOwnAddress ? connectTo(server, CONNECT_MS, over) : OLDER_SERVER;
+  if (fields.get('C') === NOT_SUPPORTED) return FOREIGN_SERVER;
+  return { sqlstate: fields.get('C') ?? '08P01', message: fields.get('M') ?? '' };
 }
 
 /** Reads the only message that the server will send for now. Null: none came. */

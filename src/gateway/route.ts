@@ -28,8 +28,6 @@ export interface RouteOptions {
 
 /** Silence of the storage nodes is reported after this time. */
 const BLIND_MS = 5000;
-/** A reader that could not take a client is tried again after this time. */
-const AVOID_MS = 10_000;
 
 interface RouteEvents {
   /** Servers have changed, or may have. */
@@ -50,7 +48,6 @@ export class Route extends EventEmitter<RouteEvents> {
   private answeredMs = performance.now();
   private isBlind = false;
   private lookupProblem = '';
-  private readonly avoidedUntilMs = new Map<string, number>();
 
   constructor(
     private readonly access: VolumeAccess,
@@ -89,19 +86,7 @@ export class Route extends EventEmitter<RouteEvents> {
     if (purpose === 'write') return writer;
     const sessions = (name: string): number =>
       [...this.sessions].filter((s) => s.server.name === name).length;
-    const usable = readers.filter(({ name }) => !this.isAvoided(name));
-    return pickReader(usable, sessions, this.options.balance) ?? writer ?? readers[0] ?? null;
-  }
-
-  /** Sends readers elsewhere for a while. Returns whether there is another server for them. */
-  avoid({ name }: Target): boolean {
-    this.avoidedUntilMs.set(name, performance.now() + AVOID_MS);
-    const { writer, readers } = this.current;
-    return [writer, ...readers].some((server) => server && !this.isAvoided(server.name));
-  }
-
-  private isAvoided(name: string): boolean {
-    return performance.now() < (this.avoidedUntilMs.get(name) ?? 0);
+    return pickReader(readers, sessions, this.options.balance) ?? writer;
   }
 
   private reportLookup(problem: string): void {

@@ -7,8 +7,8 @@ export interface UnmetRule extends Refusal {
   readonly isUnmetRule: true;
 }
 
-export const unmet = (message: string, hint: string, sqlstate = '08004'): UnmetRule => ({
-  sqlstate,
+export const unmet = (message: string, hint: string): UnmetRule => ({
+  sqlstate: '08004',
   message,
   hint,
   isUnmetRule: true,
@@ -19,12 +19,6 @@ export const isUnmet = (refusal: Refusal): refusal is UnmetRule => 'isUnmetRule'
 const PASS_TLS = 'a gateway without --branches (AURORA_BRANCHES=off), which leaves TLS to PostgreSQL';
 const ONE_CERTIFICATE = `Give the gateway and all servers the same certificate, with a key that needs no passphrase (--ssl-cert, AURORA_SSL_CERT). Or use ${PASS_TLS}.`;
 
-/** With this SQLSTATE, a client that has a list of hosts tries the next. */
-export const OLDER_SERVER = unmet(
-  "the server is of an earlier release, which would apply pg_hba.conf to the gateway's address",
-  'Restart its compute with this release.',
-  '57P03',
-);
 export const FOREIGN_SERVER = unmet(
   "the server does not have the gateway's secret, so it cannot be told the client's address",
   "Check that no other cluster uses the compute's port, and restart the gateway.",

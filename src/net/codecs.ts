@@ -11,7 +11,7 @@ import type { PackedManifest } from '../engine/pages/types.js';
 import type { BaseRow } from '../engine/pages/upkeep/base.js';
 import type { LearnerReason } from '../engine/quorum/types.js';
 import { decodeLongList, encodeLongList } from './long-list.js';
-import { DetailedGossip, Gossip, isFrameOf, type BodyOf, type Frame } from './messages.js';
+import { Gossip, isFrameOf, type BodyOf, type Frame } from './messages.js';
 import { bytes, foreignLsn, list, lsn, str, struct, u32, u64 } from './wire.js';
 
 const row = struct('BaseRow', { key: bytes, value: bytes });
@@ -104,11 +104,8 @@ const NO_DETAILS: VectorDetails = {
   factsHash: '',
 };
 
-/**
- * Returns the body of a DetailedGossip frame, in which each member's update is a flat struct. A Gossip frame
- * uses a subset of it.
- */
-export function gossipBody(message: GossipMessage): BodyOf<typeof DetailedGossip> {
+/** Returns the body of a Gossip frame, in which each member's update is a flat struct. */
+export function gossipBody(message: GossipMessage): BodyOf<typeof Gossip> {
   return {
     ...message,
     digest: [...message.digest],
@@ -126,13 +123,10 @@ export function gossipBody(message: GossipMessage): BodyOf<typeof DetailedGossip
  * (validateMessage).
  */
 export function gossipIn(frame: Frame): GossipMessage | null {
-  if (!isFrameOf(frame, DetailedGossip) && !isFrameOf(frame, Gossip)) return null;
-  const body: BodyOf<typeof Gossip> = frame.body;
+  if (!isFrameOf(frame, Gossip)) return null;
+  const { body } = frame;
   const news = body.news.map((flat): MemberUpdate => {
-    const { id, incarnation, status, logStart, archivedLsn, freeBytes, factsHash, ...vector } = {
-      ...NO_DETAILS,
-      ...flat,
-    };
+    const { id, incarnation, status, logStart, archivedLsn, freeBytes, factsHash, ...vector } = flat;
     const details = { logStart, archivedLsn, freeBytes, factsHash };
     return { id, incarnation, status, vector: factsHash === '' ? vector : { ...vector, details } };
   });

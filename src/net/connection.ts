@@ -151,7 +151,10 @@ export class Connection extends EventEmitter<ConnectionEvents> {
       // ours.
       if (!(err instanceof RangeError) && !(isDbError(err) && err.code.startsWith('WIRE_'))) throw err;
       const coded = isDbError(err) ? err : new DbError('WIRE_BAD_VALUE', err.message, { cause: err });
-      this.fail(coded);
+      const refusal = encodeFrame(Failure, failureOf(coded));
+      // A peer reads only frames of its own version.
+      if (coded.code === 'WIRE_VERSION') refusal[0] = toBuffer(data)[0]!;
+      this.sendEncoded(refusal);
       this.close(coded);
     }
   }

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
 import { WebSocket } from 'ws';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../engine/errors.js';
 import { NONCE_BYTES, handshakeMac, newNonce, sameMac, type Handshake } from './security/auth.js';
 import type { Connection, KeepAlive } from './connection.js';
 import type { DelayLine } from './time/delay-line.js';
@@ -97,6 +97,11 @@ export async function dial(
     return { connection, nodeId: await authenticate(connection, closed, options, socket) };
   } catch (err) {
     connection.destroy();
+    if (isDbError(err, 'WIRE_VERSION'))
+      throw reworded(err, `storage node ${where} runs another release: ${err.message}`, {
+        reaction: 'usage',
+        hint: m.OTHER_PROTOCOL_HINT,
+      });
     throw err instanceof DbError && err.code === 'NET_FAILED' ? connectError(err, where) : err;
   } finally {
     clearTimeout(timer);

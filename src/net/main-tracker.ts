@@ -21,9 +21,9 @@ export class MainTracker {
     private readonly evidence: MainEvidence,
   ) {}
 
-  /** Records a node's report. Nodes of older releases send none. */
-  report(nodeId: string, main: MainBranchStatus | undefined): void {
-    const counts = main !== undefined && (main.isAgreed || this.evidence === 'any');
+  /** Records a node's report. */
+  report(nodeId: string, main: MainBranchStatus): void {
+    const counts = main.isAgreed || this.evidence === 'any';
     if (counts && main.volumeId !== this.volumeId) this.others.set(nodeId, main);
     else this.others.delete(nodeId);
   }

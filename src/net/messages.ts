@@ -9,7 +9,8 @@
  *  12  the struct of that code
  *
  * Little-endian. A peer answers an unknown version, an unknown code or a struct that does not decode with
- * Failure and closes. Codes are never reused; a changed struct gets a new code or a new protocol version.
+ * Failure and closes. The header and Failure are the same in all versions, so that any peer can read why it is refused.
+ * Any other change that a running daemon would misunderstand needs a new version: nothing is negotiated.
  */
 import { DbError } from '../engine/errors.js';
 import {
@@ -49,7 +50,9 @@ import type { BranchStatus, NodeStatus } from './node-status.js';
 /** The receiver validates it: archive/settings.ts. */
 export type BackupSettingsJson = Readonly<Record<string, unknown>>;
 
-export const PROTOCOL_VERSION = 3;
+export const PROTOCOL_VERSION = 4;
+export const OTHER_PROTOCOL_HINT =
+  'Stop the cluster on all its hosts, with "aurora stop" or by stopping its service. Install the same release on each, and start it again. Its data is kept.';
 export const HEADER_BYTES = 12;
 /** No frame is longer; the WebSocket layer refuses it by its length, before it is buffered. */
 export const FRAME_BYTES_MAX = 64 * 1024 * 1024;
@@ -122,8 +125,10 @@ export const GetStatus = message(16, 'GetStatus', {});
 export const Status = message(17, 'Status', { status: json<NodeStatus>() });
 
 // WAL, writer to node. Append has no answer of its own: one Ack reports the durable end after each sync.
-const promiseFields = { epoch: u64, writerId: str, configuration };
-const promiseReplyFields = {
+/** With the modes of its epochs (engine/quorum/mode.ts). */
+const epochHistory = json<EpochHistory>(parseHistory);
+export const Promise_ = message(128, 'Promise', { epoch: u64, writerId: str, configuration });
+export const PromiseReply = message(129, 'PromiseReply', {
   epoch: u64,
   writerId: str,
   granted: bool,
@@ -131,34 +136,20 @@ const promiseReplyFields = {
   learner: str,
   scl: lsn,
   commitLsn: lsn,
-  history: list(epochEntry),
+  history: epochHistory,
   life: u32,
   lives: json<Record<string, number>>(),
   generation: u64,
   configuration,
-};
-const startEpochFields = {
+});
+export const StartEpoch = message(130, 'StartEpoch', {
   epoch: u64,
   writerId: str,
   handshake: u32,
-  history: list(epochEntry),
+  history: epochHistory,
   life: u32,
   commitLsn: lsn,
   configuration,
-};
-export const Promise_ = message(128, 'Promise', promiseFields);
-export const PromiseReply = message(129, 'PromiseReply', promiseReplyFields);
-export const StartEpoch = message(130, 'StartEpoch', startEpochFields);
-// The same for a history with modes (engine/quorum/mode.ts). A node that has one answers Promise with VOLUME_HAS_MODES.
-const historyWithModes = json<EpochHistory>(parseHistory);
-export const PromiseWithModes = message(251, 'PromiseWithModes', promiseFields);
-export const PromiseWithModesReply = message(249, 'PromiseWithModesReply', {
-  ...promiseReplyFields,
-  history: historyWithModes,
-});
-export const StartEpochWithModes = message(250, 'StartEpochWithModes', {
-  ...startEpochFields,
-  history: historyWithModes,
   kind: oneOf(WRITER_KINDS),
 });
 export const StartEpochReply = message(131, 'StartEpochReply', {
@@ -230,7 +221,7 @@ export const LogTail = message(51, 'LogTail', { recordStart: lsn, recordEnd: lsn
 export const GetPages = message(64, 'GetPages', { ...relFields, blkno: u32, count: u32, lsn });
 export const Pages = message(65, 'Pages', { bytes: rest });
 export const GetSlruPages = message(66, 'GetSlruPages', { slru: str, pageno: u32, count: u32, lsn });
-// For traces. Only for nodes that have TIMES_FEATURE.
+// For traces.
 export const GetTimedPages = message(90, 'GetTimedPages', { ...relFields, blkno: u32, count: u32, lsn });
 export const GetTimedSlruPages = message(91, 'GetTimedSlruPages', {
   slru: str,
@@ -259,7 +250,7 @@ export const SyncTimesOf = message(94, 'SyncTimes', {
 });
 export const GetRelationSize = message(67, 'GetRelationSize', { ...relFields, lsn });
 export const RelationSize = message(68, 'RelationSize', { exists: bool, nblocks: u32 });
-/** The names of the pages around a block, in the pool of the node's host. Only for nodes that have POOL_FEATURE. */
+/** The names of the pages around a block, in the pool of the node's host. */
 export const NamePages = message(86, 'NamePages', { ...relFields, blkno: u32, lsn });
 /** See RegionNames in engine/pages/pooled-pages.ts. `path` is the pool's file; '': there is none. */
 export const PageNames = message(87, 'PageNames', {
@@ -318,7 +309,8 @@ const digestEntry = struct('DigestEntry', {
   status: oneOf(STATUSES),
   version: u64,
 });
-const updateFields = {
+/** An empty `factsHash` means that the vector has no details. */
+const memberUpdate = struct('MemberUpdate', {
   id: str,
   incarnation: u64,
   status: oneOf(STATUSES),
@@ -331,35 +323,22 @@ const updateFields = {
   load: u16,
   condition: oneOf(CONDITIONS),
   address: str,
-};
-const memberId = struct('MemberId', { id: str });
-const gossipFields = <News>(news: News) => ({
-  kind: oneOf(MESSAGE_KINDS),
-  seq: u32,
-  target: str,
-  digest: list(digestEntry),
-  news,
-  wants: list(memberId),
-});
-export const Gossip = message(
-  157,
-  'Gossip',
-  gossipFields(list(struct('MemberUpdate', updateFields))),
-  GOSSIP_BYTES_MAX,
-);
-/** An empty `factsHash` means that the vector has no details. */
-const detailedUpdate = struct('DetailedUpdate', {
-  ...updateFields,
   logStart: lsn,
   archivedLsn: lsn,
   freeBytes: u64,
   factsHash: str,
 });
-/** Gossip with the details of each vector. */
-export const DetailedGossip = message(
-  158,
-  'DetailedGossip',
-  gossipFields(list(detailedUpdate)),
+export const Gossip = message(
+  157,
+  'Gossip',
+  {
+    kind: oneOf(MESSAGE_KINDS),
+    seq: u32,
+    target: str,
+    digest: list(digestEntry),
+    news: list(memberUpdate),
+    wants: list(struct('MemberId', { id: str })),
+  },
   GOSSIP_BYTES_MAX,
 );
 /** A node's view of all members, for tools. */
@@ -548,8 +527,7 @@ export const GetBranchUpdate = message(212, 'GetBranchUpdate', {});
 export const BranchUpdate = message(213, 'BranchUpdate', { branches: json<unknown>() });
 /** Opens a branch on a peer, for a node that repairs its own copy from it. Answered with Done. */
 export const OpenBranch = message(214, 'OpenBranch', { volumeId: str });
-// Releases 0.10 and 0.11 send code 220 to nodes that have the feature "fill-pool". Neither may be used again.
-/** What a branch does not share with its ancestors, as of `lsn` or later. Only for nodes that have ANCESTORS_FEATURE. */
+/** What a branch does not share with its ancestors, as of `lsn` or later. */
 export const GetAncestors = message(221, 'GetAncestors', { lsn, farthestId: str }, CONTROL_BYTES_MAX);
 /** See engine/pages/upkeep/unshared.ts. */
 export const Ancestors = message(222, 'Ancestors', {
@@ -590,7 +568,7 @@ export const PendingRestoreOf = message(218, 'PendingRestore', { restore: json<u
 /** Records durably that a node has been restored. Answered with PendingRestore. */
 export const ClaimRestoredNode = message(219, 'ClaimRestoredNode', { nodeId: str, claim: str });
 
-// The placement of pages (engine/placement). Only for nodes that have PLACEMENT_FEATURE.
+// The placement of pages (engine/placement).
 export const GetPlacement = message(224, 'GetPlacement', {});
 /** Null: the node knows of none. */
 export const PlacementOf = message(
@@ -648,9 +626,11 @@ export function decodeFrame(buf: Buffer): Frame {
     throw new DbError('WIRE_SHORT', `a frame of ${buf.length} bytes has no header`);
   const version = buf.readUInt8(0);
   if (version !== PROTOCOL_VERSION)
-    throw new DbError('WIRE_VERSION', `protocol version ${version}, this side speaks ${PROTOCOL_VERSION}`, {
-      hint: 'Run the same release on every node and compute.',
-    });
+    throw new DbError(
+      'WIRE_VERSION',
+      `releases with versions ${Math.min(version, PROTOCOL_VERSION)} and ${Math.max(version, PROTOCOL_VERSION)} of the protocol cannot work together`,
+      { reaction: 'usage', hint: OTHER_PROTOCOL_HINT },
+    );
   const found = byCode.get(buf.readUInt8(1));
   if (!found) throw new DbError('WIRE_UNKNOWN_CODE', `unknown message code ${buf.readUInt8(1)}`);
   if (buf.length > found.bytesMax)

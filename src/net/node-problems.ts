@@ -57,7 +57,7 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
     disk.problem === null && state !== 'disk-full'
       ? null
       : `disk full: ${disk.problem ?? 'free space is below the reserve'}; accepts no WAL, still serves reads`,
-  policy: ({ policyErrors = [] }) => policyErrors.join('; ') || null,
+  policy: ({ policyErrors }) => policyErrors.join('; ') || null,
   stopping: ({ state }) => (state === 'draining' ? 'stopping' : null),
   'ingest-stopped': ({ ingestError: error }) =>
     error && `ingest stopped at ${formatLsn(error.lsn)}: ${error.message} (${error.code})`,

@@ -13,22 +13,16 @@ export type Role = 'compute' | 'peer' | 'tool';
 export interface NodeStatus {
   id: string;
   volumeId: string;
-  /**
-   * The features that it supports beyond the first release of this protocol version (features.ts). Absent
-   * from older releases, which have none.
-   */
-  features?: readonly string[];
-  /** The volume's major version of PostgreSQL. Absent while the node has no pages, and from older releases: 18. */
+  /** The volume's major version of PostgreSQL. Absent while the node has no pages. */
   postgresMajor?: number | undefined;
   pid: number;
   /** How many times this node's process has started. */
   generation: number;
-  /** Absent from older releases. */
-  restarts?: Restarts;
-  /** The version of OpenAurora that it runs. Absent from older releases. */
-  release?: string;
-  /** The wall-clock time on its host. Absent from older releases. */
-  clockMs?: number;
+  restarts: Restarts;
+  /** The version of OpenAurora that it runs. */
+  release: string;
+  /** The wall-clock time on its host. */
+  clockMs: number;
   /** In the state disk-full, the node accepts no WAL and writes no pages, but still serves reads. */
   state: 'running' | 'draining' | 'disk-full';
   /** If false, the node neither grants epochs nor counts toward a quorum; `learnerReason` says why. */
@@ -51,12 +45,12 @@ export interface NodeStatus {
    * The reason why the WAL cannot be made durable, such as a full disk. Nothing is acknowledged meanwhile.
    */
   writeError: string | null;
-  /** The reason why the page store cannot use its files. Absent from older releases. */
-  storeError?: string | null;
-  /** Says why a user's policy was replaced by the default. Absent from older releases. */
-  policyErrors?: readonly string[];
-  /** Days until the node's certificate expires; null without TLS. Absent from older releases. */
-  certificateDays?: number | null;
+  /** The reason why the page store cannot use its files. */
+  storeError: string | null;
+  /** Says why a user's policy was replaced by the default. */
+  policyErrors: readonly string[];
+  /** Days until the node's certificate expires; null without TLS. */
+  certificateDays: number | null;
   catchUp: CatchUpStatus;
   /** The free space on the node's disk. */
   disk: {
@@ -77,10 +71,9 @@ export interface NodeStatus {
   gcLsn: Lsn;
   vacuum: GcStatus;
   scrub: ScrubStatus;
-  /** Null while no backups are made. Absent from older releases. */
-  backup?: BackupStatus | null;
-  /** Absent from older releases. */
-  mainBranch?: MainBranchStatus;
+  /** Null while no backups are made. */
+  backup: BackupStatus | null;
+  mainBranch: MainBranchStatus;
   /** A hash of the node's list of branches; absent if there never was one. */
   branches?: string;
   /** The number of branches whose pages or WAL it is copying from its peers, or has yet to check or copy; absent if there are none. */
@@ -112,10 +105,9 @@ export interface NodeStatus {
   /** Absent without a placement, and for volumes other than the node's first. */
   balancer?: BalancerStatus;
   /**
-   * The version of the node's last gossip vector, which is older than this status. Absent from older
-   * releases.
+   * The version of the node's last gossip vector, which is older than this status.
    */
-  gossipVersion?: number;
+  gossipVersion: number;
   metrics: Record<string, number>;
 }
 
@@ -300,8 +292,8 @@ export interface GcStatus {
   window?: HistoryWindow;
   /** The range of history in which computes can start; null if not known yet. */
   history?: HistoryKept | null;
-  /** What needs the oldest WAL. Absent from older releases. */
-  walHolder?: WalHolder;
+  /** What needs the oldest WAL. */
+  walHolder: WalHolder;
   /** Passes over the whole store since the node started. */
   passes: number;
   /**
@@ -380,10 +372,6 @@ export interface CatchUpStatus {
   lastError: string | null;
 }
 
-/**
- * Fields that nodes of every release of this protocol version send. `features` is not among them: older nodes
- * would be refused.
- */
 const SHAPE: Readonly<Record<string, readonly (keyof NodeStatus)[]>> = {
   string: ['id', 'volumeId', 'state', 'promisedWriter'],
   number: ['pid', 'generation', 'promisedEpoch', 'scl', 'commitLsn', 'appliedLsn', 'logStart', 'gcLsn'],

@@ -1,5 +1,5 @@
 /** The client of a storage node, with a method for each request of the protocol. */
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError } from '../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { formatMicros, type Moment } from '../engine/moment.js';
 import type {
@@ -11,7 +11,6 @@ import type {
   StartEpochAnswer,
   Configuration,
 } from '../engine/quorum/types.js';
-import { hasModes } from '../engine/quorum/mode.js';
 import type { GroupMask } from '../engine/placement/group-mask.js';
 import type { HoldingsAnswer } from '../engine/placement/moves.js';
 import type { Placement } from '../engine/placement/placement.js';
@@ -28,7 +27,6 @@ import type { DatabaseEntry, DataDirManifest, PackedManifest, VersionInfo } from
 import { checkForks, decodeBaseRows, decodeManifest, learnerOf } from './codecs.js';
 import { DistantConnection } from './distant-connection.js';
 import { dial, type DialOptions, type Endpoint } from './dial.js';
-import { refuseOldNode } from './features.js';
 import { AppendChannel, type ChannelHandlers } from './append-channel.js';
 import * as m from './messages.js';
 import {
@@ -67,10 +65,8 @@ export class StorageClient extends RequestClient {
     return new StorageClient(connection, nodeId, endpoint, options.requestTimeoutMs ?? 30_000);
   }
 
-  /** Throws CLUSTER_OLD_NODES. */
   async status(timeoutMs?: number): Promise<NodeStatus> {
     const { status } = await this.request(m.GetStatus, {}, m.Status, timeoutMs);
-    refuseOldNode(this.nodeId, status);
     this.emit('status', status);
     return status;
   }
@@ -83,10 +79,7 @@ export class StorageClient extends RequestClient {
   async promise(request: PromiseRequest): Promise<PromiseAnswer> {
     const { configuration = null } = request;
     const body = { ...request, configuration };
-    const reply = await this.request(m.Promise_, body, m.PromiseReply).catch((err: unknown) => {
-      if (!isDbError(err, 'VOLUME_HAS_MODES')) throw err;
-      return this.request(m.PromiseWithModes, body, m.PromiseWithModesReply);
-    });
+    const reply = await this.request(m.Promise_, body, m.PromiseReply);
     return { ...reply, learner: learnerOf(reply.learner), ...configurationText(reply) };
   }
 
@@ -96,10 +89,8 @@ export class StorageClient extends RequestClient {
    */
   async startEpoch(message: StartEpoch): Promise<StartEpochAnswer> {
     const { life = 0, commitLsn = INVALID_LSN, configuration = null, kind = 'primary' } = message;
-    const body = { ...message, history: [...message.history], life, commitLsn, configuration };
-    const reply = await (hasModes(message.history) || kind === 'follower'
-      ? this.request(m.StartEpochWithModes, { ...body, kind }, m.StartEpochReply)
-      : this.request(m.StartEpoch, body, m.StartEpochReply));
+    const body = { ...message, life, commitLsn, configuration, kind };
+    const reply = await this.request(m.StartEpoch, body, m.StartEpochReply);
     return { ...reply, learner: learnerOf(reply.learner), ...configurationText(reply) };
   }
 
@@ -200,7 +191,7 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetSlruPages, run, m.Pages, timeoutMs)).bytes;
   }
 
-  /** Like getPages, with the node's own times. This and the next two need TIMES_FEATURE. */
+  /** Like getPages, with the node's own times. */
   getTimedPages(run: PageRun): Promise<NodeTimes & { bytes: Buffer }> {
     return this.request(m.GetTimedPages, run, m.TimedPages);
   }
@@ -438,7 +429,7 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetBranches, {}, m.BranchesOf, timeoutMs)).branches;
   }
 
-  /** The newest placement that the node knows. As the next two, only for nodes that have PLACEMENT_FEATURE. */
+  /** The newest placement that the node knows. */
   async placement(timeoutMs?: number): Promise<Placement | null> {
     return (await this.request(m.GetPlacement, {}, m.PlacementOf, timeoutMs)).placement;
   }
@@ -454,7 +445,7 @@ export class StorageClient extends RequestClient {
     return groups.map(({ blocks }) => blocks);
   }
 
-  /** Which of these groups a peer holds in a volume. Only for nodes that have PLACEMENT_FEATURE. */
+  /** Which of these groups a peer holds in a volume. */
   holdings(volumeId: string, groups: GroupMask, timeoutMs?: number): Promise<HoldingsAnswer> {
     return this.request(m.GetHoldings, { volumeId, groups }, m.Holdings, timeoutMs);
   }

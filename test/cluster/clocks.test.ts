@@ -33,10 +33,9 @@ describe('clocks of hosts', () => {
     ]);
   });
 
-  it("are read from a daemon's status, which an older release sends without its time", async () => {
-    const ahead = async (clockMs?: number): Promise<number | null> =>
-      (await withClock(() => Promise.resolve(clockMs === undefined ? {} : { clockMs }))).clockAheadMs;
-    assert.equal(await ahead(), null);
+  it("are read from a daemon's status", async () => {
+    const ahead = async (clockMs: number): Promise<number | null> =>
+      (await withClock(() => Promise.resolve({ clockMs }))).clockAheadMs;
     assert.ok((await ahead(Date.now() + 60 * MINUTE))! > 30 * MINUTE);
     assert.ok((await ahead(Date.now() - 60 * MINUTE))! <= -60 * MINUTE);
     assert.equal((await withClock(() => Promise.resolve({ clockMs: Date.now() }))).clockAheadMs, 0);

@@ -103,22 +103,9 @@ describe('the membership document', () => {
     });
   });
 
-  it('is refused while too many nodes are of a release that is too old, which are never asked for it', async () => {
-    const host = cluster.host('a');
-    const asked: string[] = [];
-    for (const node of cluster.nodes.slice(0, 2)) {
-      node.features = [];
-      node.onMessage = (name) => asked.push(name);
-    }
-    await assert.rejects(add(host, '4'), { code: 'DOCUMENT_TOO_FEW', message: /before 0\.7\.0/ });
-    cluster.nodes[1]!.features = cluster.nodes[2]!.features;
-    assert.ok((await add(host, '4')).isKept, 'one of three may be older');
-    assert.ok(cluster.nodes[0]!.record === null && !asked.slice(0, 4).some((name) => /Document/.test(name)));
-  });
-
   it('cannot be bypassed by a host that reaches too few nodes', async () => {
     const host = cluster.host('a');
-    cluster.nodes[0]!.features = [];
+    await cluster.nodes[0]!.close();
     await cluster.nodes[1]!.close();
     await assert.rejects(add(host, '4'), { code: 'DOCUMENT_TOO_FEW' });
   });

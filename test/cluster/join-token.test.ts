@@ -88,7 +88,7 @@ describe('invitations on a storage node', () => {
     const invitations = new Invitations();
     for (let i = 0; i < 64; i++) invitations.offer(String(i), 60_000, Buffer.alloc(1));
     assert.throws(() => invitations.offer('more', 60_000, Buffer.alloc(1)), { code: 'USAGE_INVITATIONS' });
-    invitations.offer('7', 0, Buffer.alloc(0));
+    invitations.take('7');
     invitations.offer('more', 60_000, Buffer.from('x'));
     assert.equal(invitations.take('7'), null);
     assert.equal(invitations.take('more')?.toString(), 'x');

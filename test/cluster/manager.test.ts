@@ -119,8 +119,7 @@ describe('the errors of a cluster manager', function () {
     assert.equal(new Set(codes).size, codes.length);
     assert.deepEqual(
       codes.filter((code) => !sources.includes(`'${code}'`)),
-      // Daemons and commands of earlier releases still report these.
-      ['BRANCH_OLDER', 'USAGE_OLD_NODE', 'COMPUTE_OLD_STORAGE', 'HISTORY_WINDOW_OLDER'],
+      [],
     );
   });
 

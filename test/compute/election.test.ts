@@ -8,7 +8,6 @@ import { DbError, isDbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import type { Configuration, WriterKind } from '../../src/engine/quorum/types.js';
-import { FOLLOWING_FEATURE } from '../../src/net/features.js';
 import { FakeLinks, FakeNode, settle, silent } from './fake-storage.js';
 
 const BASE = lsn(1024 * 1024);
@@ -68,26 +67,8 @@ describe('elect', () => {
     assert.ok(nodes.every((node) => node.promised === 0));
   });
 
-  it('is refused beside a node that is too old, before it fences the running primary', async () => {
-    const promised = nodes.map((node) => node.promised);
-    nodes[0]!.isTooOld = true;
+  it('begins to follow with a demotion', async () => {
     up(1, 2, 3);
-    await assert.rejects(run(SOON_MS), {
-      code: 'COMPUTE_STORAGE_TOO_OLD',
-      message: 'storage node 1 runs a release before 0.7.0, which cannot run beside this one',
-    });
-    assert.deepEqual(
-      nodes.map((node) => node.promised),
-      promised,
-    );
-  });
-
-  it('refuses the first demotion while a node is of a release without modes', async () => {
-    for (const node of nodes.slice(1)) node.features = [FOLLOWING_FEATURE];
-    up(1, 2, 3);
-    await assert.rejects(run(SOON_MS, 'demotion'), { code: 'COMPUTE_STORAGE_TOO_OLD', message: /node 1 / });
-    assert.ok(nodes.every((node) => node.promised === 0));
-    nodes[0]!.features = [FOLLOWING_FEATURE];
     assert.equal((await run(5000, 'demotion')).core.history.at(-1)!.begins, 'following');
   });
 

@@ -17,7 +17,6 @@ import type {
   StartEpoch,
   StartEpochAnswer,
 } from '../../src/engine/quorum/types.js';
-import { refuseOldNode } from '../../src/net/features.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { Append, decodeFrame, isFrameOf } from '../../src/net/messages.js';
 import type { AppendRequest, StorageClient } from '../../src/net/storage-client.js';
@@ -28,11 +27,8 @@ export const silent = pino({ level: 'silent' });
 export class FakeNode {
   promised = 0;
   promisedWriter = '';
-  /** Undefined: an earlier release. */
+  /** Undefined: it has no pages yet. */
   postgresMajor: number | undefined;
-  features: string[] = [];
-  /** Its release may not run beside this one. */
-  isTooOld = false;
   history: EpochHistory;
   learner: LearnerReason | null = null;
   /** Answers appends on its own, as after a sync. */
@@ -119,9 +115,8 @@ export class FakeClient extends EventEmitter {
   }
 
   async status(): Promise<object> {
-    if (this.node.isTooOld) refuseOldNode(this.nodeId, null);
-    const { promised: promisedEpoch, postgresMajor, features, history, scl, learner } = this.node;
-    return { promisedEpoch, postgresMajor, features, history, scl, voter: learner === null, membership: {} };
+    const { promised: promisedEpoch, postgresMajor, history, scl, learner } = this.node;
+    return { promisedEpoch, postgresMajor, history, scl, voter: learner === null, membership: {} };
   }
 
   async promise(request: PromiseRequest): Promise<PromiseAnswer> {

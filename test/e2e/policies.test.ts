@@ -111,7 +111,7 @@ describe("a user's policies", function () {
     writeFileSync(at('broken'), '');
     await cluster.sql('update t set pad = pad where id = 2');
     await read(BLOCKS - 1, 0);
-    const { policyErrors = [], problem } = await status();
+    const { policyErrors, problem } = await status();
     assert.deepEqual(policyErrors.map((text) => text.split(' ')[1]).sort(), ['cache', 'readAhead']);
     assert.match(
       problem!,

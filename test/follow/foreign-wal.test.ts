@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseLsn } from '../../src/engine/lsn.js';
-import * as m from '../../src/net/messages.js';
 import { eventually, type TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
@@ -138,16 +137,5 @@ describe("a cluster that replays another server's WAL", function () {
     await eventually('the horizon moves', async () => (await horizon()) >= redo);
     await cluster.manager.computes.addReplica('late');
     assert.equal(await horizon(), redo);
-  });
-
-  it('refuses a writer of a release without modes, which would fence the follower', async () => {
-    const request = { epoch: 1000, writerId: 'old', configuration: null };
-    const asked = cluster.withNode(
-      '1',
-      (node) => node['request'](m.Promise_, request, m.PromiseReply),
-      'compute',
-    );
-    await assert.rejects(asked, { code: 'VOLUME_HAS_MODES' });
-    assert.ok((await cluster.withNode('1', (node) => node.status())).promisedEpoch < request.epoch);
   });
 });

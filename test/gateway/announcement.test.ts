@@ -12,7 +12,6 @@ const on = (host: string, more: Partial<Announcement> = {}, port = 6432): Announ
   advertise: null,
   domain: null,
   hasSqlPort: false,
-  readsUser: true,
   ...more,
 });
 
@@ -40,8 +39,7 @@ describe("a branch's URL through a gateway", () => {
     }
     const userOf = (gateway: Announcement, label: string): string =>
       new URL(throughGateway({ connection }, addressOfGateway(gateway, '127.0.0.1')!, label).url).username;
-    const earlier = on('127.0.0.1', { readsUser: false });
-    assert.deepEqual([userOf(on('127.0.0.1'), 'ep-main'), userOf(earlier, 'ep-1')], ['app', 'app']);
+    assert.equal(userOf(on('127.0.0.1'), 'ep-main'), 'app');
   });
 
   it('names only a gateway that runs, and with this very directory', () => {

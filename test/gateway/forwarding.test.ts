@@ -7,7 +7,7 @@ import { accessByDirectory } from '../../src/cli/gateway-access.js';
 import { originOf } from '../../src/gateway/origin.js';
 import { reach } from '../../src/gateway/reach.js';
 import { Route } from '../../src/gateway/route.js';
-import { FOREIGN_SERVER, OLDER_SERVER } from '../../src/gateway/unmet-rules.js';
+import { FOREIGN_SERVER } from '../../src/gateway/unmet-rules.js';
 import { forwardingKey, forwardingRequest, NONCE_BYTES, originMessage } from '../../src/pgwire/forwarding.js';
 import { errorResponse, startupMessage, TERMINATE } from '../../src/pgwire/frames.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -69,18 +69,16 @@ describe("a client's address", function () {
     assert.equal(await reachFor('127.0.0.1', cluster.port, 'another key'), FOREIGN_SERVER);
   });
 
-  it("must be the gateway's own, for a server of an earlier release", async () => {
+  it('is required, so a plain PostgreSQL gets no clients', async () => {
     const refusal = errorResponse('FATAL', '0A000', 'unsupported frontend protocol');
-    const older = net.createServer((socket) => socket.once('data', () => socket.end(refusal)));
-    await once(older.listen(0, '127.0.0.1'), 'listening');
-    const { port } = older.address() as net.AddressInfo;
+    const plain = net.createServer((socket) => socket.once('data', () => socket.end(refusal)));
+    await once(plain.listen(0, '127.0.0.1'), 'listening');
+    const { port } = plain.address() as net.AddressInfo;
     try {
-      assert.equal(await reachFor('192.0.2.1', port), OLDER_SERVER);
-      const socket = await reachFor('127.0.0.1', port);
-      assert.ok(socket instanceof net.Socket);
-      socket.destroy();
+      for (const address of ['192.0.2.1', '127.0.0.1'])
+        assert.equal(await reachFor(address, port), FOREIGN_SERVER);
     } finally {
-      older.close();
+      plain.close();
     }
   });
 

@@ -10,14 +10,12 @@ import { NodeClients } from '../../src/cluster/status/node-clients.js';
 import { defaultQuorum } from '../../src/engine/quorum/index.js';
 import { KnownConfiguration } from '../../src/engine/quorum/known-configuration.js';
 import { RegisterAcceptor, type RegisterRecord } from '../../src/engine/register/index.js';
-import { FEATURES } from '../../src/net/features.js';
 import * as m from '../../src/net/messages.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import type { Session } from '../../src/net/server.js';
 import { FrameServers } from '../net/frame-server.js';
 
 export class DocumentNode {
-  features: readonly string[] = FEATURES;
   known = new KnownConfiguration(undefined);
   record: RegisterRecord | null = null;
   /** Called with the name of each message that the node receives. */
@@ -40,13 +38,9 @@ export class DocumentNode {
         const { generation, settled } = this.known;
         connection.send(m.Configured, { generation, settled }, requestId);
       } else if (m.isFrameOf(frame, m.GetStatus)) {
-        const { id, features } = this;
+        const { id } = this;
         const membership = { configuration: this.known.current, settled: this.known.settled };
-        connection.send(
-          m.Status,
-          { status: { id, features, membership } as unknown as NodeStatus },
-          requestId,
-        );
+        connection.send(m.Status, { status: { id, membership } as unknown as NodeStatus }, requestId);
       } else if (m.isFrameOf(frame, m.GetDocument))
         connection.send(m.DocumentState, this.register.peek(), requestId);
       else if (m.isFrameOf(frame, m.PrepareDocument))

@@ -4,10 +4,9 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import net from 'node:net';
-import { WebSocket } from 'ws';
+import { WebSocket, WebSocketServer } from 'ws';
 import { DbError, isDbError } from '../../src/engine/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
-import { FEATURES } from '../../src/net/features.js';
 import { ConnectionKeeper } from '../../src/net/connection-keeper.js';
 import * as m from '../../src/net/messages.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
@@ -16,7 +15,7 @@ import { StorageClient, type StorageClientOptions } from '../../src/net/storage-
 import { FaultNet } from '../../lab/servers/fault-net.js';
 
 const secret = randomBytes(32);
-const STATUS = { id: 'n1', features: FEATURES } as NodeStatus;
+const STATUS = { id: 'n1' } as NodeStatus;
 
 describe('net: connections', () => {
   const running: { close(): Promise<void> | void }[] = [];
@@ -163,7 +162,7 @@ describe('net: connections', () => {
     assert.equal(hasty.refused[0]!.code, 'NET_TIMEOUT');
   });
 
-  it('answer garbage, text, other versions and cut frames with a code and keep serving others', async () => {
+  it('answer garbage, text and cut frames with a code and keep serving others', async () => {
     const { port } = await serve();
     const bystander = await connect(port);
     const hello = m.encodeFrame(m.Hello, {
@@ -173,12 +172,9 @@ describe('net: connections', () => {
       nodeId: '',
       nonce: randomBytes(32),
     });
-    const version = Buffer.from(hello);
-    version[0] = 9;
     for (const [bad, expected] of [
       [randomBytes(5), 'WIRE_SHORT'],
       ['hello', 'WIRE_TEXT'],
-      [version, 'WIRE_VERSION'],
       [hello.subarray(0, hello.length - 4), 'WIRE_SHORT'],
       [Buffer.concat([hello, hello]), 'WIRE_TRAILING'],
       [
@@ -193,6 +189,43 @@ describe('net: connections', () => {
       assert.equal(await failure, expected);
     }
     assert.deepEqual(await bystander.status(), STATUS);
+  });
+
+  it('refuse a client of another protocol in its own version, and say what to do', async () => {
+    const { port } = await serve();
+    for (const version of [m.PROTOCOL_VERSION - 1, m.PROTOCOL_VERSION + 1]) {
+      const ws = new WebSocket(`ws://127.0.0.1:${port}/`);
+      await once(ws, 'open');
+      const [answer, closed] = [once(ws, 'message'), once(ws, 'close')];
+      ws.send(m.encodeFrame(m.GetStatus, {}).fill(version, 0, 1));
+      const [frame] = (await answer) as [Buffer];
+      assert.deepEqual([frame[0], frame[1]], [version, m.Failure.code]);
+      const { code, reaction, message, hint } = m.Failure.struct.decode(frame, m.HEADER_BYTES);
+      assert.deepEqual([code, reaction], ['WIRE_VERSION', 'usage']);
+      assert.match(message, new RegExp(`versions.* ${version} .*of the protocol`));
+      assert.match(hint, /^Stop the cluster on all its hosts/);
+      await closed;
+    }
+  });
+
+  it('refuse a node of another protocol, name it, and say what to do', async () => {
+    const other = new WebSocketServer({ host: '127.0.0.1', port: 0 });
+    running.push({ close: () => other.close() });
+    const failure = m.encodeFrame(m.Failure, {
+      code: 'WIRE_VERSION',
+      reaction: 'retry',
+      message: '',
+      hint: '',
+    });
+    other.on('connection', (ws) => ws.once('message', () => ws.send(failure.fill(3, 0, 1))));
+    await once(other, 'listening');
+    const { port } = other.address() as { port: number };
+    await assert.rejects(connect(port), {
+      code: 'WIRE_VERSION',
+      reaction: 'usage',
+      message: `storage node 127.0.0.1:${port} runs another release: releases with versions 3 and ${m.PROTOCOL_VERSION} of the protocol cannot work together`,
+      hint: /^Stop the cluster on all its hosts/,
+    });
   });
 
   it('cut an authenticated peer that sends a frame beyond the limit, by its length alone', async () => {

@@ -1,6 +1,5 @@
 /** A frame server that answers GetStatus, and clients for it; all are closed by close(). */
 import type { DbError } from '../../src/engine/errors.js';
-import { FEATURES } from '../../src/net/features.js';
 import * as m from '../../src/net/messages.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { FrameServer, wrongVolume, type FrameServerOptions, type Session } from '../../src/net/server.js';
@@ -35,11 +34,7 @@ export class FrameServers {
         sessions.push(session);
         session.connection.on('frame', (frame) => {
           if (m.isFrameOf(frame, m.GetStatus))
-            session.connection.send(
-              m.Status,
-              { status: { id: '1', features: FEATURES } as NodeStatus },
-              frame.requestId,
-            );
+            session.connection.send(m.Status, { status: { id: '1' } as NodeStatus }, frame.requestId);
         });
       },
       onRefused: (_, err) => {

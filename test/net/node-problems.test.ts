@@ -17,6 +17,7 @@ const WELL = {
   voter: true,
   learnerReason: null,
   writeError: null,
+  policyErrors: [],
   ingestError: null,
   damaged: [],
   disk: { freeBytes: 1, reserveBytes: 0, problem: null },

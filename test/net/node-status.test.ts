@@ -35,7 +35,6 @@ describe('net: the status of a node', () => {
   it('is accepted as it is, even with fields that we do not know', () => {
     const status = { ...GOOD, rebuild: { cause: null }, later: 1 };
     assert.equal(check(status), status);
-    assert.equal('features' in GOOD, false, 'an older node does not say what it can do');
   });
 
   it('is refused with the name of a field that is missing or of another type', () => {

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { FEATURES } from '../../src/net/features.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
@@ -39,7 +38,7 @@ describe('net: frames of pages', () => {
           client.status(),
         ]);
         assert.ok(pages.equals(Buffer.alloc(count * BLCKSZ, `run ${blkno};`)), `run ${blkno}`);
-        assert.deepEqual(status, { id: '1', features: FEATURES });
+        assert.deepEqual(status, { id: '1' });
       }),
     );
     assert.ok(mostUnsent > 0, 'the kernel did not take everything at once');

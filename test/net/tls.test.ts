@@ -16,7 +16,6 @@ import {
   describeCertificate,
   ensureMember,
 } from '../../src/cluster/tls/certificates.js';
-import { FEATURES } from '../../src/net/features.js';
 import { isDbError } from '../../src/engine/errors.js';
 import {
   TlsCredentials,
@@ -68,7 +67,7 @@ describe('net: TLS connections', () => {
     const files = await withClockAhead(1, () => ca.issue('tool', []));
     const { port } = await servers.serve({ tls: await member('node:1') });
     const client = await servers.connect(port, { tls: TlsCredentials.load(files), role: 'tool' });
-    assert.deepEqual(await client.status(), { id: '1', features: FEATURES });
+    assert.deepEqual(await client.status(), { id: '1' });
   });
 
   it("name a joining host's clock when it differs", () => {
@@ -103,7 +102,7 @@ describe('net: TLS connections', () => {
   it('authenticate both ways, under TLS 1.3, with requests and HTTP', async () => {
     const { port, sessions, refused } = await servers.serve({ tls: await member('node:1') });
     const client = await servers.connect(port, { tls: await member('compute:primary'), nodeId: '1' });
-    assert.deepEqual(await client.status(), { id: '1', features: FEATURES });
+    assert.deepEqual(await client.status(), { id: '1' });
     assert.equal(sessions[0]!.clientId, 'primary');
     const { context } = await member('tool');
     const request = https.get({ host: '127.0.0.1', port, path: '/metrics', ...context });

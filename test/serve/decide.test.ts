@@ -13,7 +13,7 @@ const PEERS = ['db1', 'db2', 'db3'];
 
 function member(more: Partial<Extract<Holding, { kind: 'cluster' }>> = {}): Holding {
   const usual = { id: 'v', generation: 5, isSelfSufficient: false, isCopy: false, isJoining: false };
-  return { kind: 'cluster', ...usual, ...more };
+  return { kind: 'cluster', ...usual, isWaiting: false, ...more };
 }
 
 const reportOf = (instance: string, holding: Holding): PeerReport => ({

@@ -120,6 +120,7 @@ class World {
         ? { kind: isBusy ? 'busy' : 'nothing' }
         : {
             kind: 'cluster',
+            isWaiting: false,
             id: disk.id,
             generation: disk.voters.length,
             isSelfSufficient: disk.voters.join() === name,

@@ -1,10 +1,9 @@
 // Storage nodes act on gossip: they ask a peer for its status only when gossip shows that its facts have changed, or
-// when it runs an older release. The compute's read router goes by the same gossip.
+// until it has given a valid one. The compute's read router goes by the same gossip.
 import assert from 'node:assert/strict';
 import { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import type { MemberView } from '../../src/engine/gossip/index.js';
 import type { Lsn } from '../../src/engine/lsn.js';
-import { POOL_FEATURE } from '../../src/net/features.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import type { StorageNode } from '../../src/storage/node/node.js';
 import { eventually } from '../helpers/cluster.js';
@@ -18,8 +17,8 @@ describe('storage nodes that gossip', function () {
   let writer: MiniWriter;
   /** The receivers of all status requests. The nodes run in this process, and the test sends none itself. */
   const asked: string[] = [];
-  /** The node that plays an older release. Its own requests do not count: a real one polls all of its peers. */
-  let oldNode: StorageNode | null = null;
+  /** The node whose status is invalid. Its own requests do not count. */
+  let oddNode: StorageNode | null = null;
   const { status } = StorageClient.prototype;
 
   const node = (id: string): StorageNode => volume.node(id).daemon!;
@@ -31,7 +30,7 @@ describe('storage nodes that gossip', function () {
   before(async () => {
     volume = await TestVolume.create(IDS, ['CREATE TABLE t AS SELECT generate_series(1, 2000) i']);
     StorageClient.prototype.status = function (this: StorageClient, timeoutMs) {
-      if (!oldNode?.home.peers.all.some(({ client }) => client === this)) asked.push(this.nodeId);
+      if (!oddNode?.home.peers.all.some(({ client }) => client === this)) asked.push(this.nodeId);
       return status.call(this, timeoutMs);
     };
     for (const id of IDS) await volume.start(id);
@@ -90,13 +89,10 @@ describe('storage nodes that gossip', function () {
     for (const { id, freeBytes } of node('n1').home.gossip.view().members) assert.ok(freeBytes! > 0, id);
   });
 
-  it('refuse a peer of a release that is too old, and ask it again until it is updated', async () => {
-    const old = (oldNode = node('n2'));
-    const statusOf = old.statusOf.bind(old);
-    old.statusOf = (of) => {
-      const full = statusOf(of);
-      return { ...full, features: full.features!.filter((name) => name !== POOL_FEATURE) };
-    };
+  it('refuse a peer whose status is invalid, and ask it again until it is valid', async () => {
+    const odd = (oddNode = node('n2'));
+    const statusOf = odd.statusOf.bind(odd);
+    odd.statusOf = (of) => ({ ...statusOf(of), promisedWriter: null as never });
     const { peers } = node('n1').home;
     assert.deepEqual(
       (await peers.refresh()).map(({ id }) => id),
@@ -106,9 +102,9 @@ describe('storage nodes that gossip', function () {
     asked.length = 0;
     await eventually('n2 is polled', () => asked.length >= 10);
     assert.deepEqual([...new Set(asked)], ['n2']);
-    old.statusOf = statusOf;
-    await eventually('n2 is accepted', () => peers.linkTo('n2')!.hasDetails);
-    oldNode = null;
+    odd.statusOf = statusOf;
+    await eventually('n2 is accepted', () => peers['peers'].every(({ hasAnswered }) => hasAnswered));
+    oddNode = null;
     await rounds(10);
     asked.length = 0;
     await rounds(10);

@@ -36,7 +36,7 @@ const TABLES = `
   create index operation_branch on operation (branch_name);
   pragma user_version = ${FORMAT};`;
 
-/** The keys that other hosts know (shared-keys.ts). Earlier releases ignore the table. */
+/** The keys that other hosts know (shared-keys.ts). */
 const TOLD_KEYS = 'create table if not exists told_key (hash blob primary key) strict';
 
 export const apiDatabaseFile = (home: string): string => path.join(home, 'api.db');

@@ -5,7 +5,7 @@ import type { ClusterReport } from '../../cluster/status/status.js';
 import { groupsText, placementLine } from '../../inspect/placement/summary-text.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';
 import { printable } from '../../engine/printable.js';
-import { TOO_OLD, TOO_OLD_HINT } from '../../net/features.js';
+import { OTHER_PROTOCOL_HINT } from '../../net/messages.js';
 import { stateText } from '../../net/node-problems.js';
 import { restartsText } from '../../net/daemon/restart-policy.js';
 import { paintLines, tableLines, type Column, type TonePiece } from '../../terminal/table.js';
@@ -156,7 +156,8 @@ function headline(report: ClusterReport): string {
     return `no server running; daemons from before the directory was moved are ending (PID: ${report.movedDaemons.join(', ')}), at once with "aurora stop"`;
   if (!running) return 'no server running';
   // Such nodes may well accept WAL from their own primary.
-  if (report.storage.some(({ hint }) => hint === TOO_OLD_HINT)) return `the cluster runs ${TOO_OLD}`;
+  if (report.storage.some(({ hint }) => hint === OTHER_PROTOCOL_HINT))
+    return 'the cluster runs a release with another protocol';
   const [first] = computes;
   // Without a write quorum no promotion helps, and the primary may only be out of this host's reach.
   const hasQuorum = volume.copies - missingCopies.length >= volume.writeQuorum;

@@ -1,10 +1,9 @@
 /**
  * Chooses the timeline in the names of a volume's archived segments. An archive keeps the timeline that it
  * began with, because its listings are sorted by name. The volume's own timeline can be a later one, after a
- * restore to an existing branch or while a node was down.
+ * restore to an existing branch.
  */
 import type { SegmentForm } from '../../archive/format/names.js';
-import { lacking, TIMELINES_FEATURE } from '../../net/features.js';
 import { Cluster } from '../directory/cluster.js';
 import { FORMAT_TIMELINE } from '../directory/format.js';
 import { ASK_TIMEOUT_MS, type NodeClients } from '../status/node-clients.js';
@@ -15,14 +14,7 @@ import { ASK_TIMEOUT_MS, type NodeClients } from '../status/node-clients.js';
  */
 export async function newArchiveForm(nodes: NodeClients, inherited: SegmentForm): Promise<SegmentForm> {
   const answers = await nodes.ask((node) => node.status(ASK_TIMEOUT_MS));
-  const statuses = answers.map(({ id, value: status }) => ({ id, status }));
-  // A node of an older release would copy the other volume's timeline into volume.json, and a node that is
-  // down may be such a node.
-  if (lacking(TIMELINES_FEATURE, statuses).length > 0) {
-    markTimelineFormat(nodes.layout.root);
-    return inherited;
-  }
-  const [applied] = statuses.map(({ status }) => status!.appliedLsn).sort((a, b) => b - a);
+  const [applied] = answers.flatMap(({ value }) => value?.appliedLsn ?? []).sort((a, b) => b - a);
   const { checkpoint } = await nodes.askOne(
     (node) => node.controlState({ lsn: applied! }),
     () => true,

@@ -70,17 +70,16 @@ export function gatewayOf(home: string): GatewayAddress | null {
 
 /** `ownHost`: this host's address in the cluster. Null: other hosts reach the branches, but not this gateway. */
 export function addressOfGateway(
-  { listen, advertise, domain, hasSqlPort, readsUser }: Announcement,
+  { listen, advertise, domain, hasSqlPort }: Announcement,
   ownHost: string,
 ): GatewayAddress | null {
-  const age = readsUser ? {} : { ignoresUser: true };
-  const naming = { domain: domain ?? undefined, isPooled: hasSqlPort, ...age };
+  const naming = { domain: domain ?? undefined, isPooled: hasSqlPort };
   if (advertise) return { ...advertise, ...naming };
   if (isLoopback(listen.host) && !isLoopback(ownHost)) return null;
   if (!isLoopback(listen.host) && domain !== null) return { host: domain, port: listen.port, ...naming };
   const host = ['0.0.0.0', '::'].includes(listen.host) ? ownHost : listen.host;
   // @vercel/postgres accepts this name, but not the address.
-  return { host: host === '127.0.0.1' ? 'localhost' : host, port: listen.port, ...age };
+  return { host: host === '127.0.0.1' ? 'localhost' : host, port: listen.port };
 }
 
 /** `root`: the directory of the branch or of main. Throws USAGE_NAME, VOLUME_SEALED. */

@@ -30,8 +30,6 @@ export interface GatewayAddress {
   readonly domain?: string | undefined;
   /** Host names below the domain get "-pooler", without which the pool of @vercel/postgres refuses a URL. */
   readonly isPooled?: boolean | undefined;
-  /** It is of an earlier release, and would pass a label in the user name on to PostgreSQL. */
-  readonly ignoresUser?: boolean;
 }
 
 /**
@@ -41,13 +39,13 @@ export interface GatewayAddress {
  */
 export function throughGateway<T extends { readonly connection: Connection }>(
   access: T,
-  { host, port, domain, isPooled, ignoresUser }: GatewayAddress,
+  { host, port, domain, isPooled }: GatewayAddress,
   label: string,
 ): T & Urls {
   // Neon's driver replaces the first label of the host, so the domain itself would lead it out of the domain.
   const named = host === domain ? `${label}${isPooled ? '-pooler' : ''}.${domain}` : host;
   const { connection } = access;
-  const role = ignoresUser ? connection.role : userOf(connection.role, label);
+  const role = userOf(connection.role, label);
   return { ...access, ...urlsOf({ ...connection, host: named, port, role }, label) };
 }
 

@@ -134,10 +134,6 @@ async function order<T>(
       return await computes.ask<T>(compute, 'POST', path, ASK_MS);
     } catch (err) {
       if (isDbError(err, 'COMPUTE_ASLEEP')) return null;
-      if (isDbError(err, 'USAGE_NO_ROUTE'))
-        throw new DbError('COMPUTE_OLDER', `compute "${compute.name}" runs a release that cannot sleep`, {
-          hint: `Restart it: aurora compute stop ${compute.name} && aurora compute start ${compute.name}`,
-        });
       const isBusy = isDbError(err, 'COMPUTE_BUSY');
       if (!(isBusy || isDbError(err, 'COMPUTE_NOT_READY')) || performance.now() > deadline) throw err;
       await sleep(isBusy ? BUSY_PAUSE_MS : POLL_MS);

@@ -64,10 +64,9 @@ export function findDaemons(home: ClusterLayout): FoundDaemon[] {
       return { ...daemon, layout, standing: layout === named ? 'here' : 'moved' };
     }
     if (hasOtherPids(daemon.pid)) return [];
-    // A daemon of a release before 0.13 holds no directory, but its standard output is a log in it.
+    // Its standard output is a log in the directory that it was started in.
     const log = path.dirname(ifAlive(() => readlinkSync(`/proc/${daemon.pid}/fd/1`), '/'));
     const logged = ours.get(identityOf(path.dirname(log)));
-    if (logged && logged !== named) return { ...daemon, layout: logged, standing: 'moved' };
     const isReplaced =
       named && !logged && path.basename(log) === 'log' && realPath(log) !== realPath(`${root}/log`);
     return isReplaced ? { ...daemon, layout: named, standing: 'replaced' } : [];
@@ -127,7 +126,7 @@ export function restorePidFiles(found: readonly FoundDaemon[]): void {
 
 /**
  * Ends the daemons from before a move of the directory, and waits for those of a directory that it has replaced, which
- * may hold its ports. They end by themselves, unless they are frozen or of an earlier release. Returns whether any had
+ * may hold its ports. They end by themselves, unless they are frozen. Returns whether any had
  * been moved. Throws CLUSTER_TIMEOUT.
  */
 export async function endFormerDaemons(found: readonly FoundDaemon[]): Promise<boolean> {

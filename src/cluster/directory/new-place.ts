@@ -348,7 +348,7 @@ async function reviewDaemons(layout: ClusterLayout, manifest: Manifest, say: Say
   if (await endFormerDaemons(found)) say(ENDED_MOVED);
   restorePidFiles(found);
   const isHere = found.some((daemon) => daemon.standing === 'here' && daemon.layout === layout);
-  // Daemons of releases before 0.13 are found only by their pid files.
+  // A daemon that has not opened its directory yet is found only by its pid file.
   const names = [
     ...computes.map(({ name }) => computeDaemonName(name)),
     ...manifest.storageNodes.map(({ id }) => storageDaemonName(id)),

@@ -39,7 +39,7 @@ export function unlinkSockets(branch: ClusterLayout, socketDir: string): void {
 
 /**
  * Returns the directory for connection strings. `running` lists the ports of running servers, which have no
- * link if an older release started them.
+ * link if the shared directory was missing at their start.
  */
 export function clientSocketDir(
   layout: ClusterLayout,

@@ -140,13 +140,8 @@ async function compareBeforePromotion(root: string, waiting: Waiting): Promise<s
   const { follow } = await awaitWriter(root, waiting.timeoutMs, 'the compute is not ready', (status) =>
     status.state === 'starting' ? null : status,
   );
-  if (!follow) return [];
-  const count = follow.logical?.unverifiedTables;
-  if (count === undefined)
-    throw new DbError('FOLLOW_INCOMPLETE', 'the compute runs an earlier release, whose copy may lack rows', {
-      reaction: 'usage',
-      hint: 'Run "aurora restart" first.',
-    });
+  if (!follow?.logical) return [];
+  const count = follow.logical.unverifiedTables;
   if (count > 0)
     waiting.warn(
       `note: comparing ${count} tables with the source, for the first time since they were copied`,

@@ -157,7 +157,7 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
   progress('the cluster continues if this command is interrupted');
   const status = await awaitConsistent(root, timeoutMs, progress);
   refuseFor(
-    (status.logical!.notFollowed ?? []).flatMap(({ object, reason, kind }) =>
+    status.logical!.notFollowed.flatMap(({ object, reason, kind }) =>
       kind === 'lasting' ? `${object}: ${reason}` : [],
     ),
     'FOLLOW_OBSTACLE',

@@ -28,7 +28,7 @@ export interface JoinHostOptions
 export class Hosts {
   constructor(private readonly scope: Scope) {}
 
-  /** Returns a token for one new host. Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, CLUSTER_OLD_NODES. */
+  /** Returns a token for one new host. Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA. */
   async createToken(options: TokenOptions = {}): Promise<string> {
     const { createToken } = await import('../hosts/join/invite.js');
     const { HOST_PARTS } = await import('../hosts/join/token.js');

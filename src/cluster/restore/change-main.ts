@@ -270,7 +270,7 @@ function withoutSettings(err: unknown): unknown {
   });
 }
 
-/** The nodes do this too, but not before the command returns, and not those of an earlier release. */
+/** The nodes do this too, but not before the command returns. */
 async function publishHistory(home: string): Promise<void> {
   const { history, main } = BranchRegistry.use(home, ({ history, main }) => ({ history, main }));
   const place = (await nodeSettingsOf(home, main.volumeId)).backups?.place;

@@ -1,10 +1,10 @@
 /**
  * A restore in place on several hosts. The computes on other hosts learn from the storage nodes that main has
- * changed, and switch to the new one, so no command has to run there. This file checks that they can, and
+ * changed, and switch to the new one, so no command has to run there. This file tells them, and
  * makes sure that there is a primary afterwards.
  */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../engine/errors.js';
 import { pollUntil } from '../../net/time/waiting.js';
 import { whileElected } from '../computes/own-writer.js';
 import { promote } from '../computes/promote.js';
@@ -35,22 +35,17 @@ export class OtherHosts {
     private readonly primary: AnyCompute | null,
   ) {}
 
-  /** Null for a cluster on one host. Throws RESTORE_HOSTS when a daemon would not switch, INSPECT_NO_NODE. */
+  /** Null for a cluster on one host. Throws INSPECT_NO_NODE. */
   static async find(cluster: Cluster): Promise<OtherHosts | null> {
     if (!cluster.manifest.volume.network) return null;
     return withNodes(cluster.layout.root, 'restore', async (nodes) => {
-      const statuses = (await nodes.ask((client) => client.status(ASK_TIMEOUT_MS))).flatMap(
-        ({ value }) => value ?? [],
-      );
-      const older = statuses.flatMap(({ id, mainBranch }) => (mainBranch ? [] : `storage node ${id}`));
+      await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
       const computes = new Computes(cluster, nodes);
       const running = (await computes.list()).filter(({ isRunning }) => isRunning);
       const answers = await Promise.all(
-        running.map((compute) => (compute.isHere ? 'switches' : askToSwitch(computes, compute))),
+        running.map((compute) => compute.isHere || askToSwitch(computes, compute)),
       );
-      older.push(...running.flatMap(({ name }, i) => (answers[i] === 'older' ? `compute ${name}` : [])));
-      if (older.length > 0) throw cannotSwitch(older);
-      const switching = running.filter((_, i) => answers[i] === 'switches');
+      const switching = running.filter((_, i) => answers[i]);
       const primary = switching.find(({ role }) => role === 'primary') ?? null;
       const elsewhere = switching.filter(({ isHere }) => !isHere);
       return new OtherHosts(cluster, elsewhere, primary);
@@ -98,17 +93,14 @@ export class OtherHosts {
   }
 }
 
-/**
- * Asks a compute to check which volume is main. "older" means that its release lacks this request; "away"
- * that it cannot be reached, and will check when it is back.
- */
-async function askToSwitch(computes: Computes, compute: AnyCompute): Promise<'switches' | 'older' | 'away'> {
+/** Asks a compute to check which volume is main. False: it cannot be reached, and will check when it is back. */
+async function askToSwitch(computes: Computes, compute: AnyCompute): Promise<boolean> {
   try {
     await computes.ask(compute, 'POST', '/follow', ASK_TIMEOUT_MS);
-    return 'switches';
+    return true;
   } catch (err) {
     if (!isDbError(err)) throw err;
-    return err.code === 'USAGE_NO_ROUTE' ? 'older' : 'away';
+    return false;
   }
 }
 
@@ -119,14 +111,4 @@ async function isWriting(computes: Computes, all: readonly AnyCompute[], name: s
     .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
     .catch(() => null);
   return status?.role === 'primary' && ['running', 'throttled'].includes(status.state);
-}
-
-function cannotSwitch(older: readonly string[]): DbError {
-  return new DbError(
-    'RESTORE_HOSTS',
-    `${older.join(', ')} runs an older release that would keep writing to the replaced state`,
-    {
-      hint: 'Restart it with this release, or make a branch of that moment, and work there: aurora branch create NAME --parent "main@MOMENT"',
-    },
-  );
 }

@@ -108,7 +108,7 @@ async function begin(
 ): Promise<void> {
   const { id, at } = node;
   assertNoneUnfinished(state.adding);
-  if (at) await assertAble(steps, { id, ...at });
+  if (at) await assertAnswers(steps, { id, ...at });
   const marked = (placement: Placement): Placement => ({
     ...placement,
     version: placement.version + 1,
@@ -121,8 +121,11 @@ async function begin(
   });
 }
 
-/** Throws CLUSTER_OLD_NODES, NET_*. */
-async function assertAble({ nodes }: Steps, node: { id: string; host: string; port: number }): Promise<void> {
+/** Throws WIRE_VERSION, NET_*. */
+async function assertAnswers(
+  { nodes }: Steps,
+  node: { id: string; host: string; port: number },
+): Promise<void> {
   const client = await nodes.connect(node);
   await client.status(ASK_TIMEOUT_MS).finally(() => client.close());
 }

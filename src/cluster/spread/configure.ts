@@ -24,7 +24,6 @@ import {
   withPlacementAccess,
 } from '../hosts/placement/change-placement.js';
 import { haveBranchesOtherMembers, syncBranchMembers } from './branch-members.js';
-import { olderComputes } from './older-computes.js';
 import { assertCopiesFit, rosterOf } from './rules.js';
 import { notSpread, Session } from './session.js';
 
@@ -52,7 +51,7 @@ export interface PlacementSetting {
 
 /**
  * Changes the settings that are given, and returns all. Without any it only reads them, and returns null for a branch
- * or a cluster that is not spread. Throws USAGE_*, CLUSTER_OLD_NODES, COMPUTE_OLDER, MEMBER_CHANGING, DOCUMENT_*.
+ * or a cluster that is not spread. Throws USAGE_*, MEMBER_CHANGING, DOCUMENT_*.
  */
 export async function configurePlacement(
   root: string,
@@ -92,7 +91,7 @@ export async function configurePlacement(
     if (await readPlacement(access)) return settingOf((await change())!, record);
     if (copies === undefined) throw notSpread();
     await syncBranches(root);
-    const first = await whileChanging(layout, () => assertAllAble(access).then(change));
+    const first = await whileChanging(layout, () => assertMaySpread(access).then(change));
     // A change of members that was interrupted may have left branches behind, where no group could then move.
     if (haveBranchesOtherMembers(root)) {
       const options = {
@@ -153,7 +152,7 @@ function everywhere(
   return { ...first, nodes: nodesFrom(allGroups(first.striping).map(() => all)) };
 }
 
-async function assertAllAble({ layout, record, nodes }: DocumentAccess): Promise<void> {
+async function assertMaySpread({ record, nodes }: DocumentAccess): Promise<void> {
   const statuses = await statusesOf(nodes);
   const { members, generation } = record.configuration;
   assertNoneUnfinished(members.filter(({ voter }) => !voter).map(({ id }) => id));
@@ -176,16 +175,6 @@ async function assertAllAble({ layout, record, nodes }: DocumentAccess): Promise
       `all storage nodes must answer before pages are spread; these do not: ${silent.join(', ')}`,
       {
         hint: 'Start them with "aurora storage start", or remove them with "aurora storage remove".',
-      },
-    );
-  const computes = await olderComputes(layout.root);
-  if (computes.length > 0)
-    throw new DbError(
-      'COMPUTE_OLDER',
-      `these computes may run a release that cannot read spread pages: ${computes.join(', ')}`,
-      {
-        reaction: 'usage',
-        hint: 'Restart each with this release, on its host: aurora compute stop NAME, aurora compute start NAME, with --branch for a branch. Point-in-time computes only have to be stopped.',
       },
     );
 }

@@ -26,13 +26,12 @@ export interface WrongClock {
  * Asks a daemon for its status. A slow answer does not count as a clock difference: any time between the
  * request and the answer is accepted.
  */
-export async function withClock<T extends { readonly clockMs?: number }>(
+export async function withClock<T extends { readonly clockMs: number }>(
   ask: () => Promise<T>,
 ): Promise<T & Pick<ClockReading, 'clockAheadMs'>> {
   const askedMs = Date.now();
   const status = await ask();
   const { clockMs } = status;
-  if (clockMs === undefined) return { ...status, clockAheadMs: null };
   return { ...status, clockAheadMs: clockMs - Math.min(Math.max(clockMs, askedMs), Date.now()) };
 }
 

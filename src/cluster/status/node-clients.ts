@@ -75,11 +75,11 @@ export class NodeClients {
   /**
    * Asks all nodes, and returns an entry for each, whether or not it answered. If none answers, it throws
    * INSPECT_NO_NODE or, if the client is at fault (`usage`), that error, such as NET_AUTH. It throws
-   * CLUSTER_OLD_NODES if any node was refused for its release.
+   * WIRE_VERSION if any node has another protocol.
    */
   async ask<T>(question: (client: StorageClient) => Promise<T>): Promise<NodeAnswer<T>[]> {
     const answers = await this.askAllSettled(question);
-    refuseOldNodes(answers);
+    refuseOtherProtocol(answers);
     if (answers.some(({ value }) => value !== null)) return answers;
     const [first] = answers;
     if (isDbError(first?.cause) && first.cause.reaction === 'usage') throw first.cause;
@@ -206,7 +206,7 @@ export class NodeClients {
   }
 }
 
-/** A node that is refused for its release must not be taken for one that is down. Throws CLUSTER_OLD_NODES. */
-export function refuseOldNodes(answers: readonly NodeAnswer<unknown>[]): void {
-  for (const { cause } of answers) if (isDbError(cause, 'CLUSTER_OLD_NODES')) throw cause;
+/** A node that has another protocol must not be taken for one that is down. Throws WIRE_VERSION. */
+export function refuseOtherProtocol(answers: readonly NodeAnswer<unknown>[]): void {
+  for (const { cause } of answers) if (isDbError(cause, 'WIRE_VERSION')) throw cause;
 }

@@ -14,7 +14,6 @@ import { errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { electQuorumOf } from '../../engine/quorum/index.js';
 import { clientSocketDir } from '../directory/socket-links.js';
-import { TOO_OLD } from '../../net/features.js';
 import { addressText } from '../../net/routes.js';
 import { runningGateways, type GatewayReport } from '../../gateway/record.js';
 import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
@@ -77,7 +76,7 @@ export interface StorageNodeReport {
   release: string | null;
   /** The time by which its clock is ahead of this host's; null when it is not known. */
   clockAheadMs: number | null;
-  /** Null when the node cannot be asked, or is of an older release. */
+  /** Null when the node cannot be asked. */
   restarts: Restarts | null;
   voter: boolean | null;
   scl: string | null;
@@ -429,9 +428,9 @@ function nodeReport(
   Object.assign(report, {
     pid: status.pid,
     state: status.state,
-    release: status.release ?? null,
+    release: status.release,
     clockAheadMs: status.clockAheadMs,
-    restarts: status.restarts ?? null,
+    restarts: status.restarts,
     voter: status.voter,
     scl: formatLsn(status.scl),
     applied: formatLsn(status.appliedLsn),
@@ -568,7 +567,7 @@ async function askCompute(
     Object.assign(report, {
       role,
       asleepSince: status.asleepSince ?? null,
-      release: status.release ?? null,
+      release: status.release,
       clockAheadMs: status.clockAheadMs,
       pid: status.pid,
       postgresPid,
@@ -577,16 +576,14 @@ async function askCompute(
       startLsn,
       commitLsn,
       pages,
-      cache: status.cache ?? null,
+      cache: status.cache,
       ...(status.borrowing && { borrowing: status.borrowing }),
       replica,
       ...(status.follow && { follow: status.follow }),
       past,
       slots: status.slots ?? [],
-      unreadable: status.unreadable ?? null,
-      // All computes since the oldest supported release report this.
-      problem:
-        status.pages.poolHits !== undefined ? problem : `runs ${TOO_OLD}; restart it with this release`,
+      unreadable: status.unreadable,
+      problem,
     });
   } catch (err) {
     report.problem = errorMessage(err);

@@ -142,9 +142,9 @@ export function nodeHint(
     : `If it stays silent, restart it: aurora storage stop ${where} && aurora storage start ${where}`;
 }
 
-/** Returns advice for a node that answers but fails the TLS handshake; else null. */
+/** Returns advice for a node that answers but has another protocol, or fails the TLS handshake; else null. */
 export function refusalHint({ host }: Node, cause: unknown): string | null {
-  if (isDbError(cause, 'CLUSTER_OLD_NODES')) return cause.hint ?? null;
+  if (isDbError(cause, 'WIRE_VERSION')) return cause.hint ?? null;
   if (!isDbError(cause, 'NET_TLS_CERTIFICATE')) return null;
   return `Compare the clocks and the certificates here and on ${host}: date && aurora cert list`;
 }

@@ -1,6 +1,6 @@
 /** Records a trace: starts it in a compute's daemon, and collects its events while it runs. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../engine/errors.js';
 import { traceOptions } from '../../engine/trace/options.js';
 import type { TraceBatch, TraceData, TraceEvent, TraceOptions } from '../../engine/trace/types.js';
 import { controlRequest } from '../daemons/control-client.js';
@@ -25,9 +25,7 @@ export async function recordTrace(
       ? (path, timeoutMs) => controlRequest(compute, 'POST', path, timeoutMs)
       : compute;
   const { sample, limit } = traceOptions(options);
-  const { id } = await ask<{ id: string }>(`/trace/start?sample=${sample}&limit=${limit}`, ASK_MS).catch(
-    explain,
-  );
+  const { id } = await ask<{ id: string }>(`/trace/start?sample=${sample}&limit=${limit}`, ASK_MS);
   const begunAt = new Date().toISOString();
   const [stop, ended] = [new AbortController(), new AbortController()];
   const collecting = collect(ask, id, stop.signal).finally(() => ended.abort());
@@ -36,14 +34,6 @@ export async function recordTrace(
   if (worked.status === 'rejected') throw worked.reason;
   if (collected.status === 'rejected') throw collected.reason;
   return { ...collected.value, begunAt };
-}
-
-function explain(cause: unknown): never {
-  if (!isDbError(cause, 'USAGE_NO_ROUTE')) throw cause;
-  throw new DbError('TRACE_ENDED', 'the compute runs an earlier release, which cannot record a trace', {
-    hint: 'Restart it with this release.',
-    cause,
-  });
 }
 
 /** If the compute goes away, the events so far are the trace: they may show why. */

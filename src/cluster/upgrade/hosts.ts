@@ -8,8 +8,8 @@ import { refusedSettings } from './compute-settings.js';
 /** The other host runs initdb meanwhile. */
 const ANSWER_MS = 60_000;
 
-/** `refusal` concerns the compute's own settings. Earlier releases do not send it. */
-type Answer = Inventory & { readonly refusal?: string | null };
+/** `refusal` concerns the compute's own settings. */
+type Answer = Inventory & { readonly refusal: string | null };
 
 export interface OtherHosts {
   /** By a phrase that names the host. */

@@ -9,11 +9,9 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { BlockList } from '../../engine/pages/block-list.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';
-import { ANCESTORS_FEATURE } from '../../net/features.js';
 import type { Ancestor } from '../../net/storage-client.js';
 import type { LenderConfig } from '../config.js';
 import type { StorageLinks } from '../nodes/links.js';
-import type { MemberFeatures } from '../nodes/member-features.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import type { FileOwner } from '../pagein/files.js';
 import type { PageJudge } from '../warm/check.js';
@@ -52,7 +50,6 @@ export interface BorrowerOptions {
   readonly start: StartingVolume;
   readonly links: StorageLinks;
   readonly reader: ReadRouter;
-  readonly features: MemberFeatures;
   readonly log: Logger;
 }
 
@@ -161,14 +158,13 @@ export class Borrower {
 
   /** Asks one node after the other, until the farthest lender is covered. Never rejects. */
   private async findTerms(): Promise<Map<string, Terms>> {
-    const { links, features, lenders, start, log } = this.options;
+    const { links, lenders, start, log } = this.options;
     const wanted = { lsn: start.lsn, farthestId: lenders.at(-1)!.volumeId };
     const answers: Ancestor[][] = [];
     const joined = (): Map<string, Terms> => termsOf(answers, links.holders.striping?.groups ?? Infinity);
     for (const node of links.connected()) {
       try {
-        if (await features.has(node, ANCESTORS_FEATURE))
-          answers.push(await node.ancestors(wanted, ANCESTORS_MS));
+        answers.push(await node.ancestors(wanted, ANCESTORS_MS));
       } catch (err) {
         log.info({ node: node.nodeId, err: errorMessage(err) }, "could not list the branch's changes");
       }

@@ -45,7 +45,7 @@ async function askRunning({ volumeId, controlSocket }: LenderConfig, point: Lsn)
   } catch (err) {
     if (isDbError(err, 'NET_CONTROL') || isDbError(err, 'COMPUTE_ASLEEP'))
       throw refusal("it does not run, and has kept no cache of a primary's clean stop");
-    throw isDbError(err, 'USAGE_NO_ROUTE') ? refusal('it runs an earlier release') : err;
+    throw err;
   }
 }
 

@@ -57,7 +57,7 @@ const GAUGES: Metrics = {
   },
   follow_left_out_objects: {
     help: 'Tables and other objects of the followed database that are not excluded, and cannot be followed at present',
-    value: ({ logical }) => logical?.status.logical?.notFollowed?.length ?? 0,
+    value: ({ logical }) => logical?.status.logical?.notFollowed.length ?? 0,
   },
   follow_lag_bytes: {
     help: 'WAL that the followed server is known to have, and no write quorum has yet',

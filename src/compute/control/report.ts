@@ -8,7 +8,6 @@ import {
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { isoOfMicros } from '../../engine/moment.js';
 import { ownRelease } from '../../engine/package-root.js';
-import { PLACEMENT_FEATURE } from '../../net/features.js';
 import type { FollowingRun } from '../follow/run.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { RunParts } from '../primary/start.js';
@@ -72,9 +71,6 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     name: config.name,
     role: present.role,
     release: RELEASE,
-    features: [PLACEMENT_FEATURE],
-    canLeave: true,
-    takesClientAddresses: true,
     clockMs: Date.now(),
     pid: process.pid,
     postgresPid: postgres?.running ? postgres.pid : null,

@@ -17,16 +17,10 @@ export interface ComputeStatus {
   name: string;
   /** past: a point-in-time compute, which is neither primary nor replica. */
   role: ComputeRole | 'past';
-  /** The version of OpenAurora that it runs. Absent from older releases. */
-  release?: string;
-  /** Those features of storage nodes (net/features.ts) that need its support. Absent from older releases. */
-  features?: readonly string[];
-  /** It knows POST /leave, so its host can hand over before it stops. Absent from older releases. */
-  canLeave?: true;
-  /** A gateway can tell its PostgreSQL the addresses of clients. Absent from older releases. */
-  takesClientAddresses?: true;
-  /** The time of day on its host. Absent from older releases. */
-  clockMs?: number;
+  /** The version of OpenAurora that it runs. */
+  release: string;
+  /** The time of day on its host. */
+  clockMs: number;
   pid: number;
   postgresPid: number | null;
   state: ComputeState;
@@ -43,19 +37,19 @@ export interface ComputeStatus {
     blocksFetched: number;
     blocksPrefetched: number;
     prefetchHits: number;
-    /** Blocks that PostgreSQL has read from the pool, and those that it lacked. Absent from older releases. */
-    poolHits?: number;
-    poolMisses?: number;
+    /** Blocks that PostgreSQL has read from the pool, and those that it lacked. */
+    poolHits: number;
+    poolMisses: number;
     errors: number;
-    /** Blocks that the default has evicted, because a user's cache policy named too few. Absent from older releases. */
-    evictedByDefault?: number;
-    /** Damaged blocks on the compute's disk that this run has repaired. Absent from older releases. */
-    blocksRepaired?: number;
-    /** Reads that have failed because such a block could not be repaired. Absent from older releases. */
-    repairsFailed?: number;
+    /** Blocks that the default has evicted, because a user's cache policy named too few. */
+    evictedByDefault: number;
+    /** Damaged blocks on the compute's disk that this run has repaired. */
+    blocksRepaired: number;
+    /** Reads that have failed because such a block could not be repaired. */
+    repairsFailed: number;
   };
-  /** Null unless a primary or replica runs. Absent from older releases. */
-  cache?: CacheStatus | null;
+  /** Null unless a primary or replica runs. */
+  cache: CacheStatus | null;
   /** Only while a primary stops, and has unlogged relations to store. */
   unlogged?: UnloggedProgress;
   /** Only for a branch's primary. */
@@ -86,12 +80,12 @@ export interface ComputeStatus {
   slots?: readonly SlotStatus[];
   /** The slots that a replica has at this moment. */
   slotNames?: readonly string[] | undefined;
-  /** ISO 8601; null unless it is asleep. Absent from older releases. */
+  /** ISO 8601; absent or null unless it is asleep. */
   asleepSince?: string | null;
-  /** A read that storage cannot serve, however long one waits. Absent from older releases. */
-  unreadable?: string | null;
-  /** Says why a user's policy was replaced by the default. Absent from older releases. */
-  policyErrors?: readonly string[];
+  /** A read that storage cannot serve, however long one waits. */
+  unreadable: string | null;
+  /** Says why a user's policy was replaced by the default. */
+  policyErrors: readonly string[];
   problem: string | null;
 }
 

@@ -20,7 +20,7 @@ import type { StorageLinks } from '../nodes/links.js';
 import { isVoter } from '../nodes/voters.js';
 
 const HEARTBEAT_MS = 250;
-/** The longest interval in idle mode. It is below FRESH_MS, and short enough for gateways of any release. */
+/** The longest interval in idle mode. It is below FRESH_MS, and short enough for gateways. */
 const IDLE_MS_MAX = 1000;
 /**
  * In idle mode, at least this many heartbeats fit into the time after which a silent compute counts as gone.

@@ -24,9 +24,7 @@ export const KEPT_FILES = 'aurora.kept-files';
 /** The files that settings name, without private keys, and not sealed (named-bundles.ts). */
 export const OPEN_FILES = 'aurora.open-files';
 
-/**
- * The volume's own list of the features that its WAL needs from storage nodes (primary/unlogged-blocks.ts).
- */
+/** Volumes of releases up to 0.13 have it. Nothing reads it, and it must stay out of data directories. */
 export const USED_FEATURES_FILE = 'aurora.used-features';
 
 /** Exists once a minor release that gives columns versions has run the volume (primary/minor-release.ts). */

@@ -113,7 +113,7 @@ export class Follower {
     return this.standing;
   }
 
-  get status(): FollowStatus {
+  get status(): Omit<FollowStatus, 'replayedLsn'> {
     const { source, problem, standing } = this;
     const { commitLsn } = this.epoch.writer;
     const sourceEnd = this.stream?.sourceEnd ?? this.sourceEnd;

@@ -14,12 +14,12 @@ export interface LogicalStatus {
   readonly refreshedAt: string | null;
   /** What the source has and main lacks, each with the reason. */
   readonly leftOut: readonly string[];
-  /** Those of them that are tried again, and prevent a promotion. Absent from older releases. */
-  readonly notFollowed?: readonly Trouble[];
-  /** The number of tables that a promotion must compare first. Absent from older releases. */
-  readonly unverifiedTables?: number;
-  /** The processes whose transactions the follower is waiting for. Absent from older releases. */
-  readonly waitingFor?: string | null;
+  /** Those of them that are tried again, and prevent a promotion. */
+  readonly notFollowed: readonly Trouble[];
+  /** The number of tables that a promotion must compare first. */
+  readonly unverifiedTables: number;
+  /** The processes whose transactions the follower is waiting for. */
+  readonly waitingFor: string | null;
 }
 
 export interface FollowStatus {
@@ -40,10 +40,10 @@ export interface FollowStatus {
   lagBytes: number;
   /** The age of the data: 0 while nothing is missing, and growing while the source is not reached. */
   lagMs: number;
-  /** The end of the WAL that sessions on main see; null while its PostgreSQL is not running. Absent from older releases. */
-  replayedLsn?: string | null;
-  /** A danger that does not stop following. Absent from older releases. */
-  warning?: string | null;
+  /** The end of the WAL that sessions on main see; null while its PostgreSQL is not running. */
+  replayedLsn: string | null;
+  /** A danger that does not stop following. */
+  warning: string | null;
   /** The error code, message and hint of the reason why it is not streaming. */
   code: string | null;
   problem: string | null;

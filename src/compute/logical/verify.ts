@@ -25,10 +25,10 @@ export interface Verified {
   readonly definitions: readonly string[];
   /** What main is known to lack, each with the reason. */
   readonly leftOut: readonly string[];
-  /** What is not followed or could not be read, each with the reason. Absent from older releases. */
-  readonly notCompared?: readonly string[];
-  /** The objects that main could not create or compute, each with the reason. Absent from older releases. */
-  readonly missing?: readonly string[];
+  /** What is not followed or could not be read, each with the reason. */
+  readonly notCompared: readonly string[];
+  /** The objects that main could not create or compute, each with the reason. */
+  readonly missing: readonly string[];
 }
 
 /** Main does not change meanwhile. What differs is copied again afterwards. */
@@ -107,7 +107,7 @@ export async function verify(
 export const isOtherwiseEqual = ({
   tables,
   definitions,
-  notCompared = [],
+  notCompared,
 }: Pick<Verified, 'tables' | 'definitions' | 'notCompared'>): boolean =>
   definitions.length + notCompared.length === 0 && tables.every((table) => table.isEqual);
 
@@ -121,7 +121,7 @@ function computedDifferently({ table, isComputedDifferently }: Comparison, major
   return isComputedDifferently ? [`generated columns of ${table}: ${why}`] : [];
 }
 
-export function differing({ tables, definitions, notCompared = [], missing = [] }: Verified): string {
+export function differing({ tables, definitions, notCompared, missing }: Verified): string {
   const unequal = tables.filter(({ isEqual }) => !isEqual).map(({ table }) => table);
   const explained = [...notCompared, ...missing];
   return someNames([...definitions, ...unequal, ...explained], explained.length > 0 ? '; ' : ', ');
@@ -129,7 +129,7 @@ export function differing({ tables, definitions, notCompared = [], missing = [] 
 
 /** What to do about the differences. */
 export function remedyOf(verified: Verified): string {
-  const { tables, notCompared = [] } = verified;
+  const { tables, notCompared } = verified;
   if (isOtherwiseEqual(verified))
     return 'Remove the cause, here or at the source, and repeat the command. To move in without those objects, give --allow-missing to "aurora follow promote".';
   if (notCompared.length > 0)

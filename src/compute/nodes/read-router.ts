@@ -185,9 +185,7 @@ export class ReadRouter {
 
   private getRun(what: string, run: PageRun, stripe: Stripe | null, timing?: ReadTiming): Promise<Buffer> {
     const plain = (node: StorageClient): Promise<Buffer> => node.getPages(run);
-    const ask = timing?.asking({ ...run, first: run.blkno % RELSEG_SIZE }, plain, (node) =>
-      node.getTimedPages(run),
-    );
+    const ask = timing?.asking({ ...run, first: run.blkno % RELSEG_SIZE }, (node) => node.getTimedPages(run));
     return this.run(what, ask ?? plain, sizeOf(run.count), stripe, run);
   }
 

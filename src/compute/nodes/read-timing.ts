@@ -14,8 +14,7 @@ export interface Wait {
     readonly lsn: Lsn;
     /** When the request that won was sent. Earlier ones failed, or were slower. */
     readonly sentMs: number;
-    /** Null: the node is of a release that does not tell. */
-    readonly times: NodeTimes | null;
+    readonly times: NodeTimes;
   } | null;
 }
 
@@ -23,11 +22,6 @@ export class ReadTiming {
   readonly beginMs = performance.now();
   endMs = this.beginMs;
   readonly waits: Wait[] = [];
-
-  constructor(
-    /** Whether a node answers with its own times. */
-    readonly tellsTimes: (node: StorageClient) => boolean,
-  ) {}
 
   /** Records that blocks which were read ahead have arrived, after a wait since `beginMs`. */
   tookAhead(first: number, count: number, beginMs: number): void {
@@ -40,7 +34,6 @@ export class ReadTiming {
    */
   asking(
     { first, count, lsn }: { first: number; count: number; lsn: Lsn },
-    plain: (node: StorageClient) => Promise<Buffer>,
     timed: (node: StorageClient) => Promise<NodeTimes & { bytes: Buffer }>,
   ): (node: StorageClient) => Promise<Buffer> {
     let beginMs: number | undefined;
@@ -48,15 +41,8 @@ export class ReadTiming {
     return async (node) => {
       const sentMs = performance.now();
       beginMs ??= sentMs;
-      const reply = this.tellsTimes(node) ? await timed(node) : null;
-      const pages = reply?.bytes ?? (await plain(node));
-      // Without the pages, which must not stay in memory until the library has reported the read.
-      const times = reply && {
-        walUs: reply.walUs,
-        queueUs: reply.queueUs,
-        buildUs: reply.buildUs,
-        deltas: reply.deltas,
-      };
+      // The pages must not stay in memory until the library has reported the read, so only the times are kept.
+      const { bytes: pages, ...times } = await timed(node);
       const answer = { node: node.nodeId, lsn, sentMs, times };
       if (!isAnswered) this.waits.push({ first, count, beginMs, endMs: performance.now(), answer });
       isAnswered = true;

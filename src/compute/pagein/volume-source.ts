@@ -86,7 +86,7 @@ export class VolumeSource implements PageSource {
       const blocks = { first: first - file.firstBlock, count, lsn };
       return this.reader.readPages(
         path,
-        timing?.asking(blocks, plain, (node) => node.getTimedSlruPages(run)) ?? plain,
+        timing?.asking(blocks, (node) => node.getTimedSlruPages(run)) ?? plain,
         count,
       );
     }

@@ -1,22 +1,20 @@
 /** The election of a volume's writer: storage nodes promise it a new epoch, and report where it begins. */
 import { randomUUID } from 'node:crypto';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { QuorumConfig } from '../../engine/quorum/config.js';
 import type { ControlState } from '../../engine/control/index.js';
 import { quorumOf } from '../../engine/quorum/membership.js';
-import { assertAdmits, hasModes, modeOf, newestMode } from '../../engine/quorum/mode.js';
+import { assertAdmits, modeOf, newestMode } from '../../engine/quorum/mode.js';
 import type { WriterKind } from '../../engine/quorum/types.js';
 import { WriterCore } from '../../engine/quorum/writer.js';
 import { writerIdOf } from '../../engine/computes/types.js';
 import { majorOf } from '../../engine/majors.js';
-import { FOLLOWING_FEATURE, TOO_OLD_HINT } from '../../net/features.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { enoughAnswers } from '../../net/time/waiting.js';
 import type { StorageLinks } from '../nodes/links.js';
-import { MemberFeatures } from '../nodes/member-features.js';
 
 export interface Election {
   core: WriterCore;
@@ -58,12 +56,8 @@ export async function elect(
       config = quorumOf(links.configuration!);
       continue;
     }
-    const tooOld: DbError[] = [];
     const seen = links.connected().map(async (client) => {
-      const status = await client.status(ATTEMPT_MS).catch((err: unknown) => {
-        if (isDbError(err, 'CLUSTER_OLD_NODES')) tooOld.push(err);
-        throw err;
-      });
+      const status = await client.status(ATTEMPT_MS);
       highestEpoch = Math.max(highestEpoch, status.promisedEpoch);
       return status;
     });
@@ -72,11 +66,6 @@ export async function elect(
     const ofVoters = links.connected().flatMap(({ nodeId }, i) => (config.isVoter(nodeId) ? [seen[i]!] : []));
     // Checked before asking for a promise, which would fence the volume's own primary.
     const statuses = await enoughAnswers(ofVoters, config.electQuorum, GRACE_MS);
-    if (tooOld[0])
-      throw new DbError('COMPUTE_STORAGE_TOO_OLD', tooOld[0].message, {
-        reaction: 'usage',
-        hint: TOO_OLD_HINT,
-      });
     for (const status of statuses) majorOf(status, 'the volume');
     // Too few voters, or those of an outdated configuration, may have missed a change of the mode.
     const isCurrent = ({ membership }: NodeStatus): boolean =>
@@ -84,8 +73,6 @@ export async function elect(
     const reliable = statuses.filter(({ voter }) => voter);
     if (reliable.length >= config.electQuorum && reliable.every(isCurrent))
       assertAdmits(newestMode(reliable), kind);
-    if (kind === 'demotion' && !statuses.some(({ history }) => hasModes(history)))
-      await assertAllHaveModes(links, log, deadline);
     const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1, kind });
     await gatherPromises(core, links, log);
     const unread: string[] = [];
@@ -178,31 +165,6 @@ async function gatherPromises(core: WriterCore, links: StorageLinks, log: Logger
   await Promise.race([limit, Promise.all(ofVoters)]);
   clearTimeout(late);
   clearTimeout(grace);
-}
-
-/**
- * A node of an older release would store the history without its modes, and might later be the donor. Throws
- * COMPUTE_STORAGE_TOO_OLD.
- */
-async function assertAllHaveModes(links: StorageLinks, log: Logger, deadline: number): Promise<void> {
-  const members = new MemberFeatures(links, log);
-  // The election began with the first nodes that were connected.
-  const until = Math.min(deadline, performance.now() + ATTEMPT_MS);
-  for (;;) {
-    const nodes = await members.lacking(FOLLOWING_FEATURE);
-    if (nodes.length === 0) return;
-    if (performance.now() > until)
-      throw new DbError(
-        'COMPUTE_STORAGE_TOO_OLD',
-        `storage ${nodes.length > 1 ? 'nodes' : 'node'} ${nodes.join(', ')} cannot be reached, or cannot follow another server`,
-        {
-          reaction: 'usage',
-          hint: 'All storage nodes must run this release when a volume first begins to follow. Start or update them, or remove them.',
-          details: { feature: FOLLOWING_FEATURE, nodes },
-        },
-      );
-    await new Promise((resolve) => setTimeout(resolve, PAUSE_MS_MAX));
-  }
 }
 
 function isOutdated(config: QuorumConfig, links: StorageLinks): boolean {

@@ -4,14 +4,13 @@ import { earlierWalOf } from '../../engine/copies/earlier-wal.js';
 import { timelineOf } from '../../engine/copies/timeline.js';
 import { type DbError, errorMessage } from '../../engine/errors.js';
 import type { RunDirs } from '../dirs.js';
-import { BLOCKS_FEATURE } from '../../net/features.js';
 import { mapFreedSpace } from './freed-space.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { PageAgent, PageSource, SlotSource } from '../pagein/page-agent.js';
 import { Shipper } from '../shipping/shipper.js';
 import { BulkLoadLimit, StreamLimit, WalGate } from '../shipping/back-pressure.js';
-import { FeatureUse, UnloggedBlocks } from './unlogged-blocks.js';
+import { UnloggedBlocks } from './unlogged-blocks.js';
 import { Borrower } from '../borrowing/borrower.js';
 import { ReadLsn } from '../pagein/read-lsn.js';
 import { programsOf } from '../warm/surroundings.js';
@@ -102,7 +101,6 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     log,
     owner: install.runAs,
     secret: context.secret,
-    use: new FeatureUse(contents.frame.files, BLOCKS_FEATURE, context.features),
   });
   onFailure(() => blocks.close());
   await untilStopped(restoreSpaceMaps(context, dirs, beginning, directories, blocks, stop), stop);

@@ -16,12 +16,7 @@ import {
   encodeBlocksMessage,
   type UnloggedBlock,
 } from '../../engine/pages/effects/blocks.js';
-import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
-import type { DataDirManifest } from '../../engine/pages/types.js';
 import { everyTick, type Cancel } from '../../net/time/clock.js';
-import type { Feature } from '../../net/features.js';
-import { USED_FEATURES_FILE } from '../files/volume-files.js';
-import type { MemberFeatures } from '../nodes/member-features.js';
 import { parseDataPath } from '../pagein/page-path.js';
 import type { FileOwner } from '../pagein/files.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
@@ -38,8 +33,6 @@ export interface UnloggedBlocksOptions extends SessionServer {
   owner: FileOwner | null;
   secret: Buffer;
   log: Logger;
-  /** Whether all members of the volume support such messages. None is written until they all do. */
-  use: FeatureUse;
 }
 
 /** A logical message for storage (engine/pages/effects/files.ts). */
@@ -60,7 +53,6 @@ export class UnloggedBlocks {
   private seenBytes = 0;
   private seenSince = 0;
   private notBefore = 0;
-  private warnedOf = '';
 
   private constructor(private readonly options: UnloggedBlocksOptions) {
     this.writtenFile = path.join(options.mapsDir, 'written');
@@ -100,13 +92,7 @@ export class UnloggedBlocks {
    */
   async *messages(): AsyncGenerator<Message> {
     await this.takeWritten();
-    if (this.written.size === 0 || !(await this.allKnow())) return;
-    const { secret, use } = this.options;
-    const first = use.pendingFile();
-    if (first) {
-      yield { prefix: FILE_MESSAGE_PREFIX, content: encodeFileMessage(secret, USED_FEATURES_FILE, first) };
-      use.markLogged();
-    }
+    const { secret } = this.options;
     for (;;) {
       const taken = this.next();
       if (taken.length === 0) return;
@@ -151,18 +137,6 @@ export class UnloggedBlocks {
       if (this.stopChecks)
         this.options.log.warn({ err: errorMessage(err) }, 'free space maps are not in the volume yet');
     }
-  }
-
-  private async allKnow(): Promise<boolean> {
-    const lacking = (await this.options.use.lacking()).join(', ');
-    if (lacking !== '' && lacking !== this.warnedOf)
-      this.options.log.warn(
-        { nodes: lacking },
-        'free space maps are not kept until all storage nodes run this release',
-      );
-    this.warnedOf = lacking;
-    if (lacking !== '') this.notBefore = performance.now() + GATHER_MS;
-    return lacking === '';
   }
 
   /** Takes as many written blocks as one message can hold. */
@@ -232,41 +206,4 @@ export class UnloggedBlocks {
 
 async function openIfThere(file: string): Promise<fs.FileHandle | null> {
   return unlessAbsent(fs.open(file, 'r'), null);
-}
-
-/**
- * The features of storage nodes that the volume's WAL has used, as listed in a file of the volume. All
- * members had such a feature at that time, so a member that has been away since the compute's start need not
- * report it again.
- */
-export class FeatureUse {
-  private readonly used: Set<Feature>;
-
-  /** `files` are the volume's files. */
-  constructor(
-    files: DataDirManifest['files'],
-    private readonly feature: Feature,
-    private readonly members: Pick<MemberFeatures, 'lacking' | 'refusing'>,
-  ) {
-    const text = files.find(({ name }) => name === USED_FEATURES_FILE)?.content.toString() ?? '';
-    this.used = new Set(text.split('\n').filter((name) => name !== ''));
-  }
-
-  /** Lists the members that prevent the use of the feature for now. */
-  lacking(): Promise<string[]> {
-    return this.used.has(this.feature)
-      ? this.members.refusing(this.feature)
-      : this.members.lacking(this.feature);
-  }
-
-  /** Returns the content that the volume's file needs before the first use; null if it has it already. */
-  pendingFile(): Buffer | null {
-    if (this.used.has(this.feature)) return null;
-    return Buffer.from([...this.used, this.feature].map((name) => `${name}\n`).join(''));
-  }
-
-  /** Records that the WAL has the content of pendingFile(). */
-  markLogged(): void {
-    this.used.add(this.feature);
-  }
 }

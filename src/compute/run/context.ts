@@ -7,7 +7,7 @@ import type { Distances } from '../nodes/distances.js';
 import type { StorageLinks } from '../nodes/links.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import type { StandbyLimits } from '../postgres/standby-limits.js';
-import type { MemberFeatures } from '../nodes/member-features.js';
+import type { RestoringNodes } from '../nodes/restoring-nodes.js';
 import type { SettingsWarnings } from '../settings/trial.js';
 import type { Tracing } from '../trace/tracing.js';
 import type { PolicyGuard } from '../../engine/policies/guard.js';
@@ -30,8 +30,7 @@ export interface RunContext {
   tracing: Tracing;
   log: Logger;
   standbyLimits: StandbyLimits;
-  /** The features of the storage nodes, which decide the requests and WAL formats that may be used. */
-  features: MemberFeatures;
+  restoringNodes: RestoringNodes;
   warnings: SettingsWarnings;
   /** An activator held the compute's sockets before this daemon started (sleep/activator.ts). */
   hasActivator: boolean;

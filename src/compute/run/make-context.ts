@@ -11,7 +11,7 @@ import { computeDirs, activatorSocketPath } from '../dirs.js';
 import { Distances } from '../nodes/distances.js';
 import { linkedRouter } from '../nodes/linked-router.js';
 import { StorageLinks } from '../nodes/links.js';
-import { MemberFeatures } from '../nodes/member-features.js';
+import { RestoringNodes } from '../nodes/restoring-nodes.js';
 import { evictFormerPostgres } from '../postgres/former.js';
 import { StandbyLimits } from '../postgres/standby-limits.js';
 import { SettingsWarnings } from '../settings/trial.js';
@@ -69,7 +69,7 @@ export async function makeContext(
     tracing: new Tracing(),
     log,
     standbyLimits: new StandbyLimits(),
-    features: new MemberFeatures(links, log),
+    restoringNodes: new RestoringNodes(links, log),
     warnings: new SettingsWarnings(),
     hasActivator,
   };

@@ -13,19 +13,19 @@ const markerOf = ({ maps }: RunDirs): string => path.join(maps, 'restoring');
 
 /** Call it before PostgreSQL starts. Returns whether an instant restore is in progress. */
 export async function markIfRestoring(context: RunContext, dirs: RunDirs): Promise<boolean> {
-  if (!(await context.features.areRestoring())) return false;
+  if (!(await context.restoringNodes.exist())) return false;
   await onDisk(context, () => fs.writeFile(markerOf(dirs), ''));
   return true;
 }
 
 /** Removes the marker when the fill has ended, unless PostgreSQL has `exited` before. */
 export function unmarkAfterFill(
-  { features, links, log }: RunContext,
+  { restoringNodes, links, log }: RunContext,
   dirs: RunDirs,
   exited: Promise<unknown>,
 ): void {
   const check = async (): Promise<void> => {
-    if (await features.areRestoring()) return;
+    if (await restoringNodes.exist()) return;
     await fs.rm(markerOf(dirs), { force: true });
     cancel();
   };

@@ -7,7 +7,6 @@ import { PoolCheck } from '../../engine/pages/pool/check.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { groupOf } from '../../engine/placement/striping.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
-import { POOL_FEATURE } from '../../net/features.js';
 import { RefusalLog } from '../../net/security/refusal-log.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { RunDirs } from '../dirs.js';
@@ -167,11 +166,7 @@ function listenToLibrary(
 }
 
 /** Holders of the block come first: they know which pages a branch has changed, and can build the others. */
-function namersOf(
-  { links, features, reader }: RunContext,
-  { relNumber }: RelFileLocator,
-  blkno: number,
-): Namer[] {
+function namersOf({ links, reader }: RunContext, { relNumber }: RelFileLocator, blkno: number): Namer[] {
   const { striping } = links.holders;
   const group = striping ? groupOf(striping, relNumber, blkno) : 0;
   const holders = striping ? links.holders.of(group) : [];
@@ -181,10 +176,8 @@ function namersOf(
     .sort((a, b) => rank(a) - rank(b) || reader.affinity(b.nodeId, group) - reader.affinity(a.nodeId, group))
     .map((node) => ({
       nodeId: node.nodeId,
-      name: async (rel, block, lsn) =>
-        (await features.has(node, POOL_FEATURE))
-          ? node.namePages({ ...rel, fork: ForkNumber.main, blkno: block, lsn }, NAMES_TIMEOUT_MS)
-          : null,
+      name: (rel, block, lsn) =>
+        node.namePages({ ...rel, fork: ForkNumber.main, blkno: block, lsn }, NAMES_TIMEOUT_MS),
     }));
 }
 

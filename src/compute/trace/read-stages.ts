@@ -41,9 +41,9 @@ function addRequest(stages: Stages, { beginMs, endMs, waits }: ReadTiming): void
   if (last?.answer) {
     const { sentMs, times } = last.answer;
     const before = leftMs;
-    add('build', (times?.buildUs ?? 0) / 1000);
-    add('queue', (times?.queueUs ?? 0) / 1000);
-    add('wal', (times?.walUs ?? 0) / 1000);
+    add('build', times.buildUs / 1000);
+    add('queue', times.queueUs / 1000);
+    add('wal', times.walUs / 1000);
     add('network', last.endMs - sentMs - (before - leftMs));
     add('retry', sentMs - last.beginMs);
   } else if (last) add('ahead', last.endMs - last.beginMs);
@@ -55,7 +55,7 @@ function fetchesOf(requests: readonly ReadTiming[]): NodeFetch[] {
     .flatMap(({ waits }) => waits)
     .flatMap(({ first, count, answer }) =>
       answer
-        ? { node: answer.node, first, count, lsn: formatLsn(answer.lsn), deltas: answer.times?.deltas ?? 0 }
+        ? { node: answer.node, first, count, lsn: formatLsn(answer.lsn), deltas: answer.times.deltas }
         : [],
     );
 }

@@ -10,11 +10,8 @@ import {
   type TraceEvent,
   type TraceOptions,
 } from '../../engine/trace/types.js';
-import { TIMES_FEATURE } from '../../net/features.js';
 import { SYNC_TIMES_MAX } from '../../net/messages.js';
-import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
-import type { MemberFeatures } from '../nodes/member-features.js';
 import { ReadTiming, type ReadTracer } from '../nodes/read-timing.js';
 import type { ReportedCommit, ReportedRead, Sampler } from './library-events.js';
 import { rounded, tidied, tracedPrefetch, tracedRead } from './read-stages.js';
@@ -27,8 +24,7 @@ const SYNC_TIMES_MS = 100;
 const ASK_MS = 2000;
 
 export interface RecorderParts {
-  readonly links: Pick<StorageLinks, 'connected' | 'client' | 'on' | 'off'>;
-  readonly features: Pick<MemberFeatures, 'has'>;
+  readonly links: Pick<StorageLinks, 'client'>;
 }
 
 interface AwaitingSync {
@@ -50,7 +46,6 @@ export class Recorder implements Sampler, ReadTracer {
   /** By node. */
   private readonly awaiting = new Map<string, AwaitingSync[]>();
   private readonly asking = new Set<Promise<void>>();
-  private readonly telling = new WeakSet<StorageClient>();
   private timer: NodeJS.Timeout | undefined;
 
   /** `onFull` is called when the limit is reached. */
@@ -71,11 +66,7 @@ export class Recorder implements Sampler, ReadTracer {
     return this.held.length > 0;
   }
 
-  /** Finds out which nodes report their times. One that hangs does not delay the start for long. */
-  async begin(waitFor: (answers: Promise<void>[]) => Promise<unknown>): Promise<void> {
-    const { links } = this.parts;
-    links.on('up', this.nodeUp);
-    await waitFor(links.connected().map((node) => this.checkNode(node)));
+  begin(): void {
     this.timer = setInterval(() => this.askForSyncs(), SYNC_TIMES_MS).unref();
     this.originMs = performance.now();
   }
@@ -84,7 +75,6 @@ export class Recorder implements Sampler, ReadTracer {
   async end(): Promise<void> {
     this.endMs ??= performance.now();
     clearInterval(this.timer);
-    this.parts.links.off('up', this.nodeUp);
     this.askForSyncs();
     await Promise.all(this.asking);
   }
@@ -101,7 +91,7 @@ export class Recorder implements Sampler, ReadTracer {
   }
 
   request(id: number): ReadTiming {
-    const timing = new ReadTiming(this.tellsTimes);
+    const timing = new ReadTiming();
     // A read that failed is never reported.
     if (this.requests.size >= HELD_MAX) this.requests.delete(this.requests.keys().next().value!);
     this.requests.set(id, [...(this.requests.get(id) ?? []), timing]);
@@ -115,7 +105,7 @@ export class Recorder implements Sampler, ReadTracer {
     fetch: (timing?: ReadTiming) => Promise<Buffer>,
   ): Promise<Buffer> {
     if (Math.random() >= this.sample) return fetch();
-    const timing = new ReadTiming(this.tellsTimes);
+    const timing = new ReadTiming();
     const pages = await fetch(timing);
     timing.endMs = performance.now();
     if (this.endMs === null) this.add(tracedPrefetch({ file, first, count }, timing, this.originMs));
@@ -152,17 +142,6 @@ export class Recorder implements Sampler, ReadTracer {
     this.onFull();
   }
 
-  private readonly nodeUp = (node: StorageClient): void => void this.checkNode(node);
-
-  private async checkNode(node: StorageClient): Promise<void> {
-    if (await this.parts.features.has(node, TIMES_FEATURE)) this.telling.add(node);
-  }
-
-  private readonly tellsTimes = (node: StorageClient): boolean => {
-    if (!this.telling.has(node)) this.noteSilence(node.nodeId, 'it may run an earlier release');
-    return this.telling.has(node);
-  };
-
   private noteSilence(node: string, why: string): void {
     this.notes.add(`storage node ${node} did not report all of its times (${why}): they count as network`);
   }
@@ -180,7 +159,7 @@ export class Recorder implements Sampler, ReadTracer {
     let times: (number | null)[] = [];
     try {
       if (!client) this.noteSilence(node, 'it was disconnected');
-      else if (this.tellsTimes(client))
+      else
         times = await client.syncTimes(
           commits.map(({ path }) => path.nodeEnd),
           ASK_MS,

@@ -8,7 +8,6 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { traceOptions } from '../../engine/trace/options.js';
 import type { TraceBatch } from '../../engine/trace/types.js';
-import { orAfter } from '../../net/time/waiting.js';
 import { Recorder, type RecorderParts } from './recorder.js';
 import type { Tracing } from './tracing.js';
 
@@ -17,7 +16,6 @@ const BATCH_EVENTS = 1000;
 const ABANDONED_MS = 30_000;
 /** A command takes events ten times a second, so after this silence another may replace it. */
 const REPLACEABLE_MS = 3000;
-const FEATURES_MS = 1000;
 
 export interface TraceParts extends RecorderParts {
   readonly config: { readonly name: string; readonly volumeId: string };
@@ -74,7 +72,7 @@ export class TraceService {
     this.session = session;
     try {
       await before;
-      await session.recorder.begin((answers) => orAfter(Promise.all(answers), FEATURES_MS, null));
+      session.recorder.begin();
       tracing.record(session.recorder);
     } catch (err) {
       await this.remove(session);

@@ -59,7 +59,7 @@ const SOURCE_NAME_MAX = 200;
 /** Begins the message with which a gateway refuses writers. Other clusters recognize it. */
 export const FOLLOWING_REFUSAL = 'the cluster is read-only while it follows';
 
-/** The `successor` of a follower's heartbeat. Releases that do not know it ignore it, as there is no handover. */
+/** The `successor` of a follower's heartbeat. */
 export function sourceMark(source: string | null): string {
   return SOURCE_MARK + (source ?? 'another server').slice(0, SOURCE_NAME_MAX);
 }

@@ -240,7 +240,6 @@ export function isSameState(a: LocalState, b: LocalState): boolean {
     a.appliedLsn === b.appliedLsn &&
     a.gcLsn === b.gcLsn &&
     a.condition === b.condition;
-  // A node of an older release strips the details from the vectors that it passes on.
   if (!isSameCore || !a.details || !b.details) return isSameCore;
   return (
     a.details.logStart === b.details.logStart &&
@@ -271,14 +270,13 @@ export function compareStatus(
 
 /**
  * Merges two updates about one member. The order of arrival cannot matter: merging is commutative,
- * associative and idempotent, as long as a version of an incarnation has one content, with or without its
- * details. Returns `a` itself when `b` adds nothing.
+ * associative and idempotent, as long as a version of an incarnation has one content.
+ * Returns `a` itself when `b` adds nothing.
  */
 export function join(a: MemberUpdate, b: MemberUpdate): MemberUpdate {
   if (a.incarnation !== b.incarnation) return a.incarnation > b.incarnation ? a : b;
   const status = rank(b.status) > rank(a.status) ? b.status : a.status;
-  const hasMore = b.vector.version === a.vector.version && b.vector.details && !a.vector.details;
-  const vector = b.vector.version > a.vector.version || hasMore ? b.vector : a.vector;
+  const vector = b.vector.version > a.vector.version ? b.vector : a.vector;
   if (status === a.status && vector === a.vector) return a;
   return { ...a, status, vector };
 }

@@ -37,7 +37,7 @@ export interface StateVector {
   readonly condition: NodeCondition;
   /** host:port where it serves. */
   readonly address: string;
-  /** Absent if a node has passed the vector on before it had its peer's status. */
+  /** Absent for a member that has not been heard from. */
   readonly details?: VectorDetails;
 }
 
@@ -120,8 +120,8 @@ export interface MemberView extends Omit<StateVector, 'details'> {
   /** `unknown`: configured, and not heard from yet. */
   readonly state: MemberStatus | 'unknown';
   readonly incarnation: number;
-  /** Null if its vector has no details. Nodes of older releases leave it out. */
-  readonly freeBytes?: number | null;
+  /** Null if its vector has no details. */
+  readonly freeBytes: number | null;
   /** Time since a newer version of its vector last arrived; 0 for the node itself, null for never. */
   readonly newsAgeMs: number | null;
   /** Time since its state last changed. */

@@ -33,7 +33,7 @@ export function modeSince(history: EpochHistory): Lsn {
   return (history.findLast(({ begins }) => begins) ?? history[0])?.startLsn ?? INVALID_LSN;
 }
 
-/** Whether the volume follows a server or ever has. Releases without modes cannot keep such a history. */
+/** Whether the volume follows a server or ever has. */
 export function hasModes(history: EpochHistory): boolean {
   return history.some(({ begins }) => begins);
 }

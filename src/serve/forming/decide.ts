@@ -22,8 +22,8 @@ export type Holding =
       readonly isCopy: boolean;
       /** It has yet to get its storage node or compute. */
       readonly isJoining: boolean;
-      /** It has not been allowed to start, and so cannot admit anybody. Absent in release 0.7. */
-      readonly isWaiting?: boolean;
+      /** It has not been allowed to start, and so cannot admit anybody. */
+      readonly isWaiting: boolean;
     };
 
 export interface PeerReport {
@@ -131,7 +131,7 @@ export function obstacleOfCopy(
 export interface Applicant {
   /** Its address, as the list of hosts would have it. */
   readonly address: string;
-  /** Its list of peers, and the entry that leads to itself. Empty and null from release 0.7. */
+  /** Its list of peers, and the entry that leads to itself. */
   readonly peers: readonly string[];
   readonly self: string | null;
 }

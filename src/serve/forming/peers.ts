@@ -136,15 +136,15 @@ export class Peers {
   /** Throws CLUSTER_NOT_ADMITTED. */
   private async assertAdmitted(query: URLSearchParams): Promise<void> {
     const { root, expected } = this;
-    const host = query.get('host') ?? '';
-    const self = expected.find((peer) => endpointOf(peer)!.host === host) ?? null;
-    const applicant = jsonOrNull<Applicant>(query.get('as')) ?? { address: host, peers: [], self };
+    const applicant = jsonOrNull<Applicant>(query.get('as'));
+    if (!applicant)
+      throw new DbError('CLUSTER_NOT_ADMITTED', 'the request does not say which host is asking');
     // A host that has lost its volume may be needed for the quorum.
     await syncHosts(root).catch((err: unknown) => {
       if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
     });
     const hosts = new Map(knownHosts(clusterLayout(root)).map(({ address, state }) => [address, state]));
-    // Hosts of release 0.7 have not entered themselves.
+    // The list of a cluster that release 0.7 has formed lacks its hosts.
     const { members } = Cluster.use(root, ({ manifest }) => manifest.stored.configuration);
     const hasNode = members.some((member) => [member.host, addressText(member)].includes(applicant.address));
     if (hasNode && !hosts.has(applicant.address)) hosts.set(applicant.address, 'member');

@@ -72,7 +72,7 @@ async function leave(host: HostComputes, isWanted: (status: ComputeStatus) => bo
       if (isWanted(await host.ask<ComputeStatus>(name, 'GET', '/status')))
         await host.ask(name, 'POST', '/leave');
     } catch (err) {
-      // It is asleep, has ended, or is of an older release. None of these prevents a switchover.
+      // It is asleep or has ended. Neither prevents a switchover.
       if (!isDbError(err)) throw err;
     }
   });

@@ -69,7 +69,7 @@ export class HostComputes {
     return this.computes.ask<T>({ name, isHere: this.own.includes(name) }, method, path, timeoutMs);
   }
 
-  /** Whether a compute could continue to follow the server that the cluster follows. An older release does not say. */
+  /** Whether a compute could continue to follow the server that the cluster follows. */
   async knowsSource(name: string): Promise<boolean> {
     try {
       return (await this.ask<{ isKnown: boolean }>(name, 'GET', '/source')).isKnown;

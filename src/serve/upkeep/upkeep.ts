@@ -17,8 +17,7 @@ import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
 import { ClientCertificate } from './client-certificate.js';
 import { RecordFollower } from './follow-record.js';
-import { servedHere } from './host-computes.js';
-import { LatePrimaryWatch, takeOverFromOlder } from './take-over.js';
+import { LatePrimaryWatch } from './take-over.js';
 
 const ROUND_MS = 5000;
 const RECORD_MS = 1000;
@@ -27,8 +26,6 @@ const RETRY_MS_MAX = 60_000;
 
 export class Upkeep {
   readonly certificate: ClientCertificate;
-  /** Until then the host is not ready, or a rolling update might stop a primary that cannot hand over. */
-  hasCheckedPrimary = false;
   private follower: RecordFollower | null = null;
 
   constructor(
@@ -61,7 +58,6 @@ export class Upkeep {
       this.repeat("follow the cluster's record", RECORD_MS, () => follower.check()).finally(() =>
         follower.close(),
       ),
-      this.checkPrimaries(),
       warnOfSqlAscii(root, this.say, this.stop),
       backups && this.configureBackups(backups),
       this.repeat('renew the certificates', checkMs, () => this.renewMembers()),
@@ -86,16 +82,6 @@ export class Upkeep {
         if (!this.stop.aborted) warn(`warning: could not ${what}: ${withHint(err)}`);
       }
     while (await pause(pauseMs, this.stop));
-  }
-
-  private async checkPrimaries(): Promise<void> {
-    for (const served of servedHere(this.settings.root))
-      await takeOverFromOlder(served, this.stop, this.say).catch((err: unknown) =>
-        this.say(
-          `warning: ${served.title}: could not check the primary's release, or take over: ${withHint(err)}`,
-        ),
-      );
-    this.hasCheckedPrimary = true;
   }
 
   /** A storage node does this too, but a host need not have one. */

@@ -26,7 +26,7 @@ export async function serveGuest(
   const holders = invitations.holdersOf(id);
   let body = invitations.take(id);
   if (body && request.headers[COLLECTS]) body = digestOf(body);
-  else if (body && holders && !(await collectMajority(id, body, holders, nodeId))) body = null;
+  else if (body && !(await collectMajority(id, body, holders, nodeId))) body = null;
   if (body === null) response.writeHead(404, { 'content-type': 'text/plain' }).end('no such invitation\n');
   else response.writeHead(200, { 'content-type': 'application/octet-stream' }).end(body);
 }
@@ -41,9 +41,8 @@ function collectMajority(
   return new Promise((resolve) => {
     let votes = 0;
     const asked = holders.map(async (holder, i) => {
-      const answer = holder.id === nodeId ? sealed : await collect(holder, id);
-      // A node of an older release sends the invitation itself.
-      if (answer?.equals(sealed) || answer?.equals(digestOf(sealed))) votes += i === 0 ? 1.25 : 1;
+      const agrees = holder.id === nodeId || (await collect(holder, id))?.equals(digestOf(sealed));
+      if (agrees) votes += i === 0 ? 1.25 : 1;
       if (2 * votes > holders.length) resolve(true);
     });
     void Promise.all(asked).then(() => resolve(false));

@@ -7,10 +7,7 @@ import { DbError } from '../../engine/errors.js';
 const INVITATIONS_MAX = 64;
 const TTL_MS_MAX = 7 * 24 * 3_600_000;
 
-/**
- * An offer whose id ends with this lists the nodes that are about to get the invitation. Nodes of older releases keep
- * it like one that nobody can ask for.
- */
+/** An offer whose id ends with this lists the nodes that are about to get the invitation. */
 export const HOLDERS_SUFFIX = '/holders';
 
 export interface Holder {
@@ -22,8 +19,7 @@ export interface Holder {
 interface Offered {
   /** Null while only its holders are known. */
   readonly sealed: Buffer | null;
-  /** Null: a command of an older release has made the token. */
-  readonly holders: readonly Holder[] | null;
+  readonly holders: readonly Holder[];
   readonly untilMs: number;
 }
 
@@ -46,7 +42,6 @@ export class Invitations {
     const before = this.offered.get(id);
     this.forgetOld();
     this.offered.delete(id);
-    if (ttlMs === 0) return;
     if (this.offered.size >= INVITATIONS_MAX)
       throw new DbError('USAGE_INVITATIONS', `there are ${INVITATIONS_MAX} unused tokens`, {
         hint: 'Use them, or wait until they expire.',
@@ -55,8 +50,8 @@ export class Invitations {
     this.offered.set(id, { sealed: isList ? null : Buffer.from(bytes), holders, untilMs });
   }
 
-  holdersOf(id: string): readonly Holder[] | null {
-    return this.offered.get(id)?.holders ?? null;
+  holdersOf(id: string): readonly Holder[] {
+    return this.offered.get(id)?.holders ?? [];
   }
 
   /** Returns the invitation and removes it; null if it is unknown, used or expired. */

@@ -16,7 +16,6 @@ import { ownRelease } from '../../engine/package-root.js';
 import * as m from '../../net/messages.js';
 import type { Pace } from '../../net/time/pace.js';
 import type { BackupService } from './archive/backup-service.js';
-import { hasModes } from '../../engine/quorum/index.js';
 import type { History } from './history/history.js';
 import type { CommittedLog, CommittedLogReader } from './log/log-reader.js';
 import type { LogService } from './log/log-service.js';
@@ -84,41 +83,24 @@ export function volumeRoutes(parts: RequestParts): Route[] {
 }
 
 function logRoutes({ log, logService, logReader, committed }: RequestParts): Route[] {
-  const promise = (body: m.BodyOf<typeof m.Promise_>): m.BodyOf<typeof m.PromiseReply> => {
-    const answer = logService.promise({ ...body, configuration: body.configuration ?? undefined });
-    const { learner, history, life = 0, lives = {}, generation = 0, configuration = null } = answer;
-    return {
-      ...answer,
-      learner: learner ?? '',
-      history: [...history],
-      life,
-      lives,
-      generation,
-      configuration,
-    };
-  };
-  const startEpoch = async (
-    body: m.BodyOf<typeof m.StartEpoch> | m.BodyOf<typeof m.StartEpochWithModes>,
-    reply: Reply,
-  ): Promise<void> => {
-    const answer = await logService.startEpoch({ ...body, configuration: body.configuration ?? undefined });
-    const { learner, life = 0, generation = 0, configuration = null } = answer;
-    reply.send(m.StartEpochReply, { ...answer, learner: learner ?? '', life, generation, configuration });
-  };
   return [
     route(m.Promise_, COMPUTES, (body, reply) => {
-      // A writer of an older release could never begin its epoch, and must not fence the one that can.
-      if (hasModes(log.history))
-        throw new DbError(
-          'VOLUME_HAS_MODES',
-          'the volume follows another server, or once did, and this writer is of a release that cannot tell',
-          { reaction: 'usage', hint: 'Update OpenAurora on this host.' },
-        );
-      reply.send(m.PromiseReply, promise(body));
+      const answer = logService.promise({ ...body, configuration: body.configuration ?? undefined });
+      const { learner, life = 0, lives = {}, generation = 0, configuration = null } = answer;
+      reply.send(m.PromiseReply, {
+        ...answer,
+        learner: learner ?? '',
+        life,
+        lives,
+        generation,
+        configuration,
+      });
     }),
-    route(m.PromiseWithModes, COMPUTES, (body, reply) => reply.send(m.PromiseWithModesReply, promise(body))),
-    route(m.StartEpoch, COMPUTES, startEpoch),
-    route(m.StartEpochWithModes, COMPUTES, startEpoch),
+    route(m.StartEpoch, COMPUTES, async (body, reply) => {
+      const answer = await logService.startEpoch({ ...body, configuration: body.configuration ?? undefined });
+      const { learner, life = 0, generation = 0, configuration = null } = answer;
+      reply.send(m.StartEpochReply, { ...answer, learner: learner ?? '', life, generation, configuration });
+    }),
     route(m.ReadLog, ALL_ROLES, async ({ begin, end, maxBytes, epoch }, reply) => {
       if (begin < log.startLsn)
         throw new DbError(

@@ -113,9 +113,7 @@ const OUTSIDERS: readonly number[] = [
   m.Configure,
   m.GetConfiguration,
   m.Promise_,
-  m.PromiseWithModes,
   m.StartEpoch,
-  m.StartEpochWithModes,
   m.GetDocument,
   m.PrepareDocument,
   m.AcceptDocument,
@@ -219,7 +217,7 @@ export class Sessions {
       }
       const gossip = role === 'peer' ? gossipIn(frame) : null;
       if (gossip) {
-        this.parts.gossip.receive(clientId, gossip, connection);
+        this.parts.gossip.receive(clientId, gossip);
         return;
       }
       const found = this.routes.get(frame.message.code);

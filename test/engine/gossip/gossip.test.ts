@@ -343,17 +343,9 @@ describe('gossip: the details of a vector', () => {
     wants: [],
   });
 
-  it('travel in the new frame, and are left out of the old one', () => {
+  it('travel in the frame', () => {
     const body = gossipBody(carrying(detailed, plain));
-    assert.deepEqual(
-      gossipIn(m.decodeFrame(m.encodeFrame(m.DetailedGossip, body))),
-      carrying(detailed, plain),
-    );
-    assert.deepEqual(gossipIn(m.decodeFrame(m.encodeFrame(m.Gossip, body))), carrying(plain, plain));
-  });
-
-  it('survive when an older node passes on the same version without them', () => {
-    assert.deepEqual([join(plain, detailed), join(detailed, plain)], [detailed, detailed]);
+    assert.deepEqual(gossipIn(m.decodeFrame(m.encodeFrame(m.Gossip, body))), carrying(detailed, plain));
   });
 
   it('are refused with an invalid hash', () => {

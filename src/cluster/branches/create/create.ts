@@ -71,7 +71,7 @@ export interface CreatedBranch {
 
 /**
  * Makes a branch, completely or not at all. Its compute is not started yet. Throws BRANCH_EXISTS,
- * BRANCH_UNKNOWN, CLUSTER_OLD_NODES, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_BUSY, INSPECT_NO_NODE.
+ * BRANCH_UNKNOWN, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
 export async function createBranch(options: CreateBranchOptions): Promise<CreatedBranch> {
   const home = homeOf(options.root);

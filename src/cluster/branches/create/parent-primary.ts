@@ -12,8 +12,6 @@ const ANSWER_MS = 1000;
 /** How long the source's open transactions may hold up a follower's snapshot, and how long its refresh may take. */
 const SNAPSHOT_MS = 10_000;
 const REFRESH_MS = 600_000;
-/** A sleeping primary has logged the sequences at its stop and has no buffers, and one of an earlier release cannot answer. */
-const NEEDLESS = ['COMPUTE_ASLEEP', 'USAGE_NO_ROUTE'];
 
 export class ParentPrimary {
   private constructor(
@@ -65,7 +63,8 @@ export class ParentPrimary {
         new Computes(cluster, this.nodes).ask<T>(this.compute, 'POST', path, ms + ANSWER_MS),
       );
     } catch (err) {
-      if (loss !== null && !NEEDLESS.some((code) => isDbError(err, code)))
+      // A sleeping primary has logged the sequences at its stop, and has no buffers.
+      if (loss !== null && !isDbError(err, 'COMPUTE_ASLEEP'))
         this.warn(`warning: ${loss}: ${errorMessage(err)}`);
       return null;
     }

@@ -102,7 +102,7 @@ export async function deleteExpired(home: string, warn: (line: string) => void):
       useSpareSpace(layout);
       deleted = await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
     }
-    // Older releases keep no marker.
+    // A stored cluster may have no marker yet.
     await whileNaming(layout, async () => recordNextExpiry(home));
   } catch (err) {
     warn(`warning: expired branches are not deleted: ${errorMessage(err)}`);

@@ -100,7 +100,6 @@ export async function assertAllKnown(home: string, node: string): Promise<void> 
     BranchRegistry.use(home, (registry) => registry.volumes.map(({ volumeId }) => volumeId)),
   );
   await withNodes(home, 'storage', async (nodes) => {
-    // Nodes of older releases have none.
     const answers = await nodes.askAllSettled((client) => client.branches(ASK_TIMEOUT_MS));
     const others = new Set(
       answers

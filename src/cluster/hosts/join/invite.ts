@@ -22,11 +22,11 @@ export interface InviteOptions {
   readonly ttlMs: number;
 }
 
-/** Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, CLUSTER_OLD_NODES, INSPECT_NO_NODE. */
+/** Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, INSPECT_NO_NODE. */
 export async function createToken(options: InviteOptions): Promise<string> {
   const { root, ttlMs } = options;
   const invitation = await makeInvitation(options);
-  const { volumeId, isSpread } = invitation.volume;
+  const { volumeId } = invitation.volume;
   const token = newToken();
   const sealed = seal(token, invitation);
   return withNodes(root, { clientId: 'token', volumeId }, async (nodes) => {
@@ -51,7 +51,7 @@ export async function createToken(options: InviteOptions): Promise<string> {
     // The token will need a majority of its holders.
     const failed = offered.filter(({ value }) => value === null);
     if (2 * failed.length >= holders.length) throw failed[0]!.cause;
-    return tokenText({ ...token, nodes: holders }, isSpread);
+    return tokenText({ ...token, nodes: holders });
   });
 }
 

@@ -27,7 +27,6 @@ import { syncBranches } from '../../branches/registry/hosts.js';
 import { addMember } from '../../change-members.js';
 import { withBindir } from '../../directory/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { withComputes } from '../../status/all-computes.js';
 import { CertificateAuthority } from '../../tls/certificates.js';
 import { clockWarning, fetchInvitation } from './fetch-invitation.js';
@@ -77,7 +76,6 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   progress(`joining the cluster as ${network.advertise}`);
   let share = ownShare(invitation, network, options);
   await makeJoinedDirectory(layout, invitation, { network, ownNode: share?.member.id }, options, async () => {
-    await withdraw(layout.root, token.id);
     const { volumeId } = invitation.volume;
     share &&= { ...share, restore: await restoreShare(layout, { volumeId, network }, share, options) };
   });
@@ -148,15 +146,6 @@ export async function makeJoinedDirectory(
     directory.undo();
     throw err;
   }
-}
-
-/** Nodes of older releases give an invitation out without asking the others, so all are told to discard it. */
-async function withdraw(root: string, id: string): Promise<void> {
-  await withNodes(root, 'join', async (nodes) => {
-    await nodes.askAllSettled((client) =>
-      client.offerInvitation({ id, ttlMs: 0, sealed: Buffer.alloc(0) }, ASK_TIMEOUT_MS),
-    );
-  });
 }
 
 /** Temporary errors, which occur while another host joins or changes members. */

@@ -57,7 +57,6 @@ const ID_BYTES = 8;
 const KEY_BYTES = 32;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
-const SPREAD_MARK = 1;
 const CIPHER = 'aes-256-gcm';
 
 /** Creates a token without addresses, which are known only once nodes have accepted the invitation. */
@@ -65,13 +64,8 @@ export function newToken(): Omit<Token, 'nodes'> {
   return { id: randomBytes(ID_BYTES).toString('hex'), key: randomBytes(KEY_BYTES) };
 }
 
-/** The token of a spread cluster has one more byte, so that older releases refuse it: they could not read its pages. */
-export function tokenText({ id, key, nodes }: Token, isSpread = false): string {
-  const secret = Buffer.concat([
-    Buffer.from(id, 'hex'),
-    key,
-    Buffer.from(isSpread ? [SPREAD_MARK] : []),
-  ]).toString('base64url');
+export function tokenText({ id, key, nodes }: Token): string {
+  const secret = Buffer.concat([Buffer.from(id, 'hex'), key]).toString('base64url');
   return `${PREFIX}${secret}@${nodes.map(addressText).join(',')}`;
 }
 
@@ -80,8 +74,7 @@ export function parseToken(text: string): Token {
   const [, secret = '', addresses = ''] = /^aurora-([A-Za-z0-9_-]+)@(\S+)$/.exec(text.trim()) ?? [];
   const bytes = Buffer.from(secret, 'base64url');
   const nodes = addresses.split(',').map(endpointOf);
-  const marks = bytes[ID_BYTES + KEY_BYTES] === SPREAD_MARK ? 1 : 0;
-  if (bytes.length !== ID_BYTES + KEY_BYTES + marks || nodes.includes(null))
+  if (bytes.length !== ID_BYTES + KEY_BYTES || nodes.includes(null))
     throw new DbError('USAGE_TOKEN', 'invalid or incomplete token', {
       hint: 'Copy the whole line that "aurora token create" printed on a host of the cluster.',
     });

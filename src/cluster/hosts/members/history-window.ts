@@ -25,7 +25,7 @@ export interface WantedHistory {
 
 /**
  * Sets the window, or only reads it when `wanted` is empty. A node that is down gets it from the others
- * later. Throws CLUSTER_MISSING, INSPECT_NO_NODE, CLUSTER_OLD_NODES.
+ * later. Throws CLUSTER_MISSING, INSPECT_NO_NODE.
  */
 export async function configureHistory(root: string, wanted: WantedHistory): Promise<HistorySetting> {
   return Cluster.use(root, async (cluster) => {

@@ -27,7 +27,7 @@ import type { ClusterLayout } from '../../directory/layout.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
 import { adoptDocument, nextDocument } from '../../directory/members-document.js';
 import type { VolumeRecord } from '../../directory/volume-record.js';
-import { ASK_TIMEOUT_MS, refuseOldNodes, NodeClients } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, refuseOtherProtocol, NodeClients } from '../../status/node-clients.js';
 import { changeDocument, readDocument, type DocumentAccess, type Kept } from '../document.js';
 import type { Waiter } from './waiter.js';
 import { zoneTolerance } from './zones.js';
@@ -263,7 +263,7 @@ export async function statusesOf(
       await before?.(client);
       return client.status(ASK_TIMEOUT_MS);
     });
-    refuseOldNodes(answers);
+    refuseOtherProtocol(answers);
     const statuses = new Map(answers.flatMap(({ id, value }) => (value ? [[id, value] as const] : [])));
     if (statuses.size > 0) return statuses;
     // A stall of this host must not end a command that has run for hours. Stopped nodes refuse the connection.

@@ -16,7 +16,7 @@ import { changeDocument, readDocument, type DocumentAccess } from '../document.j
  */
 export type PlacementChange = (now: Placement | null) => Omit<Placement, 'version'> | null;
 
-/** The newest placement among the nodes that answer. A node of an older release has none. */
+/** The newest placement among the nodes that answer. */
 export async function announcedPlacement(nodes: NodeClients): Promise<Placement | null> {
   const answers = await nodes.askAllSettled(async (client) =>
     (await client.status(ASK_TIMEOUT_MS)).placementVersion ? client.placement(ASK_TIMEOUT_MS) : null,

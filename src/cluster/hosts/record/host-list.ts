@@ -23,7 +23,7 @@ export function syncHosts(home: string): Promise<void> {
   });
 }
 
-/** Replaces a host's entry by the result of `change`. Throws DOCUMENT_*, CLUSTER_OLD_NODES. */
+/** Replaces a host's entry by the result of `change`. Throws DOCUMENT_*. */
 export function changeHost(
   home: string,
   address: string,
@@ -37,8 +37,8 @@ export function changeHost(
       return { ...sameMembers(access.layout, access.record, now), hostList } as MembersDocument;
     });
     if (!isKept)
-      throw new DbError('CLUSTER_OLD_NODES', 'too few storage nodes can store the list of hosts', {
-        hint: 'Check with "aurora storage status" that most of them run, and have this release.',
+      throw new DbError('DOCUMENT_TOO_FEW', 'too few storage nodes can store the list of hosts', {
+        hint: 'Check with "aurora storage status" that most of them run.',
       });
     storeKnownHosts(access.layout, hostsIn(document));
   });

@@ -3,7 +3,7 @@
  * PostgreSQL does not log, under the prefix `aurora.file`. Any SQL user may write such a record with
  * pg_logical_emit_message(), so the payload carries an authentication code made with the volume's secret:
  *   one line of JSON { "name", "mac" }, "\n", content; mac = hex HMAC-SHA256(secret, name + "\0" + content)
- * The line may also have "ms", the time of the change (record-times.ts). Older releases ignore it.
+ * The line may also have "ms", the time of the change (record-times.ts).
  */
 import {
   createCipheriv,

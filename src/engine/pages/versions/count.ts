@@ -1,5 +1,5 @@
 /**
- * Counts the stored versions of a relation's pages, on a node itself or in a tool that asks an older node.
+ * Counts the stored versions of a relation's pages.
  */
 import { lsn, type Lsn } from '../../lsn.js';
 import type { RelFileLocator } from '../../wal/types.js';

@@ -5,7 +5,6 @@
  */
 import { copiedAfter } from '../../../engine/placement/history-start.js';
 import type { Condition } from '../../../engine/repair/condition.js';
-import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/security/tls.js';
 import type { Volume } from '../../volume/volume.js';
@@ -46,7 +45,6 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
   return {
     // The node
     id: volume.config.nodeId,
-    features: FEATURES,
     postgresMajor: pages.postgresMajor,
     release: RELEASE,
     clockMs: Date.now(),

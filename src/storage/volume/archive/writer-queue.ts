@@ -32,8 +32,7 @@ export function queuePosition(self: Candidate, others: readonly Candidate[], nee
       difference < 0 || (difference === 0 && other.id.localeCompare(self.id, 'en', { numeric: true }) < 0)
     );
   };
-  // A node with null has not received the settings yet, and soon will. Older releases have no such field.
-  return others.filter((other) => other.status.backup !== undefined && isBefore(other)).length;
+  return others.filter(isBefore).length;
 }
 
 /** A page node can write backups, but commits do not wait for its WAL, so it is more often behind. */

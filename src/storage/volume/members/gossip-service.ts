@@ -99,8 +99,6 @@ export class GossipService {
   private complainedAt = -Infinity;
   /** Connections that peers opened to us, the latest of each. */
   private readonly inbound = new Map<string, GossipLink>();
-  /** The inbound connections over which details have come: their other end can read details too. */
-  private readonly detailed = new WeakSet<GossipLink>();
 
   constructor(
     private readonly options: GossipServiceOptions,
@@ -142,14 +140,12 @@ export class GossipService {
     });
   }
 
-  /** `inbound`: the peer's connection to this node, if the message came over that. */
-  receive(from: string, message: GossipMessage, inbound?: GossipLink): void {
+  receive(from: string, message: GossipMessage): void {
     const { gossip } = this;
     if (!gossip) return;
     // The peer may be active, and would mistake an unchanged vector for missing updates.
     if (this.wasIdle && message.kind === 'ping' && this.now - this.renewedMs >= this.options.intervalMs)
       this.send(gossip.renew(this.ownState()));
-    if (inbound && message.news.some(({ vector }) => vector.details)) this.detailed.add(inbound);
     try {
       this.send(gossip.receive(from, message, this.now));
       this.traffic.received[message.kind] += 1;
@@ -244,17 +240,14 @@ export class GossipService {
 
   private send(out: readonly Outgoing[]): void {
     for (const { to, message } of out) {
-      const outbound = this.peers.linkTo(to);
-      const link = [outbound?.client, this.inbound.get(to)].find(
+      const link = [this.peers.linkTo(to)?.client, this.inbound.get(to)].find(
         (candidate) => candidate?.isOpen && candidate.bufferedAmount < UNSENT_BYTES_MAX,
       );
       if (!link) {
         this.traffic.unsent += 1;
         continue;
       }
-      const hasDetails = link === outbound?.client ? outbound.hasDetails : this.detailed.has(link);
-      const body = gossipBody(message);
-      const frame = hasDetails ? m.encodeFrame(m.DetailedGossip, body) : m.encodeFrame(m.Gossip, body);
+      const frame = m.encodeFrame(m.Gossip, gossipBody(message));
       link.sendEncoded(frame);
       this.traffic.sent[message.kind] += 1;
       this.traffic.sentBytes += frame.length;

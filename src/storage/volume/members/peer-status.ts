@@ -31,7 +31,6 @@ interface Facts extends Pick<
   NodeStatus,
   | 'pid'
   | 'generation'
-  | 'features'
   | 'state'
   | 'voter'
   | 'promisedEpoch'
@@ -47,11 +46,10 @@ interface Facts extends Pick<
   readonly rebuild: Pick<RebuildStatus, 'cause' | 'state'> | null;
   readonly moves?: Pick<MoveStatus, 'state' | 'heldInAll' | 'heldInAny'> | undefined;
   readonly restoring?: Omit<RestoringPeer, 'id'> | undefined;
-  /** Whether its last WAL segment is incomplete. Absent otherwise, so that the hash is that of earlier releases. */
+  /** Whether its last WAL segment is incomplete. */
   readonly lacksLog?: true | undefined;
   readonly window: HistoryWindow | undefined;
-  /** Undefined for a release without backups. */
-  readonly backup?: Pick<BackupStatus, 'version' | 'problem' | 'base' | 'lost'> | null | undefined;
+  readonly backup: Pick<BackupStatus, 'version' | 'problem' | 'base' | 'lost'> | null;
 }
 
 interface Positions extends Pick<NodeStatus, 'scl' | 'commitLsn' | 'appliedLsn' | 'logStart' | 'gcLsn'> {
@@ -111,7 +109,6 @@ function factsOf(status: NodeStatus): Facts {
     // These two tie the hash to one run of the peer: versions of vectors count from 1 in each.
     pid: status.pid,
     generation: status.generation,
-    features: status.features,
     state: status.state,
     voter: status.voter,
     promisedEpoch: status.promisedEpoch,

@@ -10,7 +10,7 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { errorMessage } from '../../../engine/errors.js';
 import {
   suspicionRounds,
   type GossipMessage,
@@ -65,10 +65,8 @@ interface PeersEvents {
 interface Tracked extends Peer {
   readonly config: PeerConfig;
   readonly keeper: ConnectionKeeper;
-  /** Whether its status was accepted on this connection: it may restart as a release that knows no details. */
-  hasDetails: boolean;
-  /** The connection on which it was last refused for its release, which is logged once. */
-  refusedOn?: StorageClient;
+  /** Whether its status was accepted on this connection. Until then it is asked again and again. */
+  hasAnswered: boolean;
   /**
    * The hash of the facts in `status`, and the version of the peer's vector that `status` is at least as new
    * as.
@@ -111,8 +109,7 @@ export class Peers extends EventEmitter<PeersEvents> {
     return this.peers.map(({ config }) => config);
   }
 
-  /** This node's connection to a peer, and whether gossip on it may have details. */
-  linkTo(id: string): { readonly client: StorageClient | null; readonly hasDetails: boolean } | undefined {
+  linkTo(id: string): Peer | undefined {
     return this.peers.find((peer) => peer.id === id);
   }
 
@@ -185,7 +182,7 @@ export class Peers extends EventEmitter<PeersEvents> {
         onClose: (err) => {
           peer.client = null;
           pace.markActive();
-          peer.hasDetails = false;
+          peer.hasAnswered = false;
           clearTimeout(peer.pollTimer);
           if (!this.stopping) logger.info({ peer: id, reason: err?.message }, 'peer lost');
         },
@@ -201,7 +198,7 @@ export class Peers extends EventEmitter<PeersEvents> {
       client: null,
       status: null,
       isSuspected: false,
-      hasDetails: false,
+      hasAnswered: false,
       hash: '',
       version: 0,
       vector: null,
@@ -234,20 +231,17 @@ export class Peers extends EventEmitter<PeersEvents> {
       const status = checkNodeStatus(await client.status(Math.max(ANSWER_MS, pollMs)));
       peer.status = peerStatusOf(status);
       peer.hash = factsHash(status);
-      peer.version = status.gossipVersion ?? 0;
+      peer.version = status.gossipVersion;
       peer.quietRounds = 0;
-      peer.hasDetails = client.isOpen;
+      peer.hasAnswered = client.isOpen;
       return true;
     } catch (err) {
-      if (isDbError(err, 'CLUSTER_OLD_NODES') && peer.refusedOn !== client) {
-        peer.refusedOn = client;
-        this.logger.error({ peer: peer.id, code: err.code, hint: err.hint }, err.message);
-      } else this.logger.debug({ peer: peer.id }, `no status from peer ${peer.id}: ${errorMessage(err)}`);
+      this.logger.debug({ peer: peer.id }, `no status from peer ${peer.id}: ${errorMessage(err)}`);
       return false;
     } finally {
       peer.asking -= 1;
       clearTimeout(peer.pollTimer);
-      if (peer.client?.isOpen && !peer.hasDetails)
+      if (peer.client?.isOpen && !peer.hasAnswered)
         peer.pollTimer = setTimeout(() => this.askInBackground(peer), pollMs);
     }
   }
