@@ -3,18 +3,15 @@ import { Args, Flags } from '@oclif/core';
 import { BASE_EVERY_MIN, MAX_LAG_MIN, RETENTION_MS_MIN, type BaseEvery } from '../../archive/settings.js';
 import { BackupArchive } from '../../cluster/manager/backups.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
-import { bytesOf } from './flags.js';
+import { bytesOf, durationOf } from './flags.js';
 import { passwordIn } from './input-files.js';
-
-const UNITS_MS: Readonly<Record<string, number>> = { h: 3_600_000, d: 86_400_000, w: 604_800_000 };
 
 /** A retention period, such as `30d`. */
 export const retentionFlag = Flags.custom<number>({
   description: 'how far back a restore can go: 12h, 30d, 8w (default: 30d)',
   helpValue: 'TIME',
   parse: async (input) => {
-    const [, digits, unit = ''] = /^(\d+) ?([hdw])$/.exec(input.trim()) ?? [];
-    const ms = Number(digits) * UNITS_MS[unit]!;
+    const ms = durationOf(input);
     if (!(ms >= RETENTION_MS_MIN)) throw new Error(`invalid retention "${input}": use 12h, 30d or 8w`);
     return ms;
   },

@@ -4,18 +4,11 @@ import { isDbError } from '../../engine/errors.js';
 import { parseMoment } from '../../engine/moment.js';
 import type { ListedBranch } from '../../cluster/branches/list/list.js';
 import { asleepText } from '../output/compute-table.js';
-import { silentFlag, timeoutFlag } from './flags.js';
+import { DAY_MS, durationOf, silentFlag, timeoutFlag } from './flags.js';
 import { localTime } from '../../cluster/point-in-time/start.js';
 import { shortBytes } from '../../terminal/units.js';
 import type { Column } from '../../terminal/table.js';
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  m: 60_000,
-  min: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-  w: 604_800_000,
-};
 const NEVER = 'never';
 
 export const branchArg = {
@@ -36,11 +29,11 @@ export const lifetimeFlag = Flags.custom<Date | null>({
  */
 export function parseLifetime(input: string, now = new Date()): Date | null {
   if (input === NEVER) return null;
-  const [, count, unit] = /^(\d+(?:\.\d+)?) ?(m|min|h|d|w)$/.exec(input.trim()) ?? [];
-  const ms =
-    unit === undefined ? timeOf(input, now) - now.getTime() : Math.round(Number(count) * UNIT_MS[unit]!);
-  if (unit === undefined && ms <= 0) throw new Error(`invalid lifetime "${input}": that time has passed`);
-  if (!(ms >= (unit === undefined ? 0 : UNIT_MS['min']!) && ms <= 3660 * UNIT_MS['d']!))
+  const duration = durationOf(input);
+  const isDate = Number.isNaN(duration);
+  const ms = isDate ? timeOf(input, now) - now.getTime() : duration;
+  if (isDate && ms <= 0) throw new Error(`invalid lifetime "${input}": that time has passed`);
+  if (!(ms >= (isDate ? 0 : 60_000) && ms <= 3660 * DAY_MS))
     throw new Error(
       `invalid lifetime "${input}": use 30m, 8h, 7d, 2w, a time such as "2026-02-01 10:00", or ${NEVER}`,
     );

@@ -10,7 +10,7 @@ export const computeNameArg = {
   name: Args.string({ description: 'name of the compute', required: true }),
 };
 
-export const SIZE_UNITS: Readonly<Record<string, number>> = {
+const SIZE_UNITS: Readonly<Record<string, number>> = {
   B: 1,
   kB: 1024,
   MB: 1024 ** 2,
@@ -22,6 +22,22 @@ export const SIZE_UNITS: Readonly<Record<string, number>> = {
 export function bytesOf(text: string): number {
   const [, digits, prefix] = /^(\d+) ?([kMGT]?)B?$/.exec(text.trim()) ?? [];
   return Number(digits) * SIZE_UNITS[`${prefix}B`]!;
+}
+
+export const DAY_MS = 86_400_000;
+const TIME_UNITS: Readonly<Record<string, number>> = {
+  s: 1000,
+  m: 60_000,
+  min: 60_000,
+  h: 3_600_000,
+  d: DAY_MS,
+  w: 7 * DAY_MS,
+};
+
+/** Parses a duration with a unit, such as 30m or 1.5h. Returns milliseconds, or NaN if the text is invalid. */
+export function durationOf(text: string): number {
+  const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?(s|m|min|h|d|w)$/.exec(text.trim()) ?? [];
+  return Math.round(Number(count) * TIME_UNITS[unit]!);
 }
 
 /** A size in bytes; 0: no limit. */
@@ -134,13 +150,6 @@ export const serverOptionsFlag = (
   description = 'options for PostgreSQL, e.g. "-p 5433 -c work_mem=64MB"',
 ) => ({ options: Flags.string({ char: 'o', description, helpValue: 'OPTIONS' }) });
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  s: 1000,
-  min: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
-
 export const asOfFlag = (description: string) =>
   Flags.string({
     description: `${description}: "10 minutes ago", "2026-02-01 10:00", or an LSN`,
@@ -155,23 +164,21 @@ export const suspendAfterFlag = Flags.custom<{ text: string; ms: number | null }
   parse: async (input) => {
     const text = input.trim();
     if (text === 'never') return { text, ms: null };
-    const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?(s|m|min|h|d)$/.exec(text) ?? [];
-    const ms = Math.round(Number(count) * UNIT_MS[unit === 'm' ? 'min' : unit]!);
-    if (!(ms >= 1000 && ms <= 366 * UNIT_MS['d']!))
+    const ms = durationOf(input);
+    if (!(ms >= 1000 && ms <= 366 * DAY_MS))
       throw new Error(`invalid idle time "${input}": use 1s to 366d, such as 30s, 5m or 2h, or never`);
     return { text, ms };
   },
 });
 
-/** A duration with one of PostgreSQL's units, in milliseconds. */
+/** A duration, in milliseconds. */
 export const expiresFlag = Flags.custom<number>({
   description:
     'with --as-of: stop it after this time, because it keeps history from being removed (default: 8h)',
   helpValue: 'TIME',
   parse: async (input) => {
-    const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?(s|min|h|d)$/.exec(input.trim()) ?? [];
-    const ms = Math.round(Number(count) * UNIT_MS[unit]!);
-    if (!(ms >= 1000 && ms <= 366 * UNIT_MS['d']!))
+    const ms = durationOf(input);
+    if (!(ms >= 1000 && ms <= 366 * DAY_MS))
       throw new Error(`invalid lifetime "${input}": use 30min, 8h or 2d`);
     return ms;
   },

@@ -7,7 +7,7 @@ import { DbError } from '../../engine/errors.js';
 import { COPIES_MAX, COPIES_MIN } from '../../engine/placement/placement.js';
 import { endpointOf } from '../../storage/config.js';
 import { directoryFlag } from '../command.js';
-import { silentFlag, SIZE_UNITS, timeoutFlag } from './flags.js';
+import { bytesOf, durationOf, silentFlag, timeoutFlag } from './flags.js';
 
 /** Flags of the commands that change the members of a volume. */
 export const changeFlags = {
@@ -74,12 +74,6 @@ export function addressOf(text: string): { host: string; port: number } {
   throw new DbError('USAGE_ADDRESS', `invalid address "${text}"`, { hint: 'Write it as HOST:PORT.' });
 }
 
-const TIME_UNITS: Readonly<Record<string, number>> = {
-  s: 1000,
-  min: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
 /**
  * With a shorter window, a brief stall of a daemon could make nodes discard pages that a compute still needs.
  */
@@ -91,7 +85,7 @@ export const historyFlags = {
     description: 'how long history is kept, e.g. 30min, 12h or 7d',
     helpValue: 'TIME',
     parse: async (input) => {
-      const ms = measure(input, TIME_UNITS);
+      const ms = durationOf(input);
       if (ms >= WINDOW_MS_MIN && Number.isSafeInteger(ms)) return ms;
       throw new Error(`invalid history window "${input}": use 1min or more, in s, min, h or d`);
     },
@@ -100,7 +94,7 @@ export const historyFlags = {
     description: 'maximum WAL that history may span, e.g. 20GB',
     helpValue: 'SIZE',
     parse: async (input) => {
-      const bytes = measure(input, SIZE_UNITS);
+      const bytes = bytesOf(input);
       if (bytes >= BYTES_MIN && Number.isSafeInteger(bytes)) return bytes;
       throw new Error(`invalid history size "${input}": use 64MB or more, in MB, GB or TB`);
     },
@@ -119,7 +113,7 @@ export const placementFlags = {
     helpValue: 'TIME',
     exclusive: ['branch'],
     parse: async (input) => {
-      const ms = measure(input, TIME_UNITS);
+      const ms = durationOf(input);
       if (ms >= REPLACE_AFTER_MS_MIN && Number.isSafeInteger(ms)) return ms;
       throw new Error(`invalid delay "${input}": use 10s or more, in s, min, h or d`);
     },
@@ -130,14 +124,6 @@ export const placementFlags = {
     exclusive: ['branch'],
   }),
 };
-
-/**
- * Parses a number with one of `units`, in the format of PostgreSQL's settings. Returns NaN if it is invalid.
- */
-function measure(input: string, units: Readonly<Record<string, number>>): number {
-  const [, digits, unit = ''] = /^(\d+) ?([A-Za-z]+)$/.exec(input.trim()) ?? [];
-  return Number(digits) * (units[unit] ?? NaN);
-}
 
 /** --listen and --advertise, for the commands that set the address of a host's daemons. */
 export const networkFlags = {
