@@ -7,14 +7,12 @@ import type { Axis, Chart, Experiment, Plan, Round } from '../../src/experiment/
 import type { Provenance } from './machine.js';
 import { isChartKind, isList, isObject, isText, valueFlaw, type Fields } from './shapes.js';
 
-/** The format of results that every release reads. A change that older releases would misread gets a new number. */
-export const FORMAT = 1;
-/** Adds distributions, timelines, stacked bars and baselines. */
-const NEWEST_FORMAT = 2;
+/** Format 1 is a subset of it, without distributions, timelines, stacked bars and baselines. */
+export const FORMAT = 2;
 export const RESULTS = 'results.json';
 
 export interface Results extends Provenance {
-  readonly format: typeof FORMAT | typeof NEWEST_FORMAT;
+  readonly format: 1 | typeof FORMAT;
   readonly openaurora: string;
   /** ISO 8601. */
   readonly begunAt: string;
@@ -43,14 +41,6 @@ export interface MeasuredPoint {
   readonly warnings?: readonly string[];
 }
 
-/** The oldest format that can hold these experiments. */
-export function formatOf(experiments: readonly Measured[]): Results['format'] {
-  const isOld = ({ charts, points }: Measured): boolean =>
-    charts.every(({ kind, baseline }) => (kind === 'lines' || kind === 'bars') && baseline === undefined) &&
-    points.every(({ rounds }) => rounds.every((round) => Object.values(round).every(isNumber)));
-  return experiments.every(isOld) ? FORMAT : NEWEST_FORMAT;
-}
-
 /**
  * Reads the results from a directory that `aurora lab run` wrote, or from the file in it. Throws LAB_RESULTS.
  */
@@ -72,9 +62,9 @@ export function readResults(place: string): Results {
     );
   }
   const format = isObject(value) ? value['format'] : undefined;
-  if (typeof format === 'number' && format > NEWEST_FORMAT)
-    throw bad(`they are of format ${format}, and this release reads up to ${NEWEST_FORMAT}`);
-  const problem = format === FORMAT || format === NEWEST_FORMAT ? firstFlaw(value) : 'they have no format';
+  if (typeof format === 'number' && format > FORMAT)
+    throw bad(`they are of format ${format}, and this release reads up to ${FORMAT}`);
+  const problem = format === 1 || format === FORMAT ? firstFlaw(value) : 'they have no format';
   if (problem !== null) throw bad(problem);
   return value as Results;
 }

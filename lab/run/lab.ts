@@ -8,7 +8,7 @@ import { replaceFile } from '../../src/engine/replace-file.js';
 import type { Experiment, Plan } from '../../src/experiment/index.js';
 import { chartFiles, runFiles } from '../report/report.js';
 import { installedPostgres, machine, type Provenance } from '../results/machine.js';
-import { FORMAT, formatOf, RESULTS, type Measured, type Results } from '../results/results.js';
+import { FORMAT, RESULTS, type Measured, type Results } from '../results/results.js';
 import type { UserModules } from '../servers/user-modules.js';
 import { runExperiment, type RunOptions, type Watcher } from './run.js';
 
@@ -98,7 +98,7 @@ async function runOne(
   for (const [file, svg] of chartFiles(measured)) await fs.writeFile(path.join(out, file), svg);
   watcher.ends(measured);
   const all = [...results.experiments, measured];
-  return { ...results, format: formatOf(all), experiments: all };
+  return { ...results, experiments: all };
 }
 
 /**

@@ -7,7 +7,7 @@ import { isDbError } from '../../src/engine/errors.js';
 import { caveats, chanceText, comparePage, compareResults } from '../../lab/report/compare.js';
 import { chartFiles, reportPage } from '../../lab/report/report.js';
 import { chanceOfApart, plainNumber, shortNumber, spreadOf } from '../../lab/report/spread.js';
-import { formatOf, readResults, type Results } from '../../lab/results/results.js';
+import { readResults, type Results } from '../../lab/results/results.js';
 import { CHART, PLAN, results } from './made.js';
 import { groups, marks, textOf, ticks } from './svg.js';
 
@@ -206,7 +206,7 @@ describe('results.json', () => {
     assert.deepEqual(await read(written), written);
   });
 
-  it('has format 2 only with a feature that format 1 lacks', async () => {
+  it('is read in format 2, with all kinds of charts', async () => {
     const points = [{ series: 's', x: 'one', rounds: ms(1) }];
     const runs = [
       results(points),
@@ -214,10 +214,6 @@ describe('results.json', () => {
       results(points, [{ ...CHART, kind: 'stacked' }]),
       CURVES,
     ];
-    assert.deepEqual(
-      runs.map(({ experiments }) => formatOf(experiments)),
-      [1, 2, 2, 2],
-    );
     for (const run of runs) assert.deepEqual(await read({ ...run, format: 2 }), { ...run, format: 2 });
   });
 
