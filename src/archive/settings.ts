@@ -20,11 +20,8 @@ export interface BackupSettings {
   readonly place: StorePlace | null;
   /** The encryption key, in hexadecimal; null: objects are not encrypted. */
   readonly key: string | null;
-  /**
-   * `baseEvery` is in here because nodes of releases up to 0.9 store and pass on this object as it is, but drop other
-   * fields that they do not know. Read it with baseEveryOf().
-   */
-  readonly form: SegmentForm & { readonly baseEvery?: BaseEvery | undefined };
+  readonly form: SegmentForm;
+  readonly baseEvery: BaseEvery;
   /**
    * A copy of volume.json: a lifecycle rule removes that first, and with it the key's salt. Earlier releases
    * kept none.
@@ -47,7 +44,7 @@ export interface BackupSettings {
   readonly movedFrom?: string | undefined;
 }
 
-/** The next value of a counter that earlier releases take for a time. It grows whatever the clock says. */
+/** The next value of a counter that is also a time. It grows whatever the clock says. */
 export function nextStamp(...earlier: readonly (number | undefined)[]): number {
   return Math.max(Date.now(), ...earlier.map((one = 0) => one + 1));
 }
@@ -71,19 +68,14 @@ const AUTO_SHARE = 1 / 2;
 /** Each restore examines all base backups that the retention keeps, so they must not become thousands. */
 const AUTO_AGE_MS_MIN = 3_600_000;
 
-export function baseEveryOf({ form }: Pick<BackupSettings, 'form'>): BaseEvery {
-  return form.baseEvery ?? 'auto';
-}
-
 /** Whether the WAL since the newest base backup, which has this many pages and this age, calls for another. */
 export function hasWalGathered(
-  settings: Pick<BackupSettings, 'form' | 'schedule'>,
+  { baseEvery: every, schedule }: Pick<BackupSettings, 'baseEvery' | 'schedule'>,
   { walBytes, pages, ageMs }: { walBytes: number; pages: number; ageMs: number },
 ): boolean {
-  const every = baseEveryOf(settings);
   if (every !== 'auto') return every !== 'never' && walBytes >= every;
   // Without a schedule, the user has asked for base backups on request only.
-  if (settings.schedule === null || ageMs < AUTO_AGE_MS_MIN) return false;
+  if (schedule === null || ageMs < AUTO_AGE_MS_MIN) return false;
   return walBytes >= Math.max(AUTO_BYTES_MIN, AUTO_SHARE * pages * BLCKSZ);
 }
 
@@ -95,7 +87,7 @@ export function parseBackupSettings(value: unknown): BackupSettings {
   };
   const isCount = (number: unknown): boolean => Number.isSafeInteger(number) && (number as number) >= 0;
   check(typeof value === 'object' && value !== null, 'not an object');
-  const { version, place, key, form, schedule, retentionMs, maxLagBytes, baseAfterMs } = given;
+  const { version, place, key, form, baseEvery, schedule, retentionMs, maxLagBytes, baseAfterMs } = given;
   check(isCount(version) && version > 0, 'no version');
   check(key === null || /^[0-9a-f]{64}$/.test(key), 'the key must have 64 hexadecimal digits');
   check(
@@ -107,9 +99,8 @@ export function parseBackupSettings(value: unknown): BackupSettings {
     maxLagBytes === null || (isCount(maxLagBytes) && maxLagBytes >= MAX_LAG_MIN),
     'the maximum lag must be at least 64 MB',
   );
-  const every = baseEveryOf(given);
   check(
-    every === 'auto' || every === 'never' || (isCount(every) && every >= BASE_EVERY_MIN),
+    baseEvery === 'auto' || baseEvery === 'never' || (isCount(baseEvery) && baseEvery >= BASE_EVERY_MIN),
     'the WAL between base backups must be at least 64 MB, auto or never',
   );
   check(isCount(baseAfterMs), 'no time for the next base backup');
@@ -129,6 +120,7 @@ export function parseBackupSettings(value: unknown): BackupSettings {
     place,
     key,
     form,
+    baseEvery,
     schedule,
     retentionMs,
     maxLagBytes,

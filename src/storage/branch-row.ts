@@ -4,7 +4,7 @@ import { DbError } from '../engine/errors.js';
 import { lsn, type Lsn } from '../engine/lsn.js';
 import type { HeldGroups } from '../engine/placement/held-groups.js';
 import { parseConfiguration, type Configuration } from '../engine/quorum/index.js';
-import { WHOLE, type Condition } from '../engine/repair/condition.js';
+import { type Condition } from '../engine/repair/condition.js';
 
 /**
  * The name of the branch that the computes in the cluster's own directory serve. It names the nodes' home
@@ -58,20 +58,6 @@ export interface BranchRow {
   readonly scrubbedMs?: number;
   /** When it was dropped, in milliseconds since 1970; 0: it was not. */
   readonly droppedMs: number;
-}
-
-/** Releases before 0.13 read and write only these two parts of the condition, so they count after a return from one. */
-export type StoredRow = BranchRow & { readonly inRepair?: boolean; readonly lacksVote?: true | undefined };
-
-export function storedRow(row: BranchRow): StoredRow {
-  const { pages, vote } = row.condition ?? WHOLE;
-  return { ...row, inRepair: pages === 'lacking', lacksVote: vote === 'lost' || undefined };
-}
-
-export function loadedRow({ inRepair, lacksVote, ...row }: StoredRow): BranchRow {
-  if (!row.condition && !inRepair && !lacksVote) return row;
-  const [pages, vote] = [inRepair ? 'lacking' : 'whole', lacksVote ? 'lost' : 'kept'] as const;
-  return { ...row, condition: { ...WHOLE, ...row.condition, pages, vote } };
 }
 
 /** Ids must be safe as directory names. */

@@ -8,31 +8,12 @@ import { INVALID_LSN, lsn, type Lsn } from '../engine/lsn.js';
 import type { Placement } from '../engine/placement/placement.js';
 import type { IdentityRecord } from '../engine/quorum/index.js';
 import type { HistoryWindow, RestoringPeer } from '../net/node-status.js';
-import { loadedRow, storedRow, type BranchRow, type StoredRow } from './branch-row.js';
+import { assertReadable } from '../migrations/formats.js';
+import { IDENTITY_FORMAT, migrateIdentity } from '../migrations/identity-db.js';
+import type { BranchRow } from './branch-row.js';
 import type { RegisterMemory, RegisterRecord } from '../engine/register/index.js';
 
 export const IDENTITY_FILE = 'identity.db';
-/**
- * 1: a new node. 2: the node has made a promise about the members' document; an older release would omit its
- * vote, leaving the others without a quorum. 3: the node has branches, which an older release would not
- * serve, and whose pages it would remove. 4: the WAL is in a directory of its own, so an older release would
- * take it for lost. 5: the node knows a placement, so its peers may lack pages that an older release would expect
- * them to have. 6: the volume follows another server, or once did; an older release would let any writer in.
- */
-const FORMAT = 1;
-const FORMAT_DOCUMENT = 2;
-const FORMAT_BRANCHES = 3;
-const FORMAT_WAL_DIRECTORY = 4;
-const FORMAT_PLACEMENT = 5;
-const FORMAT_MODES = 6;
-const FORMATS: readonly number[] = [
-  FORMAT,
-  FORMAT_DOCUMENT,
-  FORMAT_BRANCHES,
-  FORMAT_WAL_DIRECTORY,
-  FORMAT_PLACEMENT,
-  FORMAT_MODES,
-];
 
 const BRANCH_KEY = 'branch ';
 const IS_BRANCH = `key > '${BRANCH_KEY}' AND key < 'branch!'`;
@@ -107,7 +88,7 @@ export class Identity {
    */
   static create(
     dir: string,
-    { placement, hasModes, ...birth }: NodeBirth & { placement?: Placement | undefined; hasModes?: boolean },
+    { placement, ...birth }: NodeBirth & { placement?: Placement | undefined },
     amnesia: boolean,
     isSynced = true,
   ): void {
@@ -127,7 +108,7 @@ export class Identity {
           floor: { epoch: amnesia ? -1 : 0, scl: amnesia ? lsn(0) : birth.importLsn },
         };
         for (const [key, value] of Object.entries({
-          formatVersion: hasModes ? FORMAT_MODES : placement ? FORMAT_PLACEMENT : FORMAT,
+          formatVersion: IDENTITY_FORMAT,
           birth,
           generation: 0,
           record,
@@ -143,8 +124,8 @@ export class Identity {
   }
 
   /**
-   * Opens the identity and counts the start; returns null if there is none. Throws NODE_IDENTITY when it is
-   * damaged, NODE_WRONG_IDENTITY when it is another node's, NODE_FORMAT for another release's.
+   * Opens the identity, migrates it and counts the start; returns null if there is none. Throws NODE_IDENTITY when it is
+   * damaged, NODE_WRONG_IDENTITY when it is another node's, NODE_FORMAT for a later release's.
    */
   static open(dir: string, expected: { nodeId: string; volumeId: string }): Identity | null {
     const file = path.join(dir, IDENTITY_FILE);
@@ -172,25 +153,17 @@ export class Identity {
         hint: 'Move the file away: the node then starts as a learner until it is rebuilt.',
       });
     }
-    if (!FORMATS.includes(format)) {
-      db.close();
-      throw new DbError(
-        'NODE_FORMAT',
-        `${file} has format ${format}, this release reads ${FORMATS.join(', ')}`,
-        { reaction: 'usage' },
-      );
-    }
-    if (birth.nodeId !== expected.nodeId || birth.volumeId !== expected.volumeId) {
-      db.close();
-      throw new DbError(
-        'NODE_WRONG_IDENTITY',
-        `${dir} belongs to node ${birth.nodeId} of volume ${birth.volumeId}, not to node ${expected.nodeId} of volume ${expected.volumeId}`,
-        { reaction: 'usage' },
-      );
-    }
     const identity = new Identity(db, birth, generation);
     try {
+      assertReadable('NODE_FORMAT', file, format, IDENTITY_FORMAT);
+      if (birth.nodeId !== expected.nodeId || birth.volumeId !== expected.volumeId)
+        throw new DbError(
+          'NODE_WRONG_IDENTITY',
+          `${dir} belongs to node ${birth.nodeId} of volume ${birth.volumeId}, not to node ${expected.nodeId} of volume ${expected.volumeId}`,
+          { reaction: 'usage' },
+        );
       db.transaction(() => {
+        migrateIdentity(db, format);
         // Rewrite every page once. This reserves journal space for any later change, and makes sure that
         // nothing is wrongly assumed durable after a sync that failed before this start. SQLite skips a page
         // whose value is unchanged, so append a space, which JSON allows, and remove it again.
@@ -272,35 +245,19 @@ export class Identity {
 
   /** Whether the WAL has been given a directory of its own; see wal-directory.ts. */
   get hasWalDirectory(): boolean {
-    return (
-      this.read<number>('formatVersion') === FORMAT_WAL_DIRECTORY ||
-      this.get.get('walDirectory') !== undefined
-    );
+    return this.get.get('walDirectory') !== undefined;
   }
 
   /** Durable on return. */
   markWalDirectory(): void {
-    if (this.hasWalDirectory) return;
-    if (this.read<number>('formatVersion') < FORMAT_WAL_DIRECTORY)
-      this.write('formatVersion', FORMAT_WAL_DIRECTORY);
-    else this.write('walDirectory', true);
-  }
-
-  /** To be called before the WAL gets a history with modes (engine/quorum/mode.ts). Durable on return. */
-  markModes(): void {
-    this.db.transaction(() => this.raiseFormat(FORMAT_MODES))();
+    if (!this.hasWalDirectory) this.write('walDirectory', true);
   }
 
   /** This node's part in the members' document. */
   get document(): RegisterMemory {
     return {
       load: () => (this.get.get('document') ? this.read<RegisterRecord | null>('document') : null),
-      save: (record) =>
-        this.db.transaction(() => {
-          if (record?.promised && this.read<number>('formatVersion') < FORMAT_DOCUMENT)
-            this.write('formatVersion', FORMAT_DOCUMENT);
-          this.write('document', record);
-        })(),
+      save: (record) => this.write('document', record),
     };
   }
 
@@ -314,17 +271,9 @@ export class Identity {
         this.db
           .prepare<[], { value: string }>(`SELECT value FROM identity WHERE ${IS_BRANCH}`)
           .all()
-          .map(({ value }) => loadedRow(JSON.parse(value) as StoredRow)),
-      save: (row) =>
-        this.db.transaction(() => {
-          this.write(`${BRANCH_KEY}${row.volumeId}`, storedRow(row));
-          this.markBranches();
-        })(),
-      remove: (volumeId) =>
-        this.db.transaction(() => {
-          this.remove(`${BRANCH_KEY}${volumeId}`);
-          this.markBranches();
-        })(),
+          .map(({ value }) => JSON.parse(value) as BranchRow),
+      save: (row) => this.write(`${BRANCH_KEY}${row.volumeId}`, row),
+      remove: (volumeId) => this.remove(`${BRANCH_KEY}${volumeId}`),
       isForgetful: () => this.get.get('branchesForgotten') !== undefined,
       remembered: () => this.remove('branchesForgotten'),
     };
@@ -338,7 +287,6 @@ export class Identity {
     };
   }
 
-  /** An older release ignores it. */
   get shortened(): Memory<Shortened> {
     return {
       load: () => (this.get.get('shortened') ? this.read<Shortened>('shortened') : null),
@@ -346,7 +294,7 @@ export class Identity {
     };
   }
 
-  /** It is kept in the home volume only. An older release ignores it. */
+  /** It is kept in the home volume only. */
   get restoringPeers(): Memory<readonly RestoringPeer[], never> {
     return {
       load: () => (this.get.get('restoringPeers') ? this.read<RestoringPeer[]>('restoringPeers') : []),
@@ -357,9 +305,7 @@ export class Identity {
   /** The last scrub of this volume's pages. */
   get scrub(): Memory<LastScrub, never> {
     return {
-      // An earlier release has kept no record, so a scrub is due.
-      load: () =>
-        this.get.get('scrub') ? this.read<LastScrub>('scrub') : { atMs: 0, comparedLsn: INVALID_LSN },
+      load: () => this.read<LastScrub>('scrub'),
       save: (last) => this.write('scrub', last),
     };
   }
@@ -368,36 +314,12 @@ export class Identity {
   get placement(): Memory<Placement> {
     return {
       load: () => (this.get.get('placement') ? this.read<Placement>('placement') : null),
-      save: (placement) =>
-        this.db.transaction(() => {
-          this.raiseFormat(FORMAT_PLACEMENT);
-          this.write('placement', placement);
-        })(),
+      save: (placement) => this.write('placement', placement),
     };
   }
 
   close(): void {
     this.db.close();
-  }
-
-  /**
-   * Sets the format that keeps older releases out while there are branches, and resets it when all are
-   * dropped.
-   */
-  private markBranches(): void {
-    const format = this.read<number>('formatVersion');
-    const branch = this.db
-      .prepare(`SELECT 1 FROM identity WHERE ${IS_BRANCH} AND json_extract(value, '$.state') <> 'dropped'`)
-      .get();
-    if (branch && format < FORMAT_BRANCHES) this.write('formatVersion', FORMAT_BRANCHES);
-    else if (!branch && format === FORMAT_BRANCHES)
-      this.write('formatVersion', this.get.get('document') ? FORMAT_DOCUMENT : FORMAT);
-  }
-
-  private raiseFormat(format: number): void {
-    if (this.read<number>('formatVersion') >= format) return;
-    if (this.hasWalDirectory) this.write('walDirectory', true); // the format no longer says so
-    this.write('formatVersion', format);
   }
 
   private read<T>(key: string): T {

@@ -56,6 +56,6 @@ describe('backup configure --base-every', function () {
     while ((await fillSegment()) < first + EVERY);
     const second = await eventually('the second base backup', async () => (await bases())[1]);
     assert.ok(second >= first + EVERY);
-    assert.equal((await startBase(root)).form.baseEvery, EVERY);
+    assert.equal((await startBase(root)).baseEvery, EVERY);
   });
 });

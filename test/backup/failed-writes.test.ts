@@ -266,6 +266,7 @@ describe('after a failed write', function () {
         schedule: null,
         retentionMs: DAY_MS,
         maxLagBytes: null,
+        baseEvery: 'auto',
         baseAfterMs,
       };
       const before = disk.failed.length;

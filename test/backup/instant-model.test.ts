@@ -12,7 +12,7 @@ import { VolumeStore } from '../../src/archive/format/volume.js';
 import { openStore } from '../../src/archive/stores/open.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
-import { FORMAT_KEY, KeySpace, prefixEnd, spaceKey, versionLsn } from '../../src/engine/pages/rows/keys.js';
+import { KeySpace, prefixEnd, spaceKey, versionLsn } from '../../src/engine/pages/rows/keys.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import { fetching, type BackupPart } from '../../src/engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
@@ -183,7 +183,6 @@ describe('a store that is restored instantly', function () {
     it(`returns the right page or refuses, and keeps no needless image (seed ${seed})`, async () => {
       const run = new Run(directory, random(seed));
       await run.begin();
-      assert.equal(String(run.store.parts.db.get(FORMAT_KEY)), 'aurora pages 6');
       let branch: { store: PageStore; at: Lsn } | null = null;
       for (let round = 0; round < ROUNDS; round++) {
         const dice = run.chance() * 100;
@@ -209,7 +208,6 @@ describe('a store that is restored instantly', function () {
       for (const part of run.parts) await run.fetcher.store(part);
       assert.equal(store.parts.unfetched.pagesDone, run.base.pages);
       store.parts.unfetched.end();
-      assert.equal(String(store.parts.db.get(FORMAT_KEY)), 'aurora pages 3');
       const keysOf = (space: number): Buffer[] =>
         store.parts.db.keys(spaceKey(space), prefixEnd(spaceKey(space)), 1e6);
       assert.deepEqual(keysOf(KeySpace.unfetched), []);

@@ -1,12 +1,8 @@
 /** When base backups are due: by schedules in cron's syntax, and by the amount of WAL. */
 import assert from 'node:assert/strict';
 import { lastDue } from '../../src/archive/schedule.js';
-import {
-  baseEveryOf,
-  hasWalGathered,
-  parseBackupSettings,
-  type BaseEvery,
-} from '../../src/archive/settings.js';
+import { hasWalGathered, parseBackupSettings, type BaseEvery } from '../../src/archive/settings.js';
+import { decodeBackupSettings } from '../../src/migrations/backup-settings.js';
 import { isDbError } from '../../src/engine/errors.js';
 
 describe('backup schedules', () => {
@@ -47,24 +43,19 @@ describe('backup schedules', () => {
 
 describe('the WAL between base backups', () => {
   const [GB, HOUR] = [1024 ** 3, 3_600_000];
-  const formOf = (baseEvery: unknown) => ({
-    timeline: 1,
-    segmentSize: 16 * 1024 ** 2,
-    baseEvery: baseEvery as BaseEvery,
-  });
 
   it('is the given amount, or by default grows with the database', () => {
     const cases: [
-      every: BaseEvery | undefined,
+      every: BaseEvery,
       schedule: string | null,
       databaseGb: number,
       walGb: number,
       hours: number,
       isDue: boolean,
     ][] = [
-      [undefined, '@daily', 0.1, 0, 20, false],
-      [undefined, '@daily', 0.1, 0.9, 2, false],
-      [undefined, '@daily', 0.1, 1, 2, true],
+      ['auto', '@daily', 0.1, 0, 20, false],
+      ['auto', '@daily', 0.1, 0.9, 2, false],
+      ['auto', '@daily', 0.1, 1, 2, true],
       ['auto', '@daily', 100, 49, 2, false],
       ['auto', '@daily', 100, 50, 2, true],
       ['auto', '@daily', 1, 50, 0.9, false],
@@ -76,13 +67,14 @@ describe('the WAL between base backups', () => {
     for (const one of cases) {
       const [every, schedule, databaseGb, walGb, hours, isDue] = one;
       const since = { walBytes: walGb * GB, pages: (databaseGb * GB) / 8192, ageMs: hours * HOUR };
-      assert.equal(hasWalGathered({ form: formOf(every), schedule }, since), isDue, String(one));
+      assert.equal(hasWalGathered({ baseEvery: every, schedule }, since), isDue, String(one));
     }
   });
 
   it('is checked in the settings that a node gets', () => {
     const rest = {
       version: 1,
+      form: { timeline: 1, segmentSize: 16 * 1024 ** 2 },
       place: null,
       key: null,
       schedule: null,
@@ -91,8 +83,17 @@ describe('the WAL between base backups', () => {
       baseAfterMs: 0,
     };
     const parsed = (every: unknown): BaseEvery =>
-      baseEveryOf(parseBackupSettings({ ...rest, form: formOf(every) }));
-    assert.deepEqual([undefined, 'never', GB].map(parsed), ['auto', 'never', GB]);
+      parseBackupSettings({ ...rest, baseEvery: every }).baseEvery;
+    assert.deepEqual(['auto', 'never', GB].map(parsed), ['auto', 'never', GB]);
+    const stored = [
+      rest,
+      { ...rest, form: { ...rest.form, baseEvery: GB } },
+      { ...rest, baseEvery: 'never' },
+    ];
+    assert.deepEqual(
+      stored.map((one) => parseBackupSettings(decodeBackupSettings(one))),
+      ['auto', GB, 'never'].map((baseEvery) => ({ ...rest, baseEvery })),
+    );
     for (const wrong of [0, 1000, GB + 0.5, '4GB'])
       assert.throws(() => parsed(wrong), { code: 'USAGE_BACKUP_SETTINGS' });
   });

@@ -117,8 +117,8 @@ describe('a copied or moved cluster', function () {
     assert.deepEqual(told(original), before);
   });
 
-  it('is marked, because older releases do not know that a secret may have two lines', () => {
-    assert.deepEqual(formats, [1, 2]);
+  it('gets the present format at its first start', () => {
+    assert.deepEqual(formats, [1, 11]);
   });
 
   it('keeps the ports of its clients when it was moved', async () => {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
+import { openSqlite } from '../../src/engine/sqlite.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
@@ -51,6 +52,23 @@ for (const name of ['4017c42c', 'd6599608'])
     it('has backups that are intact, and restore a time', async () => {
       await run(root, 'backup', 'verify', '--all', url);
       assert.equal(await restored('--target-time', expected('archived.time')), 'first archived');
+    });
+
+    it('keeps its format until it is started, and is refused with a later one', async () => {
+      const db = openSqlite(path.join(root, 'cluster.db'));
+      try {
+        const format = db.prepare('select format from volume').pluck();
+        await aurora(['status', '-D', root]);
+        assert.equal(format.get(), 7);
+        db.exec('update volume set format = 12');
+        assert.match(
+          (await aurora(['start', '-D', root])).stderr,
+          /has format 12, this release reads up to 11/,
+        );
+        db.exec('update volume set format = 7');
+      } finally {
+        db.close();
+      }
     });
 
     it('has its rows, its history, and its branch with its password', async () => {

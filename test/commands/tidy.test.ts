@@ -10,7 +10,7 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
  */
 const FLOORS = [
   ['src/engine'],
-  ['src/pgwire'],
+  ['src/pgwire', 'src/migrations'],
   ['src/net', 'src/terminal'],
   ['src/archive'],
   // psql is beside the daemons, so that none of them can import it.

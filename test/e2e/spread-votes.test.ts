@@ -4,8 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
-import { FORMAT_SPREAD } from '../../src/cluster/directory/format.js';
-import { openSqlite } from '../../src/engine/sqlite.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
@@ -28,13 +26,6 @@ describe('e2e: a cluster that is spread while it runs', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
   });
 
-  const format = (): unknown => {
-    const db = openSqlite(cluster.layout.manifest);
-    const stored: unknown = db.prepare('select format from volume').pluck().get();
-    db.close();
-    return stored;
-  };
-
   it('refuses the settings of a placement until it has one, and gets none while a node is down', async () => {
     assert.match(await rig.aurora('storage', 'configure'), /^history is kept [^\n]*\n$/);
     await rig.refuses(/configure --copies 3/, 'storage', 'configure', '--balancer', 'pause');
@@ -43,12 +34,11 @@ describe('e2e: a cluster that is spread while it runs', function () {
     await cluster.killStorage('3');
     await rig.refuses(/must answer .*: 3$/m, 'storage', 'configure', '--copies', '3');
     await cluster.startStorage('3');
-    assert.notEqual(format(), FORMAT_SPREAD);
+    assert.ok(!Cluster.use(cluster.layout.root, ({ manifest }) => manifest.cluster.isSpread));
   });
 
   it('gets a placement, and shows its settings', async () => {
     await rig.aurora('storage', 'configure', '--copies', '3', '--balancer', 'pause', '--replace-after', '1h');
-    assert.equal(format(), FORMAT_SPREAD);
     assert.ok(Cluster.use(dev.layout.root, ({ manifest }) => manifest.cluster.isSpread));
     const { placement } = JSON.parse(await rig.aurora('storage', 'configure', '--json')) as {
       placement: object;

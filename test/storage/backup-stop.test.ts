@@ -73,6 +73,7 @@ describe('the stop of a storage node during a base backup', function () {
       schedule: null,
       retentionMs: HOUR_MS,
       maxLagBytes: null,
+      baseEvery: 'auto',
       baseAfterMs: 0,
     };
     const facts = {

@@ -2,15 +2,7 @@
 // dropped long ago are left out, and invalid rows are refused.
 import assert from 'node:assert/strict';
 import { lsn } from '../../src/engine/lsn.js';
-import { WHOLE } from '../../src/engine/repair/condition.js';
-import {
-  digestOf,
-  parseAnnounced,
-  announced,
-  loadedRow,
-  storedRow,
-  type BranchRow,
-} from '../../src/storage/branch-row.js';
+import { digestOf, parseAnnounced, announced, type BranchRow } from '../../src/storage/branch-row.js';
 
 const DAY_MS = 24 * 3_600_000;
 const member = { id: 'n1', host: 'localhost', port: 1, zone: '', voter: true };
@@ -23,20 +15,6 @@ const row = (volumeId: string, changed: Partial<BranchRow> = {}): BranchRow => (
   shares: true,
   droppedMs: 0,
   ...changed,
-});
-
-describe('the stored condition of a branch', () => {
-  it('has the fields of 0.12.12, and follows what that release has made of them', () => {
-    const condition = { ...WHOLE, log: 'incomplete', pages: 'lacking', vote: 'lost' } as const;
-    const stored = storedRow(row('a', { condition }));
-    assert.deepEqual(
-      [stored.inRepair, stored.lacksVote, loadedRow(stored).condition],
-      [true, true, condition],
-    );
-    const repaired = { ...stored, inRepair: false, lacksVote: undefined };
-    assert.deepEqual(loadedRow(repaired).condition, { ...WHOLE, log: 'incomplete' });
-    assert.deepEqual(loadedRow({ ...row('a'), inRepair: true }).condition, { ...WHOLE, pages: 'lacking' });
-  });
 });
 
 describe('updates about branches', () => {

@@ -1,12 +1,12 @@
 // A node's identity: promises need no new space on the disk, each start writes all of it again, and one that
-// an earlier release made opens as it is, and is marked when the node first promises something about the
-// document.
+// an earlier release made is migrated, completely or not at all.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { lsn } from '../../src/engine/lsn.js';
+import { WHOLE } from '../../src/engine/repair/condition.js';
 import { IDENTITY_FILE, Identity } from '../../src/storage/identity.js';
 
 const NODE = { nodeId: 'node-1', volumeId: 'volume-1' };
@@ -46,45 +46,55 @@ describe('Identity', () => {
     sharedLsn: '6500',
   };
 
-  it('of format 1 opens, and has format 2 from the first promise about the document on', () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'identity-test-'));
-    const file = path.join(dir, IDENTITY_FILE);
-    const rows = (): Record<string, string> => {
-      const db = openSqlite(file);
-      const all = db.prepare('SELECT key, value FROM identity').all() as { key: string; value: string }[];
-      db.close();
-      return Object.fromEntries(all.map(({ key, value }) => [key, value]));
-    };
-    try {
-      const db = openSqlite(file);
-      db.exec('CREATE TABLE identity (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID');
-      for (const row of Object.entries(FORMAT_1)) db.prepare('INSERT INTO identity VALUES (?, ?)').run(row);
-      db.close();
-      const old = Identity.open(dir, NODE)!;
-      assert.equal(old.document.load(), null);
-      old.save(old.record(), old.commitLsn);
-      old.close();
-      assert.deepEqual(rows(), { ...FORMAT_1, generation: '4' });
+  describe('of an earlier release', () => {
+    let dir: string;
+    beforeEach(() => (dir = mkdtempSync(path.join(os.tmpdir(), 'identity-test-'))));
+    afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
+    const inFile = <T>(work: (db: ReturnType<typeof openSqlite>) => T): T => {
+      const db = openSqlite(path.join(dir, IDENTITY_FILE));
+      try {
+        return work(db);
+      } finally {
+        db.close();
+      }
+    };
+    const rows = (): unknown =>
+      inFile((db) =>
+        Object.fromEntries(db.prepare<[], [string, string]>('SELECT * FROM identity').raw().all()),
+      );
+    const store = (more: Record<string, string> = {}): void =>
+      inFile((db) => {
+        db.exec('DROP TABLE IF EXISTS identity');
+        db.exec('CREATE TABLE identity (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID');
+        for (const row of Object.entries({ ...FORMAT_1, ...more }))
+          db.prepare('INSERT INTO identity VALUES (?, ?)').run(row);
+      });
+    const opened = <T>(read: (identity: Identity) => T): T => {
+      const identity = Identity.open(dir, NODE)!;
+      try {
+        return read(identity);
+      } finally {
+        identity.close();
+      }
+    };
+
+    it('keeps its promises, is due for a scrub, and takes a document and branches', () => {
+      store();
+      assert.equal(
+        opened(({ document }) => document.load()),
+        null,
+      );
+      const scrub = '{"atMs":0,"comparedLsn":0}';
+      assert.deepEqual(rows(), { ...FORMAT_1, generation: '4', formatVersion: '7', scrub });
       const ballot = { number: 1, by: 'host' };
       const part = {
         life: 0,
         promised: ballot,
         accepted: { ballot, value: { version: 1, text: '{}', changes: ['a'] } },
       };
-      const first = Identity.open(dir, NODE)!;
-      first.document.save({ life: 0, promised: null, accepted: null });
-      assert.equal(rows()['formatVersion'], '1');
-      first.document.save(part);
-      first.close();
-      assert.equal(rows()['formatVersion'], '2');
-      const again = Identity.open(dir, NODE)!;
-      assert.deepEqual(again.document.load(), part);
-      again.close();
-
-      // Older releases are kept away for as long as there are branches.
-      const branching = Identity.open(dir, NODE)!;
       const configuration = { generation: 1, members: [], writeQuorum: 1, readQuorum: 1 };
+      const condition = { ...WHOLE, pages: 'lacking' } as const;
       const branch = {
         volumeId: 'b',
         parentId: 'volume-1',
@@ -92,27 +102,85 @@ describe('Identity', () => {
         configuration,
         shares: true,
         droppedMs: 0,
-      };
-      branching.branches.save({ ...branch, state: 'making' });
-      assert.equal(rows()['formatVersion'], '3');
-      branching.document.save(part);
-      assert.equal(rows()['formatVersion'], '3');
-      branching.branches.save({ ...branch, state: 'dropped', droppedMs: 1 });
-      assert.equal(rows()['formatVersion'], '2');
-      assert.deepEqual(branching.branches.load(), [{ ...branch, state: 'dropped', droppedMs: 1 }]);
-      branching.branches.remove('b');
-      assert.deepEqual(branching.branches.load(), []);
-      branching.markModes();
-      branching.branches.save({ ...branch, state: 'dropped', droppedMs: 1 });
-      assert.equal(rows()['formatVersion'], '6');
-      branching.close();
+        state: 'ready',
+        condition,
+      } as const;
+      opened(({ document, branches }) => {
+        document.save(part);
+        branches.save(branch);
+      });
+      assert.deepEqual(
+        opened(({ document, branches }) => [document.load(), branches.load()]),
+        [part, [branch]],
+      );
+      opened(({ branches }) => branches.remove('b'));
+      assert.deepEqual(
+        opened(({ branches }) => branches.load()),
+        [],
+      );
+    });
 
-      const later = openSqlite(file);
-      later.exec(`UPDATE identity SET value = '7' WHERE key = 'formatVersion'`);
-      later.close();
-      assert.throws(() => Identity.open(dir, NODE), { code: 'NODE_FORMAT' });
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
+    it('still knows whether it has a WAL directory, also at its second start', () => {
+      const cases = [
+        [{ formatVersion: '3' }, false],
+        [{ formatVersion: '4' }, true],
+        [{ formatVersion: '6' }, false],
+        [{ formatVersion: '6', walDirectory: 'true' }, true],
+      ] as const;
+      for (const [more, expected] of cases) {
+        store(more);
+        for (const start of [1, 2])
+          assert.equal(
+            opened(({ hasWalDirectory }) => hasWalDirectory),
+            expected,
+            `${more.formatVersion}, start ${start}`,
+          );
+      }
+    });
+
+    it("takes a branch's condition from the two flags that all releases wrote", () => {
+      const lost = { ...WHOLE, log: 'incomplete', pages: 'lacking', vote: 'lost' };
+      const stored = [
+        { inRepair: false },
+        { inRepair: true },
+        { inRepair: true, lacksVote: true, condition: lost },
+        { inRepair: false, condition: lost },
+      ];
+      store(Object.fromEntries(stored.map((row, i) => [`branch ${i}`, JSON.stringify(row)])));
+      assert.deepEqual(
+        opened(({ branches }) => branches.load()),
+        [
+          {},
+          { condition: { ...WHOLE, pages: 'lacking' } },
+          { condition: lost },
+          { condition: { ...WHOLE, log: 'incomplete' } },
+        ],
+      );
+    });
+
+    it('stays as it was if any write of its migration fails, and is migrated by the next start', () => {
+      for (const key of ['walDirectory', 'scrub', 'branch b', 'formatVersion', 'generation']) {
+        store({ formatVersion: '4', 'branch b': '{"inRepair":true}' });
+        const before = rows();
+        const fail = `BEFORE INSERT ON identity WHEN new.key = '${key}' BEGIN SELECT raise(FAIL, 'planted'); END`;
+        inFile((db) => db.exec(`CREATE TRIGGER fault ${fail}`));
+        assert.throws(() => Identity.open(dir, NODE), /planted/, key);
+        assert.deepEqual(rows(), before, key);
+        inFile((db) => db.exec('DROP TRIGGER fault'));
+        assert.deepEqual(
+          opened(({ hasWalDirectory, branches }) => [hasWalDirectory, branches.load()]),
+          [true, [{ condition: { ...WHOLE, pages: 'lacking' } }]],
+        );
+      }
+    });
+
+    it('is told from one of a later release, which is refused and left alone', () => {
+      store({ formatVersion: '8' });
+      assert.throws(() => Identity.open(dir, NODE), {
+        code: 'NODE_FORMAT',
+        message: /format 8, .* up to 7$/,
+      });
+      assert.deepEqual(rows(), { ...FORMAT_1, formatVersion: '8' });
+    });
   });
 });

@@ -6,7 +6,6 @@ import path from 'node:path';
 import { pino } from 'pino';
 import { moveWal } from '../../src/cluster/directory/move-wal.js';
 import { isDbError } from '../../src/engine/errors.js';
-import { openSqlite } from '../../src/engine/sqlite.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';
 import { DiskGuard } from '../../src/storage/node/disk-guard.js';
@@ -71,13 +70,6 @@ describe('storage: a WAL directory', function () {
     for (const gone of ['first/n1', 'n1/log', 'n1/branches/early/log', 'n1/branches/late/log'])
       assert.ok(!fs.existsSync(at(gone)), gone);
     await assertServes(node.dir, 'early', 'late');
-  });
-
-  it('keeps older releases out, with or without branches', () => {
-    const db = openSqlite(at('n1/identity.db'));
-    const format = db.prepare(`SELECT value FROM identity WHERE key = 'formatVersion'`).pluck().get();
-    db.close();
-    assert.equal(format, '4');
   });
 
   it('must be there at a start: mounted, linked, and of this node', async () => {

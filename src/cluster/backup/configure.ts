@@ -8,7 +8,6 @@ import type { Catalog } from '../../archive/catalog.js';
 import { withAncestors } from '../../archive/inherited.js';
 import { isForeign, ofAnotherCopy, ownerOf } from '../../archive/ownership.js';
 import {
-  baseEveryOf,
   keyOf,
   nextStamp,
   parseBackupSettings,
@@ -136,7 +135,8 @@ export async function configureBackup(
       place,
       key: key && key.toString('hex'),
       // An existing archive keeps its way of naming segments.
-      form: { segmentSize, timeline: facts.timeline, baseEvery: choice.baseEvery ?? before?.form.baseEvery },
+      form: { segmentSize, timeline: facts.timeline },
+      baseEvery: choice.baseEvery ?? before?.baseEvery ?? 'auto',
       volume: facts,
       schedule,
       retentionMs: choice.retentionMs ?? before?.retentionMs ?? RETENTION_MS,
@@ -217,7 +217,7 @@ export function backupsInUse(root: string): Promise<{ settings: InUse; volumeId:
 export async function shownSettings(root: string): Promise<ShownBackupSettings> {
   const { settings } = await backupsInUse(root);
   const { place, key, schedule, retentionMs, maxLagBytes } = settings;
-  const baseEvery = baseEveryOf(settings);
+  const { baseEvery } = settings;
   return { to: place.url, encrypted: key !== null, schedule, baseEvery, retentionMs, maxLagBytes };
 }
 

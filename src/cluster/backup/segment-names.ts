@@ -4,8 +4,6 @@
  * restore to an existing branch.
  */
 import type { SegmentForm } from '../../archive/format/names.js';
-import { Cluster } from '../directory/cluster.js';
-import { FORMAT_TIMELINE } from '../directory/format.js';
 import { ASK_TIMEOUT_MS, type NodeClients } from '../status/node-clients.js';
 
 /**
@@ -20,11 +18,4 @@ export async function newArchiveForm(nodes: NodeClients, inherited: SegmentForm)
     () => true,
   );
   return { ...inherited, timeline: checkpoint.thisTimeLineId };
-}
-
-/**
- * Marks the cluster's format before a volume's timeline comes to differ from the one in its archive's names.
- */
-export function markTimelineFormat(root: string): void {
-  Cluster.use(root, ({ manifest }) => manifest.markFormat(FORMAT_TIMELINE));
 }

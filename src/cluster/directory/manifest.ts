@@ -7,6 +7,7 @@ import path from 'node:path';
 import { readLastPrimary } from '../../compute/failover/last-primary.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../engine/sqlite.js';
+import { migrateCluster } from '../../migrations/cluster-db.js';
 import type { Network } from '../network.js';
 import type {
   Autostart,
@@ -19,7 +20,6 @@ import type {
   VolumeInfo,
 } from './cluster-info.js';
 import { ClusterRecord, withBindir } from './cluster-record.js';
-import { FORMAT_SECRETS } from './format.js';
 import { clusterLayout, homeOfBranch, type ClusterLayout } from './layout.js';
 import type { Standing } from './place.js';
 import { RecordFile, unreadable } from './record-file.js';
@@ -198,17 +198,9 @@ export class Manifest {
       .run(name);
   }
 
-  /**
-   * Marks the format, durably, before the secret gets a second line: older releases refuse the cluster from
-   * now on.
-   */
-  markSecrets(): void {
-    this.markFormat(FORMAT_SECRETS);
-  }
-
-  /** Marks the format, durably, before a feature is first used that older releases would misread. */
-  markFormat(format: number): void {
-    this.file.markFormat(format);
+  /** Call it before the directory's first daemon starts. Earlier releases refuse the directory from then on. */
+  migrate(): void {
+    migrateCluster(this.file.db);
   }
 
   /** Stores the ports and directories for the cluster's current location, in one transaction. */

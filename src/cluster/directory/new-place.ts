@@ -103,6 +103,7 @@ async function settle(
         hint: `Stop it first: aurora stop -D ${shellWord(layout.root)}`,
       },
     );
+  if (!isRunning) manifest.migrate();
   const leavesTemporary = standing === 'here' && !isRunning && (await mayLeaveTemporary(layout, manifest));
   const sockets = !leavesTemporary && isOurs(layout, volume.socketDir);
   if (standing === 'here' && volume.place && sockets) return;
@@ -136,7 +137,6 @@ async function settle(
     say(
       `the cluster was ${standing === 'elsewhere' ? `copied or moved here from ${manifest.storedRoot}` : 'copied'}: its storage nodes get other ports, and a secret of their own`,
     );
-    manifest.markSecrets();
     renewSecret(layout.secret);
     for (const { id, dir, host } of storageNodes)
       if (dir !== '')

@@ -9,10 +9,10 @@ import path from 'node:path';
 import type Database from 'better-sqlite3';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { syncPathNow } from '../../engine/sync-path.js';
+import { checkClusterFormat, CLUSTER_FORMAT } from '../../migrations/cluster-db.js';
 import { shellWord } from '../shell-word.js';
 import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { connect, type Connection } from './connections.js';
-import { FORMAT, FORMAT_BRANCH, FORMAT_HOSTS, FORMAT_SPREAD, FORMATS } from './format.js';
 import { homeLayout, storageDir, type ClusterLayout } from './layout.js';
 import { clusterDenied } from './owner.js';
 import { keepSpareManifest, spareHint } from './spare-copies.js';
@@ -50,13 +50,7 @@ export class RecordFile {
       create table compute (name text primary key, role text not null, port integer not null, dir text not null) strict;
     `);
       db.prepare('insert into volume values (?, ?)').run(
-        volume.isBranch
-          ? FORMAT_BRANCH
-          : volume.isSpread
-            ? FORMAT_SPREAD
-            : compute === null
-              ? FORMAT_HOSTS
-              : FORMAT,
+        CLUSTER_FORMAT,
         JSON.stringify({ ...volume, place: placeOf({ ...layout, manifest: unfinished }) }),
       );
       const addNode = db.prepare('insert into storage_node values (@id, @host, @port, @dir)');
@@ -87,16 +81,13 @@ export class RecordFile {
         cause,
       });
     }
+    let connection: Connection | undefined;
     try {
-      const connection = connect(layout.manifest);
-      const row = connection.db.prepare('select format from volume').get() as { format: number } | undefined;
-      if (FORMATS.includes(row?.format)) return new RecordFile(connection, layout);
-      connection.close();
-      throw new DbError(
-        'CLUSTER_FORMAT',
-        `cluster "${layout.root}" has format ${row?.format ?? 'unknown'}, this release reads ${FORMATS.join(', ')}`,
-      );
+      connection = connect(layout.manifest);
+      checkClusterFormat(connection.db, layout.root);
+      return new RecordFile(connection, layout);
     } catch (cause) {
+      connection?.close();
       throw unreadable(layout, cause);
     }
   }
@@ -110,11 +101,6 @@ export class RecordFile {
 
   update(change: Partial<VolumeInfo>): void {
     this.db.prepare('update volume set info = ?').run(JSON.stringify({ ...this.info, ...change }));
-  }
-
-  /** Never lowers the format. */
-  markFormat(format: number): void {
-    this.db.prepare('update volume set format = max(format, ?)').run(format);
   }
 
   /** Runs `work` as one transaction, which holds the write lock from its start. */

@@ -2,7 +2,6 @@
 import { DbError } from '../../engine/errors.js';
 import { checkStep, parseConfiguration, votersOf, type Configuration } from '../../engine/quorum/index.js';
 import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
-import { FORMAT_SPREAD } from './format.js';
 import type { RecordFile } from './record-file.js';
 
 export class VolumeRecord {
@@ -27,18 +26,10 @@ export class VolumeRecord {
     return this.addresses.info.isSpread === true;
   }
 
-  /** Makes older releases refuse the cluster's directory. This precedes the first placement, which may still fail. */
-  markSpreadFormat(): void {
-    this.addresses.markFormat(FORMAT_SPREAD);
-  }
-
   /** Records that the storage nodes have a placement. They never lose it. */
   markSpread(): void {
     if (this.isSpread) return;
-    this.addresses.atomically(() => {
-      this.markSpreadFormat();
-      this.addresses.update({ isSpread: true });
-    });
+    this.addresses.atomically(() => this.addresses.update({ isSpread: true }));
   }
 
   /** Members, and former members that still have to be stopped. */

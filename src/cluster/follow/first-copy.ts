@@ -11,8 +11,6 @@ import { openBaseBackup } from '../../storage/import/base-backup.js';
 import { createNodes } from '../../storage/import/import.js';
 import type { Progress } from '../../terminal/progress.js';
 import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from '../create/create.js';
-import { Cluster } from '../directory/cluster.js';
-import { FORMAT_FOLLOW } from '../directory/format.js';
 import { clusterLayout } from '../directory/layout.js';
 import { assertEmpty } from '../directory/new-directory.js';
 import { assertPortFree } from '../ports.js';
@@ -96,7 +94,6 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
     };
   };
   const finish = async (): Promise<void> => {
-    Cluster.use(layout.root, ({ manifest }) => manifest.markFormat(FORMAT_FOLLOW));
     await writeSource(layout.follow, source);
     await fs.rm(directory, { recursive: true });
   };

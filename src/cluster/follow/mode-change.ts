@@ -8,7 +8,6 @@ import { copyNotice } from '../branches/copy-notice.js';
 import { newestCommit } from '../branches/create/create.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../directory/cluster.js';
-import { FORMAT_FOLLOW } from '../directory/format.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
@@ -128,7 +127,6 @@ async function stopWriting(cluster: Cluster, connection: string, timeoutMs: numb
     assertHere(primary, 'Demote');
     await wakeComputes(cluster, computes, [primary]);
   });
-  cluster.manifest.markFormat(FORMAT_FOLLOW);
   await writeSource(follow, { connection, slot: FORMER_SOURCE_SLOT, isCluster: true });
   const { epoch } = await orderWriter(root, '/source/demote', timeoutMs).catch(async (err: unknown) => {
     // After any other error the order may have arrived.

@@ -16,7 +16,6 @@ import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { startCluster } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';
-import { FORMAT_FOLLOW } from '../directory/format.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { withStorage } from '../restore/change-main.js';
@@ -49,7 +48,6 @@ export async function resumeFollowing(options: ResumeOptions): Promise<Rewound |
     whileChanging(cluster.layout, async () => {
       const { source, timeline } = await meetSource(cluster, connection, options.rewinds);
       const store = async (): Promise<void> => {
-        cluster.manifest.markFormat(FORMAT_FOLLOW);
         await writeSource(cluster.layout.follow, source);
       };
       return withStorage(cluster, timeoutMs, async () => {

@@ -13,7 +13,6 @@ import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import { createCluster, type ClusterOptions } from '../create/create.js';
 import { startCluster } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';
-import { FORMAT_LOGICAL } from '../directory/format.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertEmpty } from '../directory/new-directory.js';
@@ -119,10 +118,7 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
     });
   const slot = ownSlot(layout);
   await whileChanging(layout, async () => {
-    const { volumeId } = Cluster.use(root, ({ manifest }) => {
-      manifest.markFormat(FORMAT_LOGICAL);
-      return manifest.volume;
-    });
+    const { volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
     const former = await readLogicalSource(layout.follow);
     // At the same address, the former source was upgraded or replaced, and the advice would drop the new slot.
     if (

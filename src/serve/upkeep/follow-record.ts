@@ -7,7 +7,6 @@ import { BranchRegistry } from '../../cluster/branches/registry/registry.js';
 import { startCluster } from '../../cluster/daemons/start.js';
 import { stopCluster } from '../../cluster/daemons/stop.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
-import { FORMAT_HOSTS } from '../../cluster/directory/format.js';
 import { storeKnownHosts } from '../../cluster/directory/known-hosts.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { computeDaemonName } from '../../cluster/directory/running.js';
@@ -133,7 +132,6 @@ export async function leave(home: string, say: Say): Promise<void> {
     },
   );
   Cluster.use(home, ({ manifest }) => {
-    manifest.markFormat(FORMAT_HOSTS);
     manifest.setComputes([]);
     for (const { root } of manifest.cluster.branches)
       Cluster.use(root, (branch) => branch.manifest.setAutostart(undefined));

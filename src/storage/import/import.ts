@@ -334,8 +334,12 @@ export function createNodes(
   onProgress?: (progress: ImportProgress) => void,
 ): Promise<ImportResult> {
   const { volumeId, placement } = wanted;
-  const hasModes = cluster.backup !== undefined;
-  const first = { epoch: 0, startLsn: cluster.log.begin, ...(hasModes && { begins: 'following' as const }) };
+  const isFollower = cluster.backup !== undefined;
+  const first = {
+    epoch: 0,
+    startLsn: cluster.log.begin,
+    ...(isFollower && { begins: 'following' as const }),
+  };
   return buildNodes(wanted, (nodes) =>
     withNewLogs(volumeId, nodes, first, async (appendLog) => {
       const imports = nodes.map(({ nodeId, store }) =>
@@ -348,7 +352,7 @@ export function createNodes(
       if (cluster.backup) await replayBackup(cluster, stores);
       const { end: lsn } = cluster.log;
       for (const { dir, nodeId } of nodes)
-        Identity.create(dir, { nodeId, volumeId, importLsn: lsn, placement, hasModes }, false);
+        Identity.create(dir, { nodeId, volumeId, importLsn: lsn, placement }, false);
       return cluster.backup ? { ...result, lsn, control: stores[0]!.controlSnapshot(lsn)!.state } : result;
     }),
   );

@@ -14,7 +14,7 @@ import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Pool } from '../../engine/pages/pool/names.js';
 import { PageStore } from '../../engine/pages/store.js';
 import type { OnStoreFault, ReplayPolicy } from '../../engine/pages/types.js';
-import { Acceptor, hasModes } from '../../engine/quorum/index.js';
+import { Acceptor } from '../../engine/quorum/index.js';
 import type { StorageConfig } from '../config.js';
 import { openFilesLimit } from './disk.js';
 import {
@@ -133,7 +133,6 @@ export async function openStores(
         known,
       );
       if (config.configuration) acceptor.configuredAtStart(config.configuration, config.settled);
-      if (hasModes(log.history)) identity.markModes(); // the identity may be a new one
       identity.save(acceptor.identity, acceptor.readableLsn);
       const { learner, scl } = acceptor.state;
       pages.flushAfterReplay(scl);

@@ -61,13 +61,13 @@ describe('the page store, with other formats,', () => {
     return new Set(keys.map(versionKind));
   }
 
-  it('reads format 1, which had no delta runs, and continues in format 2', async () => {
+  it('reads format 1, which had no delta runs, and continues in the present one', async () => {
     const rows = thawed(frozen('pages-format-1.json') as Frozen);
     const format = rows.find(([key]) => key.equals(FORMAT_KEY));
     assert.equal(format?.[1].toString(), 'aurora pages 1');
     await write('old', rows);
     const old = await directory.store('old', { coalesce: { kind: 'lazy' } });
-    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 2');
+    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 6');
     assert.ok(!kindsIn(old).has(Kind.run));
 
     const now = await directory.store('now', { coalesce: { kind: 'lazy' } });
@@ -101,11 +101,10 @@ describe('the page store, with other formats,', () => {
     const lazy: PageStoreOptions = { coalesce: { kind: 'lazy' } };
     const oldParent = await directory.store('old-parent', lazy);
     const old = await directory.store('old-branch', lazy, oldParent);
-    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 3');
+    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 6');
     const whole = await emptyVolume(directory, 'now-parent', lazy);
     writeParentHistory(whole.log);
     const now = await branchOf(whole, directory, 'now-branch', lazy);
-    assert.equal(now.store.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 4');
     writeBranchHistory(now.log);
     const same = (): void => {
       const at = now.store.appliedLsn;
@@ -128,26 +127,8 @@ describe('the page store, with other formats,', () => {
     // Nothing is left of the dropped forks: the parent's forks do not concern it.
     assert.equal(keysIn(old, KeySpace.fork), 3, 'a relation with its map, and another one');
     retain(old, 'a branch of the branch');
-    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 3');
+    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 6');
     for (const store of [old, oldParent, now.store, whole.store]) await directory.close(store);
-  });
-
-  it('marks format 5 with its first holdings, and keeps that mark', async () => {
-    const formatOf = (store: PageStore): string | undefined => store.parts.db.get(FORMAT_KEY)?.toString();
-    const striping = { stripeBlocks: 2, groups: 4 };
-    const parent = await emptyVolume(directory, 'divided');
-    writeParentHistory(parent.log);
-    assert.equal(formatOf(parent.store), 'aurora pages 2');
-    parent.store.holdings.divide(striping);
-    const branch = await branchOf(parent, directory, 'divided-branch');
-    retain(branch.store);
-    const imported = await directory.store('share');
-    importNothing(imported, undefined, { striping, groups: [1] });
-    for (const store of [branch.store, parent.store, imported]) {
-      await store.openAgain();
-      assert.equal(formatOf(store), 'aurora pages 5');
-      await directory.close(store);
-    }
   });
 
   it('refuses a volume of another major version of PostgreSQL, and its branch', async () => {

@@ -7,7 +7,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { lsn } from '../../../src/engine/lsn.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
-import { FORMAT_KEY, KeySpace, Kind, PageVersionKey } from '../../../src/engine/pages/rows/keys.js';
+import { KeySpace, Kind, PageVersionKey } from '../../../src/engine/pages/rows/keys.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
@@ -82,20 +82,6 @@ describe('stores that share pages', function () {
     releasePoint(store, 'one more');
     assert.throws(() => retainPoint(store, NAME, first, control), { code: 'PAGE_GONE_BY_GC' });
     await directory.close(store);
-  });
-
-  it('keep older releases away once they have a point or a parent, and only then', async () => {
-    const format = (store: PageStore): string => store.parts.db.get(FORMAT_KEY)!.toString();
-    const parent = await filled(1);
-    assert.equal(format(parent.store), 'aurora pages 2');
-    const child = await branch(parent);
-    assert.equal(format(parent.store), 'aurora pages 3');
-    // That format has branches with a copy of all forks: a release that reads no others must not open this
-    // one.
-    assert.equal(format(child.store), 'aurora pages 4');
-    retain(child.store);
-    assert.equal(format(child.store), 'aurora pages 4');
-    for (const { store } of [parent, child]) await directory.close(store);
   });
 
   it('keep only changed pages for a point, and free them in as many steps', async () => {

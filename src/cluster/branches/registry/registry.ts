@@ -10,7 +10,6 @@ import { hasMask } from '../../directory/branch-rules.js';
 import { connect } from '../../directory/connections.js';
 import { MAIN } from '../../../storage/branch-row.js';
 import type { ComputeOptions, VolumeInfo } from '../../directory/cluster-info.js';
-import { FORMAT_MAIN, FORMAT_SET_UP } from '../../directory/format.js';
 import { branchDirectory, clusterLayout, type ClusterLayout } from '../../directory/layout.js';
 import { shellWord } from '../../shell-word.js';
 import { mainHistory } from './main-history.js';
@@ -198,8 +197,7 @@ export class BranchRegistry {
   }
 
   /**
-   * The entry of main. The first volume has no stored entry until a restore renames it, so that older
-   * releases still work.
+   * The entry of main. The first volume has no stored entry until a restore renames it.
    */
   get main(): Branch {
     const stored = this.volumes.find(({ name }) => name === MAIN);
@@ -267,10 +265,7 @@ export class BranchRegistry {
   /** Copies main's id into the cluster's record, where manifests read it. */
   private serveMain(): void {
     const main = this.volumes.find(({ name }) => name === MAIN);
-    if (main)
-      this.db
-        .prepare(`update volume set format = max(format, ?), info = json_set(info, '$.mainId', ?)`)
-        .run(FORMAT_MAIN, main.volumeId);
+    if (main) this.db.prepare(`update volume set info = json_set(info, '$.mainId', ?)`).run(main.volumeId);
     else this.db.exec(`update volume set info = json_remove(info, '$.mainId')`);
   }
 
@@ -286,7 +281,6 @@ export class BranchRegistry {
         'insert into branch values (?, ?, ?) on conflict (volume_id) do update set name = excluded.name, info = excluded.info',
       )
       .run(branch.volumeId, branch.name, JSON.stringify(branch));
-    if (needsSetUp(branch)) this.db.prepare('update volume set format = max(format, ?)').run(FORMAT_SET_UP);
   }
 
   /** All changes or none. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS for a new name. */

@@ -24,14 +24,13 @@ import { lsn, parseLsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf, type Major } from '../../../engine/majors.js';
 import type { DataDirFrame } from '../../../engine/pages/types.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
-import { markTimelineFormat } from '../../backup/segment-names.js';
 import { whileWritten } from '../../computes/own-writer.js';
 import { readNodeSettings, untilAnswered } from '../../hosts/members/node-settings.js';
 import { formerStates } from './former-states.js';
 import { changeBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch } from '../registry/registry.js';
 import { newest, readCopy } from '../copy-notice.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { withNodes, type NodeClients } from '../../status/node-clients.js';
 
 const CLIENT = 'restore';
 /** How long a volume that is put aside has to apply its last WAL. */
@@ -101,8 +100,6 @@ export async function takeOver(options: TakeOverOptions): Promise<TakenOver> {
       ...(isContinued ? [] : await isolatingRecords(copy, secret)),
       ...files.map((file) => fileMessageRecord(secret, file)),
     ];
-    const backups = await nodes.ask(async (node) => (await node.backupSettings(ASK_TIMEOUT_MS)) !== null);
-    if (backups.some(({ value }) => value)) markTimelineFormat(home);
     const { point } = writeOn(epoch, records, timeline.id);
     await epoch.writer.committed(point.lsn, timeoutMs);
     // A replica starts from the newest checkpoint that a node has applied, and cannot follow a switch.

@@ -48,10 +48,7 @@ export async function adoptNodeSettings(
       // Each volume has backups of its own. Until their first base backup, a restore begins with an ancestor's.
       backups: backups && {
         ...withLineage(withHistory(backups, history), nodes),
-        form: {
-          ...(before.backups?.form ?? (await newArchiveForm(nodes, backups.form))),
-          baseEvery: backups.form.baseEvery,
-        },
+        form: before.backups?.form ?? (await newArchiveForm(nodes, backups.form)),
         version: nextStamp(before.backups?.version),
         baseAfterMs: nextStamp(before.backups?.baseAfterMs),
       },

@@ -68,8 +68,6 @@ export async function changePlacementWith(
     const next = change(before);
     if (next === null) return null;
     const placement = parsePlacement({ ...next, version: (before?.version ?? 0) + 1 });
-    // Older releases must refuse this directory before any node can drop a page.
-    record.markSpreadFormat();
     return { ...sameMembers(layout, record, now), placement };
   });
   if (!isKept)

@@ -4,20 +4,9 @@
  * RocksDB's own WAL is off, since it would repeat ours. So writes become durable by a flush, and a crash leaves those
  * up to the last flush. Logged writes must never be mixed in: recovery would add them, but not the writes between them.
  *
- * It reads the stores of RocksDB 9, which earlier releases used, and their WAL. But it writes tables in a format that
- * RocksDB 9 considers corrupt, so a store is marked before it is opened.
+ * It reads the stores of RocksDB 9, which earlier releases used, and their WAL.
  */
-import {
-  closeSync,
-  existsSync,
-  lstatSync,
-  openSync,
-  readlinkSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  statSync,
-} from 'node:fs';
+import { existsSync, lstatSync, readlinkSync, realpathSync, renameSync, rmSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { FIRST_KEY, REMOVED, UNLIMITED, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
@@ -33,11 +22,7 @@ import { guard } from '../../guards.js';
 import { checkPlaces } from '../../held-paths.js';
 import { syncPathNow } from '../../sync-path.js';
 
-const MARK_FILE = 'ROCKSDB-11';
-/**
- * The column family of HiddenRanges. Releases without this binding do not know the marker, but they refuse a
- * store with a second family before they read a table, and their message shows this name.
- */
+/** The column family of HiddenRanges. Existing stores have data under this name. */
 const SECOND_FAMILY = 'needs-a-later-release-of-openaurora';
 /** The suffix of the store's directory while RocksDB is forced to close. */
 const CLOSING = '.closing';
@@ -76,14 +61,6 @@ export const binding = {
   open: (dir: string, options: StoreOptions): NativeStore =>
     new HarperStore(loadAddon(), path.resolve(dir), options),
 };
-
-function mark(dir: string): void {
-  const file = path.join(dir, MARK_FILE);
-  if (existsSync(file)) return;
-  makeWithParents(dir, 0o777);
-  closeSync(openSync(file, 'w'));
-  syncPathNow(dir);
-}
 
 /**
  * If close() has left RocksDB open, as after a failed write, only destroy() ends it. So the files are moved out of its
@@ -285,7 +262,7 @@ class HarperStore {
     const { addon, dir, options } = this;
     checkPlaces();
     forceClose(dir);
-    mark(dir);
+    makeWithParents(dir, 0o777);
     const families: Family[] = [];
     const blobs = blobFilesIn(dir);
     try {

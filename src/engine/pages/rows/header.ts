@@ -10,41 +10,26 @@ import { EMPTY_ID, FactClass, Facts } from './facts.js';
 import { spaceKey, FORMAT_KEY, KeySpace, markerKey } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
 
-const FORMAT = Buffer.from('aurora pages 2');
-/** FORMAT without delta runs. */
-const FORMAT_WITHOUT_RUNS = Buffer.from('aurora pages 1');
 /**
- * FORMAT with points (points.ts) or an origin (origin.ts). A release that knows neither would remove versions
- * that other stores read here, or read zeros for pages that come from a parent.
+ * Formats 1 to 5 have a subset of today's rows, so raising the number is their whole migration. The marker (below)
+ * tells which lists are yet to be built.
  */
-const FORMAT_SHARED = Buffer.from('aurora pages 3');
-/**
- * FORMAT_SHARED with forks that are read from another store (versions/fork-rows.ts). Older releases would
- * miss them.
- */
-const FORMAT_INHERITED_FORKS = Buffer.from('aurora pages 4');
-/** FORMAT_INHERITED_FORKS with holdings (holdings.ts). Older releases would read zeros for the pages that it lacks. */
-const FORMAT_HOLDINGS = Buffer.from('aurora pages 5');
-/**
- * FORMAT_HOLDINGS with pages that are still in a base backup (unfetched.ts). Older releases would read zeros for them.
- * A store has this mark only until it has all its pages.
- */
-const FORMAT_UNFETCHED = Buffer.from('aurora pages 6');
-const READ = [FORMAT, FORMAT_SHARED, FORMAT_INHERITED_FORKS, FORMAT_HOLDINGS, FORMAT_UNFETCHED];
+const FORMAT = 6;
+const formatText = (format: number): string => `aurora pages ${format}`;
 
-/**
- * Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES.
- */
+/** Gives an earlier or empty store the present format. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES. */
 export function checkFormat(db: Rocks): void {
-  const found = db.get(FORMAT_KEY);
-  if (found && READ.some((format) => format.equals(found))) return void storedMajor(db);
-  if (found && !found.equals(FORMAT_WITHOUT_RUNS))
-    throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
-      hint: `This release reads up to "${FORMAT_UNFETCHED.toString()}".`,
+  const found = db.get(FORMAT_KEY)?.toString();
+  const format = found === undefined ? 0 : Number(/^aurora pages (\d+)$/.exec(found)?.[1] ?? Infinity);
+  if (format > FORMAT)
+    throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found}"`, {
+      hint: `This release reads up to "${formatText(FORMAT)}".`,
     });
-  // A release without delta runs must not open a store that has one. Writes become durable in their order.
+  storedMajor(db);
+  if (format === FORMAT) return;
+  // Writes become durable in their order, so no row of this format outlasts a crash without the number.
   const batch = db.batch();
-  batch.put(FORMAT_KEY, FORMAT);
+  batch.put(FORMAT_KEY, Buffer.from(formatText(FORMAT)));
   batch.write(false);
 }
 
@@ -58,31 +43,6 @@ export function storedMajor(db: Rocks): number | undefined {
   if (!control) return undefined;
   return majorOf(JSON.parse(control.data.toString()) as OfMajorVersion, `the page store in ${db.dir}`)
     .postgresMajor;
-}
-
-/** Marks the format, in the first batch in which the store shares pages with another one. */
-export function putSharedFormat(db: Rocks, batch: RocksBatch): void {
-  if ((db.get(FORMAT_KEY) ?? FORMAT).compare(FORMAT_SHARED) < 0) batch.put(FORMAT_KEY, FORMAT_SHARED);
-}
-
-/** Marks the format, in the first batch of a store that reads forks from another one. */
-export function putInheritedForksFormat(batch: RocksBatch): void {
-  batch.put(FORMAT_KEY, FORMAT_INHERITED_FORKS);
-}
-
-/** Marks the format, in each batch with holdings. It must follow any other mark in that batch. */
-export function putHoldingsFormat(db: Rocks, batch: RocksBatch): void {
-  if (!db.get(FORMAT_KEY)?.equals(FORMAT_UNFETCHED)) batch.put(FORMAT_KEY, FORMAT_HOLDINGS);
-}
-
-/** Marks the format, in the batch that records the base backup which has the store's pages. */
-export function putUnfetchedFormat(batch: RocksBatch): void {
-  batch.put(FORMAT_KEY, FORMAT_UNFETCHED);
-}
-
-/** Takes that mark back. Such a store has no parent, but it may have got points. */
-export function putFetchedFormat(batch: RocksBatch, hasHoldings: boolean): void {
-  batch.put(FORMAT_KEY, hasHoldings ? FORMAT_HOLDINGS : FORMAT_SHARED);
 }
 
 // The horizon: history before it is no longer kept. Garbage collection removes the versions that no read at
@@ -119,8 +79,8 @@ export function goneError(what: string, at: Lsn, horizon: Lsn): DbError {
 // applied LSN u64, start of the last record u64, LSN up to which changes may not be listed u64, a byte
 // that says whether the list of relations is complete, and a byte of 0.
 //
-// Releases without a list of changes write only the first two fields, even into a store that has such a list.
-// Releases without a list of relations write the first three, and those that do not list large chains
+// Releases without a list of changes wrote only the first two fields, even into a store that has such a list.
+// Releases without a list of relations wrote the first three, and those that did not list large chains
 // (versions/chain-sizes.ts) the first four. So the marker's length shows what is missing.
 
 /** The position of ingest. */

@@ -15,7 +15,6 @@ import { allGroups, maskOf } from '../../placement/group-mask.js';
 import type { HeldGroups } from '../../placement/held-groups.js';
 import type { Share } from '../../placement/placement.js';
 import { groupOf, isStriped, stripesOf, type Striping } from '../../placement/striping.js';
-import { putHoldingsFormat } from './header.js';
 import { KeySpace, spaceKey } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
 
@@ -239,7 +238,6 @@ export class Holdings {
   }
 
   private put(batch: RocksBatch, row: Row): void {
-    putHoldingsFormat(this.db, batch);
     batch.put(KEY, Buffer.from(JSON.stringify(row)));
   }
 }

@@ -11,7 +11,6 @@
 import { DbError } from '../../errors.js';
 import type { Lsn } from '../../lsn.js';
 import type { PageKey } from '../types.js';
-import { putFetchedFormat, putUnfetchedFormat } from './header.js';
 import type { Holdings } from './holdings.js';
 import { KeySpace, prefixEnd, REL_PREFIX, spaceKey, type VersionedKey } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
@@ -115,7 +114,6 @@ export class Unfetched {
   /** For a store that is being filled with the state at `at`, and cannot be read yet. */
   begin(at: Lsn): void {
     const batch = this.db.batch();
-    putUnfetchedFormat(batch);
     this.write(batch, { lsn: at, pagesDone: 0 });
   }
 
@@ -135,7 +133,6 @@ export class Unfetched {
     this.db.deleteRange(partKey({ object: 0, pack: 0 }), prefixEnd(KEY));
     const batch = this.db.batch();
     batch.delete(KEY);
-    putFetchedFormat(batch, this.holdings.striping !== null);
     batch.write(true);
     this.row = null;
   }

@@ -19,7 +19,7 @@ import { formatLsn, type Lsn } from '../../lsn.js';
 import type { Share } from '../../placement/placement.js';
 import { assertVersion, checkBaseRow, type BaseImage, type BaseRow } from './base.js';
 import { EMPTY_ID, FactClass } from '../rows/facts.js';
-import { putHorizon, putSharedFormat } from '../rows/header.js';
+import { putHorizon } from '../rows/header.js';
 import { spaceKey, KeySpace, Kind, PageVersionKey, SlruVersionKey } from '../rows/keys.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import { finish } from '../rows/scan.js';
@@ -201,7 +201,6 @@ export class PageRebuild {
     batch.put(CURSOR_KEY, Buffer.from(JSON.stringify(cursor)));
     const { origin, holdings } = store.parts;
     if (parent) {
-      putSharedFormat(store.parts.db, batch);
       origin.put(batch, parent.point);
       origin.inheritFrom(parent.store.parts);
     }

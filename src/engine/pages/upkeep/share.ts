@@ -14,7 +14,6 @@ import type { SlruName } from '../../page/slru.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../rocksdb/binding.js';
 import { EMPTY_ID, FactClass, rangesHave } from '../rows/facts.js';
-import { putInheritedForksFormat, putSharedFormat } from '../rows/header.js';
 import {
   spaceKey,
   KeySpace,
@@ -68,7 +67,6 @@ export function retainPoint(
       `the control state is as of ${formatLsn(control.lastRecordEnd)}, the point as of ${formatLsn(at)}`,
     );
   const batch = db.batch();
-  putSharedFormat(db, batch);
   if (store.controlSnapshot(at)?.lsn !== at)
     facts.put(batch, FactClass.control, EMPTY_ID, at, Buffer.from(JSON.stringify(control)));
   points.add(batch, { name, lsn: at }, isSynced);
@@ -119,7 +117,6 @@ export function* shareFrom(
   child.beginImport(at);
   const { db, facts, origin, holdings } = child.parts;
   const batch = db.batch();
-  putInheritedForksFormat(batch);
   const steps = newestInSteps(ancestor.db, spaceKey(KeySpace.fact), at, (key, value) => {
     // Rows of dropped objects are not kept, as after garbage collection.
     if (value[0] !== 0 && !isControl(key)) batch.put(key, value);

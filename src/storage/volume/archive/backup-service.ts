@@ -8,6 +8,7 @@ import type { Logger } from 'pino';
 import type { Owner } from '../../../archive/format/volume.js';
 import type { CompleteMark } from '../../../archive/log/complete-mark.js';
 import { isRefusal } from '../../../archive/ownership.js';
+import { decodeBackupSettings } from '../../../migrations/backup-settings.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
 import { withDirectoryNames } from '../../../engine/held-paths.js';
@@ -362,8 +363,8 @@ interface Kept {
 export function loadBackupSettings(dir: string): BackupSettings | null {
   const file = path.join(dir, SETTINGS_FILE);
   try {
-    const kept = JSON.parse(readFileSync(file, 'utf8')) as Kept;
-    const settings = parseBackupSettings(kept.settings);
+    const kept = JSON.parse(readFileSync(file, 'utf8')) as { dir: string; settings: object };
+    const settings = parseBackupSettings(decodeBackupSettings(kept.settings));
     if (kept.dir === withDirectoryNames(dir) || !settings.place) return settings;
     const offReason = `the storage node was copied or moved from ${kept.dir}, and two must not write to one archive: run "aurora backup configure" again, with --to or --off`;
     return { ...settings, place: null, key: null, offReason, movedFrom: kept.dir };

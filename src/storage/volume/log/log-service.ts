@@ -12,7 +12,6 @@ import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import {
   commonPoint,
   formatHistory,
-  hasModes,
   type Acceptor,
   type AppendAnswer,
   type CommitNotice,
@@ -381,7 +380,6 @@ export class LogService {
   private save(record: IdentityRecord): void {
     this.recall();
     try {
-      if (hasModes(this.acceptor.state.history)) this.identity.markModes();
       this.identity.save(record, this.acceptor.readableLsn);
     } catch (err) {
       this.hooks.onFatal(err);
