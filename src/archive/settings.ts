@@ -49,12 +49,12 @@ export function nextStamp(...earlier: readonly (number | undefined)[]): number {
   return Math.max(Date.now(), ...earlier.map((one = 0) => one + 1));
 }
 
-/** Whether a base backup began after a request. Those of earlier releases record only their time. */
+/** Whether a base backup began after a request. */
 export function answers(
-  { request, startedAt }: { readonly request?: number | undefined; readonly startedAt: string },
+  { request }: { readonly request: number },
   { baseAfterMs }: Pick<BackupSettings, 'baseAfterMs'>,
 ): boolean {
-  return (request ?? Date.parse(startedAt)) >= baseAfterMs;
+  return request >= baseAfterMs;
 }
 
 /** With less, a busy cluster would drop WAL before its next segment is archived. */

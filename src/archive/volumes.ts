@@ -4,7 +4,7 @@
  */
 import { DbError, isDbError } from '../engine/errors.js';
 import { newestHistory, type MainPeriod } from '../engine/main-periods.js';
-import { UNRECORDED_MAJOR, type OfMajorVersion } from '../engine/majors.js';
+import type { OfMajorVersion } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { BASES, TAIL, VOLUME_OBJECT, WALS } from './format/names.js';
 import {
@@ -84,7 +84,7 @@ export async function describeVolumes(
         }
     const base = baseMs === Infinity ? 'no base backup' : `oldest base backup from ${text(baseMs)}`;
     const log = logMs === 0 ? 'no WAL' : `newest WAL from ${text(logMs)}`;
-    const major = facts ? `PostgreSQL ${facts.postgresMajor ?? UNRECORDED_MAJOR}, ` : '';
+    const major = facts ? `PostgreSQL ${facts.postgresMajor}, ` : '';
     const period = history.findLastIndex(({ volumeId }) => volumeId === id);
     const role =
       period >= 0

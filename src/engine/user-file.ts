@@ -30,18 +30,3 @@ export function readUserFile(file: string | number): Buffer {
 export function readUserText(file: string | number): string {
   return readUserFile(file).toString();
 }
-
-/**
- * Lists what releases up to 0.7.0 made of a line that came from such a file, or from a variable with a line ending. They
- * took the bytes for UTF-8, and may have derived a key from that.
- */
-export function formerReadings(line: string): string[] {
-  const wide = ['', '\n', '\r\n'].flatMap((ending) =>
-    [BYTE_ORDER_MARK, ''].flatMap((mark) => {
-      const bytes = Buffer.from(mark + line + ending, 'utf16le');
-      return [bytes, Buffer.from(bytes).swap16()].map((one) => one.toString().split(/\r?\n/)[0]!);
-    }),
-  );
-  const ended = ['\r', '\n', '\r\n'].map((ending) => line + ending);
-  return [...new Set([BYTE_ORDER_MARK + line, ...ended, ...wide])];
-}

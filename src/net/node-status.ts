@@ -218,7 +218,7 @@ export interface BackupStatus {
   /** The last gap in the archived WAL. */
   gap: { begin: Lsn; end: Lsn } | null;
   /** The newest complete base backup, if this node knows it. */
-  base: { id: string; lsn: Lsn; startedAt: string; request?: number | undefined } | null;
+  base: { id: string; lsn: Lsn; startedAt: string; request: number } | null;
   /** Whether the backups are this cluster's to write, as far as this node knows. Absent if it cannot tell. */
   isOwner?: boolean | undefined;
   /**

@@ -24,6 +24,7 @@ import { surveyBackups } from '../../src/archive/survey.js';
 import { ancestorsAmong } from '../../src/cluster/backup/lineage.js';
 import { lackAfterStop } from '../../src/cluster/daemons/backup-warning.js';
 import { lsn } from '../../src/engine/lsn.js';
+import { decodeBaseManifest } from '../../src/migrations/backups.js';
 import type { MainPeriod } from '../../src/engine/main-periods.js';
 import { newSecret } from '../../src/net/security/secret.js';
 import type { LastUpload } from '../../src/storage/volume/archive/last-upload.js';
@@ -67,7 +68,13 @@ describe('the chain of backups in a destination', () => {
     more: Partial<VolumeFacts> = {},
   ): Promise<VolumeFacts> {
     const form = { timeline: 1, segmentSize: SEGMENT };
-    const fixed = { format: 1, systemIdentifier: '1', superuser: 'postgres', encryption: null };
+    const fixed = {
+      format: 1,
+      systemIdentifier: '1',
+      superuser: 'postgres',
+      postgresMajor: 18,
+      encryption: null,
+    };
     const facts = await writeVolumeFacts(place, { ...fixed, ...form, volumeId, ...more });
     const archive = await LogArchive.open(storeOf(volumeId), facts, log);
     while (await archive.step(0, 0));
@@ -148,6 +155,7 @@ describe('the chain of backups in a destination', () => {
       const control = { lastRecordLsn: lsn(at - 10) } as BaseManifest['control'];
       const objects = { rows: rows!, packs: packs!, index: [] };
       await writeManifest(store, {
+        request: 0,
         id,
         lsn: lsn(at),
         ...times,
@@ -223,6 +231,13 @@ describe('the chain of backups in a destination', () => {
     const taken = { request: fast, startedAt: new Date().toISOString() };
     assert.equal(answers(taken, { baseAfterMs: fast }), true);
     assert.equal(answers(taken, { baseAfterMs: nextStamp(fast) }), false);
+    const { request } = decodeBaseManifest({ format: 1, startedAt: new Date(5000).toISOString() }, 'early');
+    assert.deepEqual(
+      [5000, 5001].map((baseAfterMs) => answers({ request }, { baseAfterMs })),
+      [true, false],
+    );
+    assert.equal(decodeBaseManifest({ format: 1, ...taken }, 'present').request, fast);
+    assert.throws(() => decodeBaseManifest({ format: 2, ...taken }, 'later'), { code: 'BACKUP_FORMAT' });
     assert.equal(baseTimeMs(baseId(new Date(86_401_000), lsn(1))), 86_401_000);
   });
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { lastDue } from '../../src/archive/schedule.js';
 import { hasWalGathered, parseBackupSettings, type BaseEvery } from '../../src/archive/settings.js';
-import { decodeBackupSettings } from '../../src/migrations/backup-settings.js';
+import { decodeBackupSettings } from '../../src/migrations/backups.js';
 import { isDbError } from '../../src/engine/errors.js';
 
 describe('backup schedules', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { withoutFormerLimits } from '../../src/compute/settings/former-limits.js';
+import { withoutFormerLimits } from '../../src/migrations/slot-limits.js';
 import { standbysAtStart, standbysFile, type Standbys } from '../../src/compute/slots/standbys.js';
 import { lostSlot, physicalSlot, SlotLoss, type SlotState } from '../../src/engine/control/slots.js';
 import { earlierWalFile } from '../../src/engine/copies/earlier-wal.js';

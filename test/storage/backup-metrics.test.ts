@@ -13,7 +13,7 @@ const WRITING: BackupStatus = {
   archivedLsn: lsn(5000),
   behindMs: 2500,
   gap: { begin: lsn(1000), end: lsn(3000) },
-  base: { id: 'b', lsn: lsn(4000), startedAt: '2026-01-01T00:00:00.000Z' },
+  base: { id: 'b', lsn: lsn(4000), request: 0, startedAt: '2026-01-01T00:00:00.000Z' },
   making: null,
   problem: null,
 };

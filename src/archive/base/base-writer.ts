@@ -114,7 +114,7 @@ export class BaseWriter {
       committedAt: source.committedAt,
       startedAt: this.startedAt.toISOString(),
       finishedAt: new Date().toISOString(),
-      request: source.request,
+      request: source.request ?? 0,
       control: source.control,
       rows,
       index: this.index.objects,

@@ -2,42 +2,19 @@
  * Checks that a base backup has every block of every relation. The sizes are those in its rows. Its index omits the
  * blocks that were never written, which a restore reads as zeros, so an absent block alone proves nothing.
  *
- * A manifest's `blocks` says how many blocks the writer has read. Releases up to 0.5.2 did not record that. They
- * listed the sizes a second time, and could get those of an earlier LSN: the ends of forks, or whole forks, are then
- * absent from the index. That shows in the blocks that must have been written:
- *
- * - every page of an SLRU;
- * - the last block of a fork that got its size after its creation, since a fork grows by a record for that block, and
- *   VACUUM truncates it after a block with rows (but see mayEndInHole());
- * - some block of a fork that was copied with its database, unless the original is all zeros too.
- *
- * Imported forks are in every listing. The two maps are not checked: they are valid with any page zeroed.
+ * A manifest's `blocks` says how many blocks the writer has read. For one without it, see migrations/uncounted-blocks.ts.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { lsn, type Lsn } from '../../engine/lsn.js';
-import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
-import {
-  contentsInSteps,
-  type BaseContents,
-  type DatedFork,
-} from '../../engine/pages/upkeep/base-contents.js';
+import { contentsInSteps, type BaseContents } from '../../engine/pages/upkeep/base-contents.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
-import { pageHeaderSize } from '../../engine/wal/page-header.js';
-import { WalStreamDecoder } from '../../engine/wal/stream.js';
-import { ForkNumber, Rmgr } from '../../engine/wal/types.js';
+import { findShortFork } from '../../migrations/uncounted-blocks.js';
 import { decodeBaseRows } from '../../net/codecs.js';
 import type { SegmentForm } from '../format/names.js';
 import type { VolumeStore } from '../format/volume.js';
 import { ArchivedLog } from '../log/log-archive.js';
 import { CHUNK_PAGES, chunkName, IndexReader, manifestName, type BaseManifest } from './page-index.js';
 
-/** VACUUM looks for waiting lockers at multiples of this block number, and then truncates there (vacuumlazy.c). */
-const LOCK_CHECK_BLOCKS = 32;
-/** PostgreSQL extends a file by at most this many blocks at once (hio.c). */
-const EXTENSION_BLOCKS_MAX = 64;
-/** The aligned length of a truncation's record. */
-const TRUNCATION_BYTES = 48;
 const PARTS_PER_TURN = 1000;
 /** Up to release 0.5, the backups of a kept state continued after it was emptied. */
 const EMPTIED = 'has no databases: it was taken after its volume was given up';
@@ -92,7 +69,12 @@ async function findLack(store: VolumeStore, form: SegmentForm, base: BaseManifes
     if ((i + 1) % PARTS_PER_TURN === 0) await turn();
   }
   if (pages !== base.pages) return `it has ${base.pages} pages, but its relations account for ${pages}`;
-  if (base.blocks === undefined) return findShortFork(store, form, forks, ends);
+  if (base.blocks === undefined)
+    return findShortFork(
+      { segmentSize: form.segmentSize, from: (at) => ArchivedLog.open(store, form, at) },
+      forks,
+      ends,
+    );
   return base.blocks === blocks ? null : `it has ${base.blocks} of the ${blocks} blocks of its relations`;
 }
 
@@ -115,61 +97,6 @@ async function indexed(index: IndexReader, part: RebuildStep): Promise<{ count: 
     if (to > from) found.end = entries.at(to - 1).blkno + 1;
   }
   return found;
-}
-
-async function findShortFork(
-  store: VolumeStore,
-  form: SegmentForm,
-  forks: readonly DatedFork[],
-  ends: readonly number[],
-): Promise<string | null> {
-  const importLsn = forks.reduce((oldest, { since }) => Math.min(oldest, since), Infinity);
-  const nameOf = ({ rel }: DatedFork): string => `${rel.relNumber}/${rel.fork}`;
-  const importedZeros = new Set(
-    forks.filter(({ since }, i) => since === importLsn && ends[i] === 0).map(nameOf),
-  );
-  for (const [i, fork] of forks.entries()) {
-    const { rel, since, sizedAt } = fork;
-    const end = ends[i]!;
-    if (end === rel.nblocks || rel.fork === ForkNumber.fsm || rel.fork === ForkNumber.vm) continue;
-    const isSound =
-      sizedAt === since
-        ? end > 0 || importedZeros.has(nameOf(fork))
-        : await mayEndInHole(store, form, fork, end);
-    if (!isSound)
-      return `relation ${rel.spcOid}/${rel.dbOid}/${rel.relNumber} fork ${rel.fork} has ${rel.nblocks} blocks, but those from ${end} on are missing`;
-  }
-  return null;
-}
-
-/** Whether an interrupted VACUUM may have truncated the fork amid blocks that were added in bulk and never used. */
-async function mayEndInHole(
-  store: VolumeStore,
-  form: SegmentForm,
-  { rel: { nblocks }, sizedAt }: DatedFork,
-  end: number,
-): Promise<boolean> {
-  if (nblocks % LOCK_CHECK_BLOCKS !== 0 || nblocks - end >= EXTENSION_BLOCKS_MAX) return false;
-  return mayBeTruncation(store, form, sizedAt);
-}
-
-/** False if the archive has the record that ends there, and that is no truncation. */
-async function mayBeTruncation(store: VolumeStore, form: SegmentForm, end: Lsn): Promise<boolean> {
-  const { segmentSize } = form;
-  const page = end - 1 - ((end - 1) % XLOG_BLCKSZ);
-  const header = pageHeaderSize(page, segmentSize);
-  const startLsn = lsn(end - TRUNCATION_BYTES - (end - TRUNCATION_BYTES < page + header ? header : 0));
-  const log = await ArchivedLog.open(store, form, startLsn);
-  if (log.end < end) return true;
-  try {
-    const decoder = new WalStreamDecoder({ startLsn, segmentSize });
-    while (decoder.pushedLsn < end) decoder.push(await log.read(decoder.pushedLsn));
-    const rec = decoder.next();
-    return rec?.endLsn === end && rec.rmid === Rmgr.Storage;
-  } catch (err) {
-    if (isDbError(err) && err.code.startsWith('WAL_')) return false; // no record begins there
-    throw err;
-  }
 }
 
 /** Like assertComplete(), but leaves the index unread if the manifest counts all blocks of `contents`. */

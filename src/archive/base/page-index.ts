@@ -18,6 +18,7 @@ import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { decodeLongList, encodeLongList } from '../../net/long-list.js';
 import { bytes, list, lsn as lsnField, str, struct, u32 } from '../../net/wire.js';
 import { compress } from '../format/compression.js';
+import { BACKUP_FORMAT, decodeBaseManifest } from '../../migrations/backups.js';
 import { baseLsn, BASES, PACKS } from '../format/names.js';
 import type { VolumeStore, Written } from '../format/volume.js';
 import { awaitedLater, REQUESTS_AT_ONCE } from '../stores/ahead.js';
@@ -331,8 +332,6 @@ export class PackReader {
   }
 }
 
-const FORMAT = 1;
-
 /**
  * A base backup: the state of a volume as of one LSN. Its manifest is written last, so a base backup that has
  * one was once complete. A base backup refers to pages in the packs of earlier ones, but needs none of their
@@ -347,7 +346,7 @@ export interface BaseManifest {
   readonly startedAt: string;
   readonly finishedAt: string;
   /** BackupSettings.baseAfterMs when it began. */
-  readonly request?: number | undefined;
+  readonly request: number;
   readonly control: ControlState;
   /** Forks and facts (net/codecs.ts). */
   readonly rows: Written;
@@ -392,19 +391,14 @@ export function logBegin({ control, lsn: at }: Pick<BaseManifest, 'control' | 'l
 
 /** Throws BACKUP_NO_OBJECT, BACKUP_FORMAT. */
 export async function readManifest(store: VolumeStore, id: string): Promise<BaseManifest> {
-  const manifest = await store.readJson<BaseManifest>(manifestName(id));
-  if (manifest.format === FORMAT) return manifest;
-  throw new DbError(
-    'BACKUP_FORMAT',
-    `base backup ${id} has format ${manifest.format}, this release reads ${FORMAT}`,
-  );
+  return decodeBaseManifest(await store.readJson<BaseManifest>(manifestName(id)), id);
 }
 
 export async function writeManifest(
   store: VolumeStore,
   manifest: Omit<BaseManifest, 'format'>,
 ): Promise<BaseManifest> {
-  const whole = { format: FORMAT, ...manifest };
+  const whole = { format: BACKUP_FORMAT, ...manifest };
   await store.write(manifestName(manifest.id), Buffer.from(JSON.stringify(whole)));
   return whole;
 }

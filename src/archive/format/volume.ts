@@ -8,9 +8,8 @@ import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
 import { compress, unpack } from './compression.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
-import { formerReadings } from '../../engine/user-file.js';
+import { BACKUP_FORMAT, decodeVolumeFacts, formerReadings } from '../../migrations/backups.js';
 
-const FORMAT = 1;
 const NONCE_BYTES = 12;
 const KEY_BYTES = 32;
 
@@ -242,11 +241,7 @@ export async function readVolumeFacts(store: ObjectStore, volumeId: string): Pro
       },
     );
   }
-  if (facts.format === FORMAT) return facts;
-  throw new DbError(
-    'BACKUP_FORMAT',
-    `the backups of volume ${volumeId} have format ${facts.format}, this release reads ${FORMAT}`,
-  );
+  return decodeVolumeFacts(facts, volumeId);
 }
 
 export async function writeVolumeFacts(store: ObjectStore, facts: VolumeFacts): Promise<VolumeFacts> {
@@ -288,7 +283,7 @@ export async function prepareVolume(
   const encryption = key && { salt: salt.toString('hex'), check: checkOf(key) };
   return {
     facts: await writeVolumeFacts(store, {
-      format: FORMAT,
+      format: BACKUP_FORMAT,
       ...volume,
       postgresMajor: majorOf(volume).postgresMajor,
       encryption,

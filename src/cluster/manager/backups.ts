@@ -81,7 +81,7 @@ export class Backups {
         const statuses = asked.flatMap(({ value }) => value ?? []);
         const backup = backupReport(statuses);
         const { base = null, making = null, problem = null } = backup ?? {};
-        if (base && answers(base, settings)) return base;
+        if (base && answers({ request: base.request! }, settings)) return base;
         if (problem === null || making) fineMs = performance.now();
         else if (!mayBeTakenOver(statuses) || performance.now() > Math.min(fineMs + TAKE_OVER_MS, deadlineMs))
           throw new DbError('BACKUP_FAILED', problem);

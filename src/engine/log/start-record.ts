@@ -2,7 +2,7 @@
  * The records of where a WAL should begin, and of its newest file. The first tells a lost first file from one that was
  * removed on purpose, and the second tells a lost last file from one that was never begun. Each is an empty file beside the
  * WAL files: "start." and the LSN, or "last." and the file's number, in 16 hexadecimal digits. A rename changes it
- * atomically, and needs no space on a full disk. Releases before 0.13 neither read nor change them.
+ * atomically, and needs no space on a full disk.
  *
  * A third, "unread." and an LSN, exists while it is not known whether the WAL once went on from there.
  */

@@ -8,7 +8,7 @@ import type { Logger } from 'pino';
 import type { Owner } from '../../../archive/format/volume.js';
 import type { CompleteMark } from '../../../archive/log/complete-mark.js';
 import { isRefusal } from '../../../archive/ownership.js';
-import { decodeBackupSettings } from '../../../migrations/backup-settings.js';
+import { decodeBackupSettings } from '../../../migrations/backups.js';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
 import { withDirectoryNames } from '../../../engine/held-paths.js';

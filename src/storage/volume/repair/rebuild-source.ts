@@ -250,7 +250,7 @@ function fetchFrom(
   known: readonly Lsn[],
 ): Promise<BaseImage[]> {
   const { first, count } = step;
-  // Only a branch shares pages, and every release that serves branches knows these requests.
+  // Only a branch shares pages.
   const isShared = known.some((version) => version !== INVALID_LSN);
   if (step.kind === 'slru') {
     const run = { slru: step.slru, blkno: first, count, lsn: at };
