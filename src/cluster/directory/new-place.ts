@@ -103,6 +103,7 @@ async function settle(
         hint: `Stop it first: aurora stop -D ${shellWord(layout.root)}`,
       },
     );
+  if (!isRunning) manifest.migrate();
   const leavesTemporary = standing === 'here' && !isRunning && (await mayLeaveTemporary(layout, manifest));
   const sockets = !leavesTemporary && isOurs(layout, volume.socketDir);
   if (standing === 'here' && volume.place && sockets) return;
@@ -136,7 +137,6 @@ async function settle(
     say(
       `the cluster was ${standing === 'elsewhere' ? `copied or moved here from ${manifest.storedRoot}` : 'copied'}: its storage nodes get other ports, and a secret of their own`,
     );
-    manifest.markSecrets();
     renewSecret(layout.secret);
     for (const { id, dir, host } of storageNodes)
       if (dir !== '')
@@ -348,7 +348,7 @@ async function reviewDaemons(layout: ClusterLayout, manifest: Manifest, say: Say
   if (await endFormerDaemons(found)) say(ENDED_MOVED);
   restorePidFiles(found);
   const isHere = found.some((daemon) => daemon.standing === 'here' && daemon.layout === layout);
-  // Daemons of releases before 0.13 are found only by their pid files.
+  // A daemon that has not opened its directory yet is found only by its pid file.
   const names = [
     ...computes.map(({ name }) => computeDaemonName(name)),
     ...manifest.storageNodes.map(({ id }) => storageDaemonName(id)),
