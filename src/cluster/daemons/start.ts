@@ -496,7 +496,7 @@ export function computeConfig(
       lenders: lendersOf(homeOfBranch(layout), volume.volumeId),
     }),
     ...(options.isTrial && { isTrial: true }),
-    ...(manifest.cluster.isForDevelopment && { keepsPassword: true }),
+    ...(manifest.cluster.isForDevelopment && { keepsPassword: !branchRules(layout.root).hasOwnPassword }),
     dir: compute.dir,
     socketDir: volume.socketDir,
     host: listenAddresses(volume.network),

@@ -15,6 +15,7 @@ interface Entry {
   readonly keptAt?: string | undefined;
   readonly initSqlDigest?: string | undefined;
   readonly wasMasked?: boolean | undefined;
+  readonly password?: unknown;
   readonly allowedDestinations?: readonly string[] | undefined;
 }
 
@@ -38,12 +39,17 @@ export function isMasked(volumes: readonly Entry[], branch: Entry | undefined): 
 }
 
 /** `root`: the directory of a branch, or of main. */
-export function branchRules(root: string): { name: string; isMasked: boolean; allowed: readonly string[] } {
+export function branchRules(root: string): {
+  name: string;
+  isMasked: boolean;
+  hasOwnPassword: boolean;
+  allowed: readonly string[];
+} {
   const { isBranch, volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
   const volumes = isBranch ? entriesIn(homeOfBranch({ root })) : [];
   const entry = volumes.find((one) => one.volumeId === volumeId);
   const { name = MAIN, allowedDestinations: allowed = [] } = entry ?? {};
-  return { name, isMasked: isMasked(volumes, entry), allowed };
+  return { name, isMasked: isMasked(volumes, entry), hasOwnPassword: entry?.password !== undefined, allowed };
 }
 
 /** For `what`, which would copy the pages of `root`. Throws BRANCH_MASKED. */
