@@ -131,7 +131,9 @@ describe('a branch in use', function () {
     assert.deepEqual(await throughGateway(), ['9MB', '61']);
     assert.deepEqual(await byUrl('show lock_timeout'), ['0'], 'ALTER SYSTEM goes with the data');
 
-    await run('branch', 'rename', name, (name = name.replace(/1$/, '2')));
+    const renamed = name.replace(/1$/, '2');
+    await run('branch', 'rename', name, renamed);
+    name = renamed; // onBranch() follows it
     const [lsn] = await byUrl('select pg_current_wal_flush_lsn()::text');
     await byUrl('create table mistake ()');
     await onBranch('restore', '--to', String(lsn));

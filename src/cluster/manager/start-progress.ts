@@ -12,8 +12,6 @@ import type { Operation, OperationOptions } from './operation.js';
 /** An ordinary start is over by then. A status would take processor time from it, and delay its return. */
 const FIRST_ASK_MS = 2000;
 const ASK_EVERY_MS = 1000;
-/** The prefix that status.ts gives to the problem of a waiting compute. */
-const WAITS = /^waits for /;
 
 /**
  * Runs `start`, and meanwhile reports how much WAL the most advanced storage node has still to apply, and
@@ -34,7 +32,7 @@ export async function watchingStart<T>(
     const [why] = starting(await statusOrNull(operation.root), name);
     if (why === undefined) throw err;
     const { message, hint } = err;
-    throw reworded(err, `${message}: ${WAITS.test(why.problem) ? 'it ' : ''}${why.problem}`, { hint });
+    throw reworded(err, `${message}: ${why.isWaiting ? 'it ' : ''}${why.problem}`, { hint });
   } finally {
     done.abort();
     await watched;
@@ -60,8 +58,8 @@ async function watch(
     const report = await statusOrNull(root);
     const lag = report && ingestLag(report);
     if (signal.aborted) return;
-    for (const { name: who, problem } of starting(report, name)) {
-      if (!WAITS.test(problem)) continue;
+    for (const { name: who, problem, isWaiting } of starting(report, name)) {
+      if (!isWaiting) continue;
       const line = `compute "${who}" ${problem}`;
       // Counts in it may change: one line for each thing that it waits for.
       const what = line.split(':')[0]!;
@@ -84,9 +82,9 @@ async function watch(
 function starting(
   report: ClusterReport | null,
   name: string | undefined,
-): { name: string; problem: string }[] {
-  return (report?.computes ?? []).flatMap(({ name: who, state, problem }) =>
-    state === 'starting' && problem !== null && (name ?? who) === who ? [{ name: who, problem }] : [],
+): { name: string; problem: string; isWaiting: boolean }[] {
+  return (report?.computes ?? []).flatMap(({ name: who, state, problem, isWaiting = false }) =>
+    state === 'starting' && problem !== null && (name ?? who) === who ? [{ name: who, problem, isWaiting }] : [],
   );
 }
 

@@ -184,6 +184,8 @@ export interface ComputeReport {
   /** Why a session could not query this running compute. Absent if it could, or none was opened. */
   cannotQuery?: string;
   problem: string | null;
+  /** Its start waits for something outside it, which `problem` names. */
+  isWaiting?: true;
   /** The command that helps, while the cluster runs. */
   hint: string | null;
 }
@@ -563,7 +565,7 @@ async function askCompute(
       computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS),
     );
     const { role, postgresPid, state, epoch, startLsn, commitLsn, pages, replica, past = null } = status;
-    const problem = isHere ? await whyStarting(status, volume, port, pageNodes) : status.problem;
+    const wait = isHere ? await whyWaiting(status, volume, port, pageNodes) : null;
     Object.assign(report, {
       role,
       asleepSince: status.asleepSince ?? null,
@@ -583,7 +585,7 @@ async function askCompute(
       past,
       slots: status.slots ?? [],
       unreadable: status.unreadable,
-      problem,
+      ...(wait === null ? { problem: status.problem } : { problem: wait, isWaiting: true }),
     });
   } catch (err) {
     report.problem = errorMessage(err);
@@ -597,22 +599,22 @@ const ASK_MS = 3000;
 
 /**
  * Finds the cause that delays a starting compute, since its daemon does not know all of them. Null: it is
- * just busy.
+ * just busy, or has a problem of its own.
  */
-async function whyStarting(
+async function whyWaiting(
   { role, storage, state, problem }: ComputeStatus,
   { socketDir, superuser, copies, readQuorum }: VolumeInfo,
   port: number,
   pageNodes: readonly string[],
 ): Promise<string | null> {
   // An activator, which answers for a daemon that is just starting, knows no storage.
-  if (state !== 'starting' || storage.length === 0) return problem;
+  if (state !== 'starting' || storage.length === 0) return null;
   const voters = storage.filter(({ id }) => !pageNodes.includes(id));
   const up = voters.filter(({ connected }) => connected).length;
   const needed = electQuorumOf(copies, readQuorum);
   if (role === 'primary' && up < needed)
     return `waits for storage nodes: ${up} of ${voters.length}${pageNodes.length > 0 ? ' voters' : ''} are connected, ${needed} are needed`;
-  if (problem !== null || role !== 'replica') return problem;
+  if (problem !== null || role !== 'replica') return null;
   return whyNoReaders({ host: socketDir, port, user: superuser });
 }
 

@@ -28,6 +28,7 @@ interface Compute {
   readonly elsewhere: boolean;
   readonly replica: { readonly failover: boolean } | null;
   readonly follow?: object;
+  isWaiting?: true;
   problem: string | null;
   hint: string | null;
 }
@@ -167,6 +168,7 @@ export function explainWaiting(computes: readonly Compute[], root: string, isCut
     if (compute.state !== 'starting') continue;
     const cause = compute.problem === null ? '' : ` (${compute.problem})`;
     compute.problem = `waits for the primary: run "aurora start" on the other hosts${cause}`;
+    compute.isWaiting = true;
     if (!isCutOff)
       compute.hint = `If the primary's host is lost, let it take over: aurora promote ${compute.name} -D ${shellWord(root)}`;
   }

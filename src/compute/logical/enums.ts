@@ -2,7 +2,10 @@
 import type { Entry } from './archive.js';
 import { identifier, literal, type Session } from './sessions/session.js';
 
-/** If any partition key needs that, all enums get them, so that no two labels have the same. */
+/**
+ * If the source partitions any table by the hash of an enum, this appends statements to each CREATE TYPE that give its
+ * labels the source's oids. It does so for all enums, because an oid that main chose itself could collide with one of those.
+ */
 export async function withEnumOids(source: Session, entries: readonly Entry[]): Promise<Entry[]> {
   const rows =
     await source.query(`select enumtypid, string_agg(format('(%s::oid, %s, %L)', oid, enumsortorder, enumlabel), ',' order by oid)

@@ -28,15 +28,19 @@ export async function stateOfLargeObjects(source: Session): Promise<LargeObjects
   return areReadable === null ? 'none' : areReadable === 't' ? 'readable' : 'unreadable';
 }
 
-/** A query for the oid of each, and the statements that set its owner and privileges. */
+/**
+ * A query for the oid of each large object, and the statements that set its owner and privileges. Main lacks the roles
+ * of a managed service, so the follower's own role owns their objects, and grants to them are left out.
+ */
 function rightsOf(scope: Scope): string {
-  return `select m.oid, format('alter large object %s owner to %I', m.oid, owner) || array_to_string(array(
-        select format('; grant %s on large object %s to %s%s', privilege_type, m.oid, coalesce(quote_ident(rolname), 'public'),
-          case when is_grantable then ' with grant option' end) collate "C"
-        from aclexplode(lomacl) left join pg_roles r on r.oid = grantee
-        where grantee = 0 or rolname <> owner and not ${isServiceRole('rolname', scope)} order by 1), '') as rights
-    from pg_largeobject_metadata m, pg_get_userbyid(lomowner) given,
-      lateral (select case when ${isServiceRole('given', scope)} then ${literal(scope.role)} else given end) heir (owner)`;
+  const ownerOnMain = `case when ${isServiceRole('stored_owner', scope)} then ${literal(scope.role)} else stored_owner end`;
+  // They are sorted, so that the texts of the source and of main can be compared.
+  const grants = `select format('; grant %s on large object %s to %s%s', privilege_type, m.oid,
+      coalesce(quote_ident(rolname), 'public'), case when is_grantable then ' with grant option' end) collate "C"
+    from aclexplode(lomacl) left join pg_roles r on r.oid = grantee
+    where grantee = 0 or rolname <> owner and not ${isServiceRole('rolname', scope)} order by 1`;
+  return `select m.oid, format('alter large object %s owner to %I', m.oid, owner) || array_to_string(array(${grants}), '') as rights
+    from pg_largeobject_metadata m, pg_get_userbyid(lomowner) stored_owner, lateral (select ${ownerOnMain}) on_main (owner)`;
 }
 
 /** Contents wait for the next refresh, but a revocation must not. */
@@ -71,7 +75,11 @@ export class ObjectRights {
   }
 }
 
-/** A query for the oid, size, digest and rights of each. */
+/**
+ * A query for the oid, size, digest and rights of each large object. An object may be too large for one value, so each
+ * step of the recursion hashes one piece together with the digest so far, until a piece is short. OFFSET 0 keeps the
+ * planner from calling lo_get() before it has left out the finished objects.
+ */
 function listing(scope: Scope): string {
   return `with recursive piece (oid, at, bytes, digest) as (
       select oid, -${PIECE_BYTES}::int8, ${PIECE_BYTES}, ''::bytea from pg_largeobject_metadata

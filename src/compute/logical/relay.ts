@@ -241,12 +241,18 @@ function streamFailure(err: DbError): DbError {
  * a moment. Throws FOLLOW_STALLED if its columns were different for a moment.
  */
 function asNamed(frame: Buffer, { oid, name, sentName, sentColumns }: Relation): Buffer {
-  const names = PAYLOAD + 5;
-  const rest = frame.indexOf(0, frame.indexOf(0, names) + 1) + 1;
+  const afterString = (at: number): number => frame.indexOf(0, at) + 1;
+  // The message has its type (1 byte), the oid (4), the schema, the name, the replica identity (1) and a count (2).
+  const names = PAYLOAD + 1 + 4;
+  const rest = afterString(afterString(names));
   let columns = '';
-  // After the replica identity and the count, each has a byte of flags, its name, and two numbers.
-  for (let at = rest + 3; at < frame.length;)
-    columns += frame.toString('hex', at + 1, (at = frame.indexOf(0, at + 1) + 9));
+  let column = rest + 1 + 2;
+  while (column < frame.length) {
+    // Each column has flags (1), which are not compared, its name, its type (4) and its modifier (4).
+    const end = afterString(column + 1) + 4 + 4;
+    columns += frame.toString('hex', column + 1, end);
+    column = end;
+  }
   if (columns !== sentColumns) throw ofTable(oid, `the columns of ${name} were changed, and changed back`);
   return message('d', frame.subarray(HEAD_BYTES, names), Buffer.from(sentName, 'hex'), frame.subarray(rest));
 }
