@@ -258,6 +258,7 @@ export function stepsOf(parts, { night, scale = 1, piece = 1, pieces = 1 }) {
 export const BENCHMARKS = {
   headline: HEADLINE,
   large: { program: 'lab/benchmarks/headline/large.ts' },
+  everyday: { program: 'lab/benchmarks/everyday/run.ts' },
   ...Object.fromEntries(
     `beside borrowing cold-read commits follow logical pages pool releases restore scale serverless size steady tracing upgrade`
       .split(' ')

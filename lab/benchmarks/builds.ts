@@ -5,6 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { packageRoot } from '../../src/engine/package-root.js';
 import { say } from './benchmark.js';
+import { EARLIER, OURS } from './headline/results.js';
 
 export interface Build {
   readonly name: string;
@@ -13,13 +14,13 @@ export interface Build {
 
 /** Returns this build, and the one that the setting EARLIER names: a directory with a build, or a commit. */
 export function buildsToCompare(): Build[] {
-  const own = { name: 'OpenAurora', directory: packageRoot() };
+  const own = { name: OURS, directory: packageRoot() };
   const earlier = process.env['EARLIER'];
   if (!earlier) return [own];
-  if (!existsSync(earlier)) return [own, { name: 'earlier', directory: buildCommit(earlier) }];
+  if (!existsSync(earlier)) return [own, { name: EARLIER, directory: buildCommit(earlier) }];
   if (!existsSync(path.join(earlier, 'dist')))
     throw new Error(`EARLIER: ${earlier} has no build; run "npm ci && npm run build" there`);
-  return [own, { name: 'earlier', directory: path.resolve(earlier) }];
+  return [own, { name: EARLIER, directory: path.resolve(earlier) }];
 }
 
 /** Builds a commit of this repository in a temporary directory, which is removed when the process exits. */

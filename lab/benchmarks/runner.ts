@@ -34,7 +34,8 @@ export async function runSteps<S extends System>(
     }
     await inTurns(Object.entries(systems), step.rounds ?? rounds, async ([name, system], round) => {
       const figures = await step.measure(system);
-      say(`[${process.uptime().toFixed(0)} s] round ${round + 1}, ${name}: ${figuresText(figures)}`);
+      if (Object.keys(figures).length > 0)
+        say(`[${process.uptime().toFixed(0)} s] round ${round + 1}, ${name}: ${figuresText(figures)}`);
       for (const [title, value] of Object.entries(figures)) found.add(name, title, value);
       if (!step.skipsRests) await system.rest();
     });

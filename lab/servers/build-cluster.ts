@@ -106,6 +106,11 @@ export class BuildCluster {
     }
   }
 
+  /** The build's command `aurora`. */
+  get program(): string {
+    return path.join(this.build, 'bin', 'run.js');
+  }
+
   /** The primary's port. */
   get port(): number {
     return this.primary.port;
@@ -199,8 +204,8 @@ export class BuildCluster {
     await this.aurora('compute', 'start', this.primary.name, ...WAIT);
   }
 
-  /** Starts the stopped primary on an empty disk. It fetches only the blocks that are asked for. */
-  async startPrimaryCold(settings: DaemonSettings = {}): Promise<void> {
+  /** Starts the stopped primary on an empty disk. Unless it `prewarms`, it fetches only the blocks that are asked for. */
+  async startPrimaryCold(settings: DaemonSettings = {}, { prewarms = false } = {}): Promise<void> {
     const dir = path.join(this.root, 'compute', this.primary.name);
     const files = [
       ...(await fs.readdir(dir)).flatMap((name) => (name.endsWith('.log') ? [] : path.join(dir, name))),
@@ -209,7 +214,7 @@ export class BuildCluster {
     await run('rm', ['-rf', '--', ...files]);
     this.signal.throwIfAborted();
     await this.command(['compute', 'start', this.primary.name, ...WAIT], {
-      AURORA_COMPUTE_SETTINGS: JSON.stringify({ ...NO_PREWARM, ...settings }),
+      AURORA_COMPUTE_SETTINGS: JSON.stringify({ ...(!prewarms && NO_PREWARM), ...settings }),
     });
   }
 
@@ -349,6 +354,6 @@ export class BuildCluster {
     const { storage } = this.options;
     const ofNodes = storage && { AURORA_STORAGE_SETTINGS: JSON.stringify(storage) };
     const env = { ...process.env, ...ofNodes, ...variables, AURORA_HOME: this.root };
-    return (await run(process.execPath, [path.join(this.build, 'bin', 'run.js'), ...args], { env })).stdout;
+    return (await run(process.execPath, [this.program, ...args], { env })).stdout;
   }
 }

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { blocksOf, manualFor } from '../../lab/benchmarks/headline/manual.js';
 import {
   ALONE,
+  EARLIER,
   fallenRatios,
   OURS,
   readResults,
@@ -126,6 +127,21 @@ describe('the headline benchmark', function () {
     });
   });
 
+  it('shows everyday jobs with ratios of times, and no ratio where a system lacks the job', () => {
+    const size = { scale: 1, rows: 1000, tables: 100, nodes: 1, rounds: 3 };
+    const figures = {
+      copying: { [OURS]: [300, 200, 900], [ALONE]: [100, 150, 200] },
+      branching: { [OURS]: [60], [EARLIER]: [100] },
+    };
+    const { everyday } = blocksOf({
+      ...committed,
+      everyday: { ...committed, size, figures, earlier: '0.13.0' },
+    });
+    assert.deepEqual(row(everyday, 'Milliseconds'), [OURS, ALONE, 'Ratio', 'OpenAurora 0.13.0', 'Ratio']);
+    assert.deepEqual(row(everyday, 'copying'), ['300 (200–900)', '150 (100–200)', '2.0', '', '']);
+    assert.deepEqual(row(everyday, 'branching'), ['60 (60–60)', '', '', '100 (100–100)', '0.60']);
+  });
+
   describe('checked against a published run', () => {
     const run = (ours: number[], theirs = [100, 100, 100]): Results => ({
       ...committed,
@@ -137,6 +153,11 @@ describe('the headline benchmark', function () {
       assert.deepEqual(fallenRatios(published, run([390, 400, 410])), [
         'load, against PostgreSQL alone: 0.25, where the published run has 0.50',
       ]);
+    });
+
+    it('passes on a faster machine on which PostgreSQL gains more, unless our own time has risen', () => {
+      assert.deepEqual(fallenRatios(published, run([150, 160, 170], [40, 40, 40])), []);
+      assert.equal(fallenRatios(published, run([230, 240, 250], [40, 40, 40])).length, 1);
     });
 
     it('fails if a ratio is no longer measured', () => {

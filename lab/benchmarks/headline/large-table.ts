@@ -2,10 +2,9 @@
 import { table } from '../../markdown.js';
 import { areApart, spreadOf, type Spread } from '../../report/spread.js';
 import { FAULTS, OURS, STANDBYS, type Fault, type LargeFigure, type LargeResults } from './results.js';
-import { count, digits, machineText } from './text.js';
+import { count, digits, machineText, UNPUBLISHED } from './text.js';
 
 export const GB = 1e9;
-const UNPUBLISHED = 'No run at this size has been published yet.';
 
 interface Row {
   readonly title: string;

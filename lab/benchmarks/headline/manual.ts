@@ -7,6 +7,7 @@ import path from 'node:path';
 import { table } from '../../markdown.js';
 import { drawChart } from '../../report/draw.js';
 import type { Spread } from '../../report/spread.js';
+import { everydayBlock } from './everyday-table.js';
 import { largeBlocks } from './large-table.js';
 import {
   ALONE,
@@ -25,15 +26,15 @@ import {
 } from './results.js';
 import { count, digits, machineText } from './text.js';
 
-type Block = 'run' | 'elapsed' | 'processors' | keyof ReturnType<typeof largeBlocks>;
+type Block = 'run' | 'elapsed' | 'processors' | 'everyday' | keyof ReturnType<typeof largeBlocks>;
 
 const PAGES: Readonly<Record<string, readonly Block[]>> = {
   'README.md': ['largeSummary'],
-  'docs/research/PERFORMANCE.md': ['run', 'elapsed', 'processors', 'large'],
+  'docs/research/PERFORMANCE.md': ['run', 'elapsed', 'processors', 'everyday', 'large'],
 };
 const CHART = 'docs/performance.svg';
 const SYSTEMS = [OURS, ...OTHERS];
-const ROWS_PER_SCALE = 100_000;
+export const ROWS_PER_SCALE = 100_000;
 
 const TITLES: Readonly<Record<Workload, string>> = {
   'read-only': 'sysbench read-only',
@@ -127,6 +128,7 @@ export const blocksOf = (results: Results): Record<Block, string> => ({
   run: runText(results),
   elapsed: elapsedTable(results),
   processors: processorTable(results),
+  everyday: everydayBlock(results.everyday),
   ...largeBlocks(results.large),
 });
 

@@ -10,6 +10,8 @@ export const RESULTS_FILE = 'docs/performance.json';
 export const OURS = 'OpenAurora';
 export const STANDBYS = 'PostgreSQL with two standbys';
 export const ALONE = 'PostgreSQL alone';
+/** Another build of OpenAurora. */
+export const EARLIER = 'earlier';
 export const OTHERS = [STANDBYS, ALONE] as const;
 
 /** Their figures are for one transaction. */
@@ -74,6 +76,23 @@ export interface LargeResults extends Pick<
   readonly starts: Readonly<Record<Fault, readonly string[]>>;
 }
 
+export interface EverydaySize extends Pick<Size, 'scale' | 'rounds'> {
+  /** Of the bulk jobs. */
+  readonly rows: number;
+  readonly tables: number;
+  readonly nodes: number;
+}
+
+/** The run of the everyday jobs. Its figures are by the jobs' titles. */
+export interface EverydayResults extends Pick<
+  Results,
+  'date' | 'release' | 'postgres' | 'machine' | 'tookSeconds' | 'figures'
+> {
+  readonly size: EverydaySize;
+  /** The release of the other build, if one took part. */
+  readonly earlier?: string | undefined;
+}
+
 export interface Results {
   readonly date: string;
   readonly release: string;
@@ -86,8 +105,9 @@ export interface Results {
   readonly tookSeconds: number;
   /** The milliseconds of each round, by `figureName` and by system. */
   readonly figures: Readonly<Record<string, Readonly<Record<string, readonly number[]>>>>;
-  /** It has a command of its own, and may be of another day and release. */
+  /** These two have commands of their own, and may be of another day and release. */
   readonly large?: LargeResults | undefined;
+  readonly everyday?: EverydayResults | undefined;
 }
 
 export const readResults = (root: string): Results =>
@@ -130,13 +150,19 @@ const KEPT_SHARE = 2 / 3;
 
 /**
  * Describes each ratio that has clearly fallen: by over a third, and in every round below all published rounds. A
- * ratio that is no longer measured counts too.
+ * ratio that is no longer measured counts too. On a faster machine PostgreSQL can gain more than OpenAurora, so a
+ * ratio counts only if OpenAurora's own time has risen as well.
  */
 export function fallenRatios(published: Results, now: Results): string[] {
   return WORKLOADS.flatMap((workload) =>
     OTHERS.flatMap((other) => {
       const [was, is] = [published, now].map((results) => speedRatio(results, workload, OURS, other));
-      if (!was || (is && !(is.median < KEPT_SHARE * was.median && areApart(was, is)))) return [];
+      if (!was) return [];
+      const [ownWas, ownIs] = [published, now].map((results) =>
+        spreadFor(results, workload, 'elapsed', OURS),
+      );
+      if (is && !(is.median < KEPT_SHARE * was.median && areApart(was, is) && ownIs!.median > ownWas!.high))
+        return [];
       const text = is?.median.toPrecision(2) ?? 'not measured';
       return [
         `${workload}, against ${other}: ${text}, where the published run has ${was.median.toPrecision(2)}`,

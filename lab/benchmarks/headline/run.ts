@@ -81,7 +81,7 @@ if (published) {
   const fallen = fallenRatios(published, results).map((text) => [text, false] as const);
   print(run, elapsed, processors, judge([['no ratio has clearly fallen', fallen.length === 0], ...fallen]));
 } else {
-  writeFileSync(path.join(root, RESULTS_FILE), resultsText({ ...results, large: readResults(root).large }));
+  writeFileSync(path.join(root, RESULTS_FILE), resultsText({ ...readResults(root), ...results }));
   // From the file, whose figures are rounded.
   const { run, elapsed, processors } = blocksOf(readResults(root));
   print(run, elapsed, processors, `Wrote ${[RESULTS_FILE, ...publish(root)].join(', ')}.`);

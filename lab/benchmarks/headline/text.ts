@@ -1,6 +1,7 @@
 /** Numbers and machines, as the manual shows them at both sizes. */
 import type { Machine } from '../../results/machine.js';
 
+export const UNPUBLISHED = 'No run at this size has been published yet.';
 const GIB = 1024 ** 3;
 
 /** Two significant digits, or three from 100 on: rounds differ by more. */
