@@ -35,6 +35,8 @@ import { BKPIMAGE_COMPRESSED, BKPIMAGE_LZ4, BKPIMAGE_PGLZ } from './format.js';
 import type { BlockRef, WalRecord } from './types.js';
 import { forkName } from './relation-path.js';
 
+const HEX_DIGITS = '0123456789ABCDEF';
+
 /** By resource manager id (rmgrlist.h). */
 const RMGRS: readonly RmgrDesc[] = [
   xlogDesc,
@@ -102,27 +104,29 @@ export function recordTypeName(rmid: number, info: number): string {
 
 /** Throws WAL_BAD_RECORD when the record's contents end before its description does. */
 export function describeRecord(rec: WalRecord): RecordDescription {
-  const rmgr = RMGRS[rec.rmid];
-  const op = rmgr?.ops[rec.info & rmgr.opMask];
-  let desc = rmgr === undefined ? `rmid: ${rec.rmid}` : '';
-  if (op?.text) {
-    try {
-      desc = op.text(rec);
-    } catch (err) {
-      if (!(err instanceof RangeError)) throw err;
-      throw new DbError(
-        'WAL_BAD_RECORD',
-        `WAL record at ${formatLsn(rec.startLsn)} is too short for a ${rmgr!.name}/${op.name} record`,
-        { cause: err, details: { lsn: rec.startLsn } },
-      );
-    }
-  }
   return {
     rmgr: rmgrName(rec.rmid),
     name: recordTypeName(rec.rmid, rec.info),
-    desc,
+    desc: descriptionOf(rec),
     blockRefs: rec.blocks.map((block) => (block.id > 0 ? ' ' : '') + detailedBlockRef(block)).join(''),
   };
+}
+
+/** The `desc` of describeRecord() alone. Throws as that does. */
+export function descriptionOf(rec: WalRecord): string {
+  const rmgr = RMGRS[rec.rmid];
+  if (rmgr === undefined) return `rmid: ${rec.rmid}`;
+  const op = rmgr.ops[rec.info & rmgr.opMask];
+  try {
+    return op?.text?.(rec) ?? '';
+  } catch (err) {
+    if (!(err instanceof RangeError)) throw err;
+    throw new DbError(
+      'WAL_BAD_RECORD',
+      `WAL record at ${formatLsn(rec.startLsn)} is too short for a ${rmgr.name}/${op!.name} record`,
+      { cause: err, details: { lsn: rec.startLsn } },
+    );
+  }
 }
 
 function detailedBlockRef(block: BlockRef): string {
@@ -162,17 +166,34 @@ export function imageBytes(rec: WalRecord): number {
  * describeRecord.
  */
 export function formatRecord(rec: WalRecord): string {
-  const { rmgr, name, desc } = describeRecord(rec);
-  const own = String(rec.raw.length - imageBytes(rec)).padStart(6);
-  const total = String(rec.raw.length).padStart(6);
-  return (
-    `rmgr: ${rmgr.padEnd(11)} len (rec/tot): ${own}/${total}, tx: ${String(rec.xid).padStart(10)}, ` +
-    `lsn: ${paddedLsn(rec.startLsn)}, prev ${paddedLsn(rec.prevLsn)}, ` +
-    `desc: ${name} ${desc}${rec.blocks.map(shortBlockRef).join('')}`
-  );
+  return lineWith(rec, descriptionOf(rec));
 }
 
+/** Like formatRecord(), with the caller's form of the record's description. */
+export function lineWith(rec: WalRecord, desc: string): string {
+  const own = String(rec.raw.length - imageBytes(rec)).padStart(6);
+  const total = String(rec.raw.length).padStart(6);
+  let line =
+    `rmgr: ${rmgrName(rec.rmid).padEnd(11)} len (rec/tot): ${own}/${total}, tx: ${String(rec.xid).padStart(10)}, ` +
+    `lsn: ${paddedLsn(rec.startLsn)}, prev ${paddedLsn(rec.prevLsn)}, ` +
+    `desc: ${recordTypeName(rec.rmid, rec.info)} ${desc}`;
+  for (const block of rec.blocks) line += shortBlockRef(block);
+  return line;
+}
+
+/** Number.toString(16) would take a fifth of the time of a line. */
 function paddedLsn(value: number): string {
-  const [high, low] = formatLsn(value).split('/') as [string, string];
-  return `${high}/${low.padStart(8, '0')}`;
+  const high = Math.floor(value / 2 ** 32);
+  const digit = (shift: number): number => HEX_DIGITS.charCodeAt((value >>> shift) & 15);
+  const low = String.fromCharCode(
+    digit(28),
+    digit(24),
+    digit(20),
+    digit(16),
+    digit(12),
+    digit(8),
+    digit(4),
+    digit(0),
+  );
+  return `${high < 16 ? HEX_DIGITS[high] : high.toString(16).toUpperCase()}/${low}`;
 }

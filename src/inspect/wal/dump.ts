@@ -2,13 +2,15 @@
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { jsonText, printable } from '../../engine/printable.js';
-import { describeRecord, formatRecord, imageBytes } from '../../engine/wal/describe.js';
+import { describeRecord, descriptionOf, imageBytes, lineWith } from '../../engine/wal/describe.js';
 import { WalReader, type WalEnd } from '../../engine/wal/reader.js';
 import { forkName } from '../../engine/wal/relation-path.js';
 import { WalStats } from '../../engine/wal/stats.js';
 import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
 import { tailStart, type WalInput } from './input.js';
 import type { WalSummary } from './summary.js';
+
+const BATCH_RECORDS = 256;
 
 export interface DumpOptions {
   start?: Lsn | undefined;
@@ -51,6 +53,7 @@ export async function dumpWal(input: WalInput, options: DumpOptions): Promise<vo
     end: options.end ?? (options.follow ? undefined : input.end),
     follow: options.follow ?? false,
     signal: options.signal,
+    batchRecords: BATCH_RECORDS,
   });
   const shown = await show(reader, fromEnd ? { ...options, limit: undefined } : options);
   const end = shown.full ? null : reader.end;
@@ -97,7 +100,7 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
   let lastLsn = INVALID_LSN;
   for await (const batch of reader.batches()) {
     if (firstLsn === INVALID_LSN) firstLsn = reportSkipped(batch[0]!, options);
-    const lines: string[] = [];
+    let lines = '';
     let failure: unknown = null;
     for (const rec of batch) {
       lastLsn = rec.startLsn;
@@ -107,7 +110,7 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
       try {
         if (summary) summary.add(rec);
         else if (stats) stats.add(rec);
-        else if (!options.quiet) lines.push(json ? jsonText(recordJson(rec)) : recordLine(rec));
+        else if (!options.quiet) lines += `${json ? jsonText(recordJson(rec)) : recordLine(rec)}\n`;
       } catch (err) {
         failure = err; // shown after the records before it
         break;
@@ -115,7 +118,7 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
       if (count >= limit) break;
     }
     if (stats) stats.startLsn = firstLsn;
-    const heard = lines.length === 0 || (await options.write(`${lines.join('\n')}\n`));
+    const heard = lines === '' || (await options.write(lines));
     if (failure !== null) throw failure;
     if (!heard || count >= limit) return { lastLsn, full: true, stats };
   }
@@ -190,8 +193,8 @@ const FILE_PAYLOAD = /(prefix "aurora\.file"); payload \(\d+ bytes\): ([0-9A-F ]
  * Throws the same errors as formatRecord.
  */
 export function recordLine(rec: WalRecord): string {
-  const line = formatRecord(rec);
-  return printable(rec.rmid === Rmgr.LogicalMessage ? shortenFile(line) : line);
+  const desc = descriptionOf(rec);
+  return lineWith(rec, printable(rec.rmid === Rmgr.LogicalMessage ? shortenFile(desc) : desc));
 }
 
 /** `text` ends with a logical message's description. */

@@ -89,6 +89,20 @@ describe('WAL of a real PostgreSQL', function () {
     await server?.destroy();
   });
 
+  it('reads the same records in small batches, and ends at the same place', async () => {
+    const source = await openWalDirectory(server.dataDir);
+    const reader = new WalReader(source, { start: startLsn, end: endLsn, batchRecords: 7 });
+    const batches: number[][] = [];
+    for await (const batch of reader.batches()) batches.push(batch.map((rec) => rec.startLsn));
+    await source.close();
+    assert.ok(batches.every(({ length }) => length >= 1 && length <= 7));
+    assert.deepEqual(
+      batches.flat(),
+      records.map((rec) => rec.startLsn),
+    );
+    assert.deepEqual(reader.end, end);
+  });
+
   it('reads every record up to the flush position', () => {
     assert.equal(end.kind, 'limit', end.reason);
     assert.equal(formatLsn(records.at(-1)!.endLsn), formatLsn(endLsn));

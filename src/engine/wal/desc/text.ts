@@ -67,9 +67,11 @@ export function flag(value: number | boolean): 'T' | 'F' {
   return value ? 'T' : 'F';
 }
 
+const hexTexts: string[] = [];
+
 /** `0x0C`. */
 export function hex2(value: number): string {
-  return `0x${value.toString(16).toUpperCase().padStart(2, '0')}`;
+  return (hexTexts[value] ??= `0x${value.toString(16).toUpperCase().padStart(2, '0')}`);
 }
 
 /** u32 list, each after a space. */
