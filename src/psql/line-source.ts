@@ -11,7 +11,7 @@ const CHUNK = 65536;
 export interface LineSource {
   /** The next line with its newline (if it has one), null at the end. */
   next(): Promise<Buffer | null>;
-  /** Everything left, in pieces: binary COPY data. */
+  /** Everything left, in pieces: COPY data. */
   rest(): AsyncIterable<Buffer>;
   close(): void;
 }

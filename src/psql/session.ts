@@ -240,6 +240,12 @@ export class Session {
     await sink.drained();
   }
 
+  /** Whether a table that is printed in parts looks the same as a whole one. The log and the pager need all rows. */
+  printsRowByRow({ format }: PrintOptions, sink: Sink): boolean {
+    const isOnScreen = sink === this.stdout && this.io.stdoutIsTty;
+    return (format === 'csv' || format === 'unaligned') && !this.logFile && !isOnScreen;
+  }
+
   /* ---- output ---- */
 
   /** \o and -o; null returns to standard output. False, with a message, when the file cannot be opened. */

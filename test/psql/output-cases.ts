@@ -4,8 +4,27 @@ import { c, opts, type Case } from './cases.js';
 const ROWS = `select * from (values (1, 'one', 1.5), (22, null, -10), (333, E'two\\nlines', 0)) v(id, "the name", amount)`;
 const WIDE = `select 'é' as accent, '漢字' as "宽", E'e\\u0301x' as combining, '😀' as emoji, E'tab\\there' as tab, E'\\r\\x07' as control`;
 const HEADERS = `select 1 as "two\nlines", 'x' as b, E'l1\\nl2\\nl3' as c`;
+/** It arrives in many reads, and is printed in as many parts. */
+const MANY = `select n, nullif(n % 3, 0), repeat('é,"', n % 4) as quoted, repeat('x', n % 300) as long from generate_series(1, 4000) n`;
 
 export const OUTPUT_CASES: Case[] = [
+  ...[['--csv'], ['--csv', '-x'], ['-A'], ['-A', '-x'], ['-At', '-R', ';'], ['-A', '-P', 'title=T']].map(
+    (flags) =>
+      opts(`a large result with ${flags.join(' ')}`, flags, MANY, 'select from generate_series(1, 40000)'),
+  ),
+  opts(
+    'a large result that ends in an error',
+    ['--csv'],
+    'select 1 / (40000 - n) from generate_series(1, 40000) n',
+  ),
+  c('a large COPY', `copy (${MANY}) to stdout`),
+  ...['^', ']', '-', '\\', '.'].map((sep) =>
+    opts(
+      `CSV separated by ${sep}`,
+      ['--csv', '-P', `csv_fieldsep=${sep}`],
+      `select 'a^', 'b]', 'c-', 'd\\', 'e.', '', 'f'`,
+    ),
+  ),
   c('a simple row', 'select 1'),
   c('alignment by type', ROWS),
   c('wide, combining and control characters', WIDE),

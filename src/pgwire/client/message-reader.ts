@@ -40,7 +40,17 @@ const MESSAGE_FIELDS: Readonly<Record<string, keyof pg.DatabaseError>> = {
   R: 'routine',
 };
 
+/** Longer values are decoded faster than they are checked for ASCII. */
+const SHORT_VALUE = 200;
+/** More bytes at once hold a huge value, which is not worth a second copy. */
+const CUT_BYTES_MAX = 256 * 1024;
+
 export class MessageReader {
+  /**
+   * The server sends a DataRow or a CopyData for each row. With this, all that have arrived make one message. That is
+   * not for the pg package's client, nor for a replication stream.
+   */
+  joinsRows = false;
   /** The current client encoding, by the server's name for it. */
   private encoding = 'UTF8';
   private pending: Buffer[] = [];
@@ -48,23 +58,27 @@ export class MessageReader {
   /** Bytes that the first message waits for. */
   private wanted = HEAD_BYTES;
 
-  /** Accepts more bytes, and returns the messages that they complete. */
+  /** Accepts more bytes, and delivers the messages that they complete. Changes `chunk`. */
   push(chunk: Buffer, deliver: (message: Message) => void): void {
     this.pending.push(chunk);
     this.pendingBytes += chunk.length;
     if (this.pendingBytes < this.wanted) return;
     const bytes = this.pending.length === 1 ? chunk : Buffer.concat(this.pending);
     let at = 0;
-    this.wanted = HEAD_BYTES;
-    while (bytes.length - at >= HEAD_BYTES) {
-      const end = at + 1 + bytes.readUInt32BE(at + 1);
-      if (end > bytes.length) {
-        this.wanted = end - at;
-        break;
+    for (let end = endOf(bytes, at); end <= bytes.length; at = end, end = endOf(bytes, at)) {
+      const type = String.fromCharCode(bytes[at]!);
+      if (type !== 'D' && type !== 'd') {
+        deliver(this.read(type, bytes.subarray(at + HEAD_BYTES, end)));
+        continue;
       }
-      deliver(this.read(String.fromCharCode(bytes[at]!), bytes.subarray(at + HEAD_BYTES, end)));
-      at = end;
+      while (this.joinsRows && bytes[end] === bytes[at] && endOf(bytes, end) <= bytes.length)
+        end = endOf(bytes, end);
+      const [run, length, { encoding }] = [bytes.subarray(at, end), end - at - 1, this];
+      if (type === 'd') deliver({ name: 'copyData', length, chunk: joinBodies(run) });
+      else if (this.joinsRows) deliver({ name: 'dataRows', length, rows: () => rowsOf(run, encoding) });
+      else deliver({ name: 'dataRow', length, fields: rowsOf(run, encoding)[0]! });
     }
+    this.wanted = endOf(bytes, at) - at;
     this.pending = at < bytes.length ? [bytes.subarray(at)] : [];
     this.pendingBytes = bytes.length - at;
   }
@@ -75,16 +89,12 @@ export class MessageReader {
     if (bare !== undefined) return { name: bare, length };
     const fields = new Fields(body, this.encoding);
     switch (type) {
-      case 'D':
-        return { name: 'dataRow', length, fields: fields.row() };
       case 'T':
         return { name: 'rowDescription', length, fields: fields.description() };
       case 'C':
         return { name: 'commandComplete', length, text: fields.text() };
       case 'Z':
         return { name: 'readyForQuery', length, status: body.toString('latin1', 0, 1) };
-      case 'd':
-        return { name: 'copyData', length, chunk: body };
       case 'G':
       case 'H':
       case 'W': {
@@ -120,6 +130,62 @@ export class MessageReader {
   }
 }
 
+/** The end of the message at `at`, or of its head while that is incomplete. */
+function endOf(bytes: Buffer, at: number): number {
+  if (bytes.length - at < HEAD_BYTES) return at + HEAD_BYTES;
+  const length = bytes.readUInt32BE(at + 1);
+  if (length < HEAD_BYTES - 1) throw new Error(`the server sent a message of length ${length}`);
+  return at + 1 + length;
+}
+
+/** Moves the bodies of these messages together, in place. */
+function joinBodies(messages: Buffer): Buffer {
+  let length = endOf(messages, 0);
+  for (let at = length; at < messages.length;) {
+    const end = endOf(messages, at);
+    messages.copyWithin(length, at + HEAD_BYTES, end);
+    length += end - at - HEAD_BYTES;
+    at = end;
+  }
+  return messages.subarray(HEAD_BYTES, length);
+}
+
+/** Decodes DataRow messages. */
+function rowsOf(messages: Buffer, encoding: string): TextRow[] {
+  const rows: TextRow[] = [];
+  // To cut a value out of this costs a fraction of decoding it.
+  const latin1 = messages.length <= CUT_BYTES_MAX ? messages.toString('latin1') : null;
+  for (let start = 0; start < messages.length; start = endOf(messages, start)) {
+    const values: TextRow = new Array<string | null>(messages.readInt16BE(start + HEAD_BYTES));
+    for (let i = 0, at = start + HEAD_BYTES + 2; i < values.length; i++) {
+      const length = messages.readInt32BE(at);
+      const from = at + 4;
+      at = from + Math.max(length, 0);
+      if (length < 0) values[i] = null;
+      else if (latin1 !== null && isShortAscii(messages, from, at)) values[i] = latin1.slice(from, at);
+      else values[i] = decodeValue(messages, from, at, encoding);
+    }
+    rows.push(values);
+  }
+  return rows;
+}
+
+function isShortAscii(bytes: Buffer, from: number, to: number): boolean {
+  if (to - from > SHORT_VALUE) return false;
+  let bits = 0;
+  for (let at = from; at < to; at++) bits |= bytes[at]!;
+  return bits < 0x80;
+}
+
+/** Most values are plain; the slow path is needed only when the fast one meets a doubtful byte. */
+function decodeValue(bytes: Buffer, from: number, to: number, encoding: string): string {
+  if (encoding === 'UTF8') {
+    const text = bytes.toString('utf8', from, to);
+    if (!text.includes('\ufffd')) return text;
+  }
+  return decodeText(bytes.subarray(from, to), encoding);
+}
+
 /** Reads a message's body from front to back. */
 class Fields {
   private at = 0;
@@ -143,27 +209,6 @@ class Fields {
     const text = decodeText(this.body.subarray(this.at, end), this.encoding);
     this.at = end + 1;
     return text;
-  }
-
-  row(): TextRow {
-    const values: TextRow = new Array<string | null>(this.int16());
-    for (let i = 0; i < values.length; i++) {
-      const length = this.int32();
-      values[i] = length < 0 ? null : this.value(length);
-    }
-    return values;
-  }
-
-  /** Most values are plain; the slow path is needed only when the fast one meets a doubtful byte. */
-  private value(length: number): string {
-    const from = this.at;
-    this.at += length;
-    const { body, encoding, at } = this;
-    if (encoding === 'UTF8') {
-      const text = body.toString('utf8', from, at);
-      if (!text.includes('\ufffd')) return text;
-    }
-    return decodeText(body.subarray(from, at), encoding);
   }
 
   description(): Field[] {

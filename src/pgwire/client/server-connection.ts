@@ -23,6 +23,7 @@ export class RelayedConnection extends Base {
 /** Its messages keep every byte of their text, and its client encoding is not always UTF-8. */
 export class ServerConnection extends Base {
   private isHandedOver = false;
+  private reader: MessageReader | null = null;
 
   constructor(
     config: { ssl: TlsOptions | false },
@@ -34,7 +35,7 @@ export class ServerConnection extends Base {
 
   /** Called by the base class for the socket, and again for the TLS stream on it. */
   attachListeners(stream: Duplex): void {
-    const reader = new MessageReader();
+    const reader = (this.reader = new MessageReader());
     stream.on('data', (chunk: Buffer) => {
       try {
         reader.push(chunk, (message) => this.deliver(message));
@@ -52,7 +53,7 @@ export class ServerConnection extends Base {
 
   /** Stops passing messages to the pg package's client: from now on the listener of "message" runs the protocol. */
   handOver(): void {
-    this.isHandedOver = true;
+    this.isHandedOver = this.reader!.joinsRows = true;
   }
 
   private deliver(message: Message): void {

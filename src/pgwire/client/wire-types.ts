@@ -11,18 +11,21 @@ export interface Field {
 /** Values as the server's text, null for NULL. */
 export type TextRow = (string | null)[];
 
+/** Decodes some rows, at least one. Until then they take a fraction of the memory, and no time of the garbage collector. */
+export type RowPiece = () => TextRow[];
+
 /** Everything a query yields, in the order of the wire. */
 export type QueryEvent =
   | { kind: 'notice'; notice: ServerMessage }
   | { kind: 'rows'; fields: Field[]; rows: TextRow[] } // a portion, when portions were asked for
-  | { kind: 'tuples'; fields: Field[]; rows: TextRow[]; tag: string }
+  | { kind: 'tuples'; fields: Field[]; rows: TextRow[]; tag: string; pieces?: RowPiece[] } // `pieces`: the same rows
   | { kind: 'command'; tag: string }
   | { kind: 'empty' }
   | { kind: 'error'; error: ServerMessage }
   | { kind: 'copy-in'; binary: boolean }
   | { kind: 'copy-out' }
   | { kind: 'copy-both' } // a replication stream, which is ended at once
-  | { kind: 'copy-data'; chunk: Buffer }
+  | { kind: 'copy-data'; chunk: Buffer } // one row or several
   | { kind: 'copy-done' }
   | { kind: 'description'; fields: Field[] } // of a statement that was only described
   | { kind: 'sync' } // in a pipeline: all before it has been answered
@@ -37,6 +40,7 @@ export interface Message extends ServerMessage {
   name: string;
   length: number;
   fields?: Field[] | TextRow;
+  rows?: RowPiece;
   text?: string;
   status?: string;
   binary?: boolean;

@@ -10,7 +10,7 @@ import { CANCEL_REQUEST, int32, message } from '../frames.js';
 import * as write from './message-writer.js';
 import type { ServerConnection } from './server-connection.js';
 import type { ServerMessage } from './server-message.js';
-import type { Field, Message, QueryEvent, TextRow } from './wire-types.js';
+import type { Field, Message, QueryEvent, RowPiece, TextRow } from './wire-types.js';
 
 export interface Notification {
   channel: string;
@@ -29,6 +29,9 @@ export type Command =
 
 /** The limit of unread events; beyond it the socket is paused. */
 const QUEUE_LIMIT = 1000;
+/** The same for COPY data, of which an event has all that has arrived at once. */
+const COPY_QUEUE_LIMIT = 16;
+const limitAt = ({ kind }: QueryEvent): number => (kind === 'copy-data' ? COPY_QUEUE_LIMIT : QUEUE_LIMIT);
 
 const NOT_IN_PIPELINE = 'synchronous command execution functions are not allowed in pipeline mode';
 
@@ -55,6 +58,8 @@ export class Wire {
   private ready = true;
   private fields: Field[] | null = null;
   private rows: TextRow[] = [];
+  /** In place of `rows`, unless they come in portions. */
+  private pieces: RowPiece[] = [];
   private portion = 0;
   /** Commands that the server has not answered yet: all of a pipeline's, or the one that runs. */
   private sent: (Command['kind'] | 'sync')[] = [];
@@ -157,7 +162,7 @@ export class Wire {
       const event = this.queue.shift();
       if (event) {
         this.refusals = 0;
-        if (this.queue.length < QUEUE_LIMIT / 2) this.stream.resume();
+        if (this.queue.length < limitAt(event) / 2) this.stream.resume();
         if (this.pipeline !== 'off' && event.kind === 'error') this.pipeline = 'abort';
         else if (event.kind === 'sync') this.pipeline = 'on';
         return event;
@@ -204,8 +209,7 @@ export class Wire {
   private begin(portion: number): void {
     this.queue = [];
     this.portion = portion;
-    this.fields = null;
-    this.rows = [];
+    this.forgetResult();
     this.ready = false;
     if (!this.isLost) return;
     if (this.lastFatal) this.queue.push({ kind: 'error', error: this.lastFatal });
@@ -215,7 +219,7 @@ export class Wire {
 
   private emit(event: QueryEvent): void {
     this.queue.push(event);
-    if (this.queue.length >= QUEUE_LIMIT) this.stream.pause();
+    if (this.queue.length >= limitAt(event)) this.stream.pause();
     this.wake();
   }
 
@@ -236,9 +240,10 @@ export class Wire {
 
   private receive(message: Message): void {
     switch (message.name) {
-      case 'dataRow':
-        this.rows.push(message.fields as TextRow);
-        if (this.portion > 0 && this.rows.length >= this.portion) {
+      case 'dataRows':
+        if (this.portion === 0) return void this.pieces.push(message.rows!);
+        for (const row of message.rows!()) {
+          if (this.rows.push(row) < this.portion) continue;
           this.emit({ kind: 'rows', fields: this.fields!, rows: this.rows });
           this.rows = [];
         }
@@ -247,11 +252,10 @@ export class Wire {
         this.fields = message.fields as Field[];
         return;
       case 'commandComplete':
-        if (this.fields)
-          this.complete({ kind: 'tuples', fields: this.fields, rows: this.rows, tag: message.text! });
-        else this.complete({ kind: 'command', tag: message.text! });
-        this.fields = null;
-        this.rows = [];
+        this.complete(
+          this.fields ? this.tuples(this.fields, message.text!) : { kind: 'command', tag: message.text! },
+        );
+        this.forgetResult();
         return;
       case 'emptyQuery':
         return this.complete({ kind: 'empty' });
@@ -292,6 +296,26 @@ export class Wire {
     }
   }
 
+  private tuples(fields: Field[], tag: string): QueryEvent {
+    const { pieces } = this;
+    let rows = pieces.length === 0 ? this.rows : null;
+    return {
+      kind: 'tuples',
+      fields,
+      tag,
+      pieces,
+      get rows() {
+        return (rows ??= pieces.flatMap((piece) => piece()));
+      },
+    };
+  }
+
+  private forgetResult(): void {
+    this.fields = null;
+    this.rows = [];
+    this.pieces = [];
+  }
+
   /** A result: in a pipeline, the only one of its command. */
   private complete(event: QueryEvent): void {
     if (this.pipeline !== 'off') this.sent.shift();
@@ -303,8 +327,7 @@ export class Wire {
   }
 
   private fail(message: Message): void {
-    this.fields = null;
-    this.rows = [];
+    this.forgetResult();
     if (!this.isBusy) {
       this.lastFatal = message;
       return;

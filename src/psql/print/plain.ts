@@ -48,21 +48,28 @@ export function printUnalignedVertical(table: TableContent, options: PrintOption
   if (pending) out(options.recordSep.zero ? '\0' : '\n');
 }
 
-/** Quotes what CSV needs quoted, and a lone "\." that COPY would take for its end. */
-function csvField(text: string, sep: string): string {
-  const quote = text.includes(sep) || /[\r\n"]/.test(text) || text === '\\.' || sep === '\\' || sep === '.';
-  return quote ? `"${text.replaceAll('"', '""')}"` : text;
+/** Returns a function that quotes what CSV needs quoted, and a lone "\." that COPY would take for its end. */
+function csvQuoter(sep: string): (text: string) => string {
+  const escaped = sep.replace(/[\\\]^-]/, '\\$&');
+  const special = sep === '\\' || sep === '.' ? /^/ : new RegExp(`[${escaped}\\r\\n"]`);
+  return (text) => (special.test(text) || text === '\\.' ? `"${text.replaceAll('"', '""')}"` : text);
 }
 
 export function printCsv(table: TableContent, options: PrintOptions, out: Out): void {
   const sep = options.csvFieldSep;
-  const line = (cells: string[]): string => `${cells.map((cell) => csvField(cell, sep)).join(sep)}\n`;
+  const field = csvQuoter(sep);
+  const line = (cells: string[]): string => {
+    let text = '';
+    for (let j = 0; j < cells.length; j++) text += j === 0 ? field(cells[j]!) : sep + field(cells[j]!);
+    return `${text}\n`;
+  };
   if (table.isStart && !options.tuplesOnly) out(line(table.headers));
   for (const row of table.rows) out(line(row));
 }
 
 export function printCsvVertical(table: TableContent, options: PrintOptions, out: Out): void {
   const sep = options.csvFieldSep;
+  const field = csvQuoter(sep);
   for (const row of table.rows)
-    row.forEach((cell, j) => out(`${csvField(table.headers[j]!, sep)}${sep}${csvField(cell, sep)}\n`));
+    row.forEach((cell, j) => out(`${field(table.headers[j]!)}${sep}${field(cell)}\n`));
 }

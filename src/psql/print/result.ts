@@ -6,11 +6,12 @@ import { tableOf, type PrintOptions, type TableContent } from './types.js';
 /** A result as a table: nulls shown as \pset null says. */
 export function resultTable(fields: Field[], rows: TextRow[], options: PrintOptions): TableContent {
   const aligns = fields.map((field) => alignmentOf(field.dataTypeID));
+  const cell = (value: string | null, j: number): string => {
+    if (value === null) return options.nullText;
+    return options.numericLocale && aligns[j] === 'r' ? withThousands(value) : value;
+  };
   const cells = rows.map((row) =>
-    row.map((value, j) => {
-      if (value === null) return options.nullText;
-      return options.numericLocale && aligns[j] === 'r' ? withThousands(value) : value;
-    }),
+    options.numericLocale || row.includes(null) ? row.map(cell) : (row as string[]),
   );
   return {
     ...tableOf(

@@ -29,8 +29,12 @@ export async function copyIn(
       'Enter data to be copied followed by a newline.\nEnd with a backslash and a period on a line by itself, or an EOF signal.\n',
     );
   try {
-    if (binary) {
-      for await (const chunk of from.rest()) await wire.copyData(chunk);
+    // Lines matter only where one of them can end the data.
+    if (binary || !(isScript || atTerminal)) {
+      for await (const chunk of from.rest()) {
+        if (session.cancelPressed) break;
+        await wire.copyData(chunk);
+      }
     } else await copyLines(session, wire, from, isScript, atTerminal);
     wire.endCopy(session.cancelPressed ? 'canceled by user' : null);
     return !session.cancelPressed;

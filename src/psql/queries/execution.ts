@@ -154,7 +154,7 @@ export class Execution {
       let at = 0;
       for (; at + portion <= event.rows.length; at += portion)
         this.pieces.push({ kind: 'rows', fields: event.fields, rows: event.rows.slice(at, at + portion) });
-      this.pieces.push({ ...event, rows: event.rows.slice(at) });
+      this.pieces.push({ ...event, rows: event.rows.slice(at), pieces: [] });
       return this.pieces.shift()!;
     }
     const isQuery =
@@ -202,7 +202,7 @@ export class Execution {
         else if (isLast && request.gexec) this.success = await this.execute(current.rows);
         else if (isLast && request.crosstab)
           this.success = await this.printCrosstab(current, request.crosstab);
-        else if (shown) await this.printRows(current.fields, current.rows);
+        else if (shown) await this.printRows(current);
       }
       if (shown && this.success) this.printStatus(current.tag, current.kind === 'tuples');
     }
@@ -212,11 +212,24 @@ export class Execution {
     }
   }
 
-  private async printRows(fields: Field[], rows: TextRow[]): Promise<void> {
+  private async printRows(result: Outcome & { kind: 'tuples' }): Promise<void> {
     const { session } = this;
     const options = this.options.watch?.options ?? session.print;
     const sink = await this.resultSink();
-    if (sink) await session.printTable(resultTable(fields, rows, options), options, sink);
+    if (!sink) return;
+    const { fields, pieces = [] } = result;
+    if (pieces.length < 2 || fields.length === 0 || !session.printsRowByRow(options, sink))
+      return session.printTable(resultTable(fields, result.rows, options), options, sink);
+    let priorRows = 0;
+    for (const [i, piece] of pieces.entries()) {
+      const table = resultTable(fields, piece(), options);
+      await session.printTable(
+        { ...table, isStart: i === 0, isEnd: i === pieces.length - 1, priorRows },
+        options,
+        sink,
+      );
+      priorRows += table.rows.length;
+    }
   }
 
   private async printCrosstab(
