@@ -15,7 +15,8 @@ import type { TriedRestore, Verified } from '../backup/verify.js';
 import type { BackupReport } from '../status/backup.js';
 import { assertNotCancelled, begin, type OperationOptions, type Scope } from './operation.js';
 
-const POLL_MS = 1000;
+/** Between two questions about a base backup: a twentieth of the time so far, within these bounds. */
+const POLL_MS = { least: 100, most: 1000 };
 /** How long a failure may last while other nodes have yet to try. One that lacks the WAL never does. */
 const TAKE_OVER_MS = 30_000;
 
@@ -72,7 +73,8 @@ export class Backups {
     const { ASK_TIMEOUT_MS, withNodes } = await import('../status/node-clients.js');
     const { answers } = await import('../../archive/settings.js');
     const settings = await this.start();
-    const deadlineMs = performance.now() + timeoutMs;
+    const begunMs = performance.now();
+    const deadlineMs = begunMs + timeoutMs;
     try {
       for (let fineMs = performance.now(); ;) {
         const asked = await withNodes(root, 'backup', (nodes) =>
@@ -92,7 +94,7 @@ export class Backups {
             'CLUSTER_TIMEOUT',
             'the base backup is not complete yet; it continues in the background',
           );
-        await sleep(POLL_MS);
+        await sleep(Math.min(POLL_MS.most, Math.max(POLL_MS.least, (performance.now() - begunMs) / 20)));
         assertNotCancelled(options.signal);
       }
     } finally {

@@ -193,6 +193,11 @@ export class BackupRun {
     return this.writer !== null && this.parts.pages.holdings.striping !== null;
   }
 
+  /** Whether a review, a base backup or a removal is under way. */
+  get isTending(): boolean {
+    return this.tending !== null;
+  }
+
   get isStopped(): boolean {
     return this.stopping.signal.aborted;
   }
@@ -218,7 +223,9 @@ export class BackupRun {
     const { signal } = this.stopping;
     const { place, archive } = this.opened;
     const begunMs = performance.now();
-    const isDue = archive.isDue(begunMs, TAIL_MS);
+    // A base backup is not complete without the WAL up to its LSN.
+    const tailMs = this.writer && this.writer.source.lsn > this.archivedLsn ? 0 : TAIL_MS;
+    const isDue = archive.isDue(begunMs, tailMs);
     if (isDue) this.movedMs = begunMs;
     const markMs = begunMs - this.movedMs < QUIET_MS ? TAIL_MS : QUIET_MARK_MS;
     if (!this.mark && (isDue || begunMs - this.askedMs >= markMs)) {
@@ -230,7 +237,7 @@ export class BackupRun {
       await requireVolume(place, this.parts, this.settings);
     this.hasFailed = true;
     try {
-      await this.upload(begunMs, TAIL_MS);
+      await this.upload(begunMs, tailMs);
       if (await this.writeMark(this.mark)) this.mark = null;
     } catch (err) {
       await this.makeRoomAfter(err);

@@ -30,6 +30,8 @@ export interface BackupParts extends RunParts {
 }
 
 const ROUND_MS = 1000;
+/** The same during a base backup, which may wait for the archive, or be followed by one that was requested meanwhile. */
+const TENDING_ROUND_MS = 100;
 /** Time between two rounds while the node is in idle mode and the archive is complete. */
 const IDLE_MODE_MS = 10_000;
 /** Pause after a failure, in addition to the retries of the store's client. */
@@ -61,6 +63,8 @@ export class BackupService {
   /** Failures, without the failed base backups of the current run, which counts those itself. */
   private failed = 0;
   private readonly stopping = new AbortController();
+  /** Ends the pause after the present round. */
+  private waking = new AbortController();
   private running: Promise<void> | null = null;
 
   constructor(
@@ -92,6 +96,7 @@ export class BackupService {
   /** Call it while the writer is still connected, and finish() once the node accepts no more WAL. */
   async stop(): Promise<void> {
     this.stopping.abort();
+    this.waking.abort();
     if (this.settings?.place) this.lastPeers = this.parts.peers().connected.map(({ id }) => id);
     this.run?.stop();
     await this.running;
@@ -140,6 +145,7 @@ export class BackupService {
       { to: settings.place?.url ?? null, version: settings.version },
       'backups are configured',
     );
+    this.waking.abort();
     this.start();
   }
 
@@ -220,6 +226,7 @@ export class BackupService {
     let damageProblem: string | null = null;
     while (!signal.aborted && this.settings?.place) {
       const { settings } = this;
+      this.waking = new AbortController();
       let pause = ROUND_MS;
       // A node with a problem gets no turn while another one writes, so no success would ever clear this one.
       if (this.problem === damageProblem && this.parts.log.damages.length === 0) this.problem = null;
@@ -239,7 +246,7 @@ export class BackupService {
       }
       const { behindMs, making, problem } = this.status!;
       const isDone = behindMs === 0 && making === null && problem === null;
-      await this.parts.pace.pause(pause, isDone ? IDLE_MODE_MS : pause, signal);
+      await this.parts.pace.pause(pause, isDone ? IDLE_MODE_MS : pause, this.waking.signal);
     }
     await this.leave();
   }
@@ -267,7 +274,7 @@ export class BackupService {
     if (run.isContinued && !run.isStopped) this.recordOwner(this.parts.owner());
     this.recordArchived(run.archivedLsn);
     this.problem = run.problem;
-    return ROUND_MS;
+    return run.isTending ? TENDING_ROUND_MS : ROUND_MS;
   }
 
   /** Durably, because a change of main asks for it as soon as the node has started. */
