@@ -10,7 +10,8 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
-import { isOwnPidRecorded, SPARE_VARIABLE, writeOwnPid } from '../net/daemon/pid-file.js';
+import { writeOwnPid } from '../net/daemon/pid-file.js';
+import { mayBegin } from '../net/daemon/spare.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
 import { exitWithoutWriting, holdOwnDirectory } from '../net/daemon/held-directory.js';
 import { recordUnwanted } from '../net/daemon/wanted-file.js';
@@ -28,7 +29,7 @@ const EXIT_FENCED = 3;
 export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o022); // PostgreSQL's account must read some of our files; no other account may write them
   cleanOwnEnvironment();
-  if (SPARE_VARIABLE in process.env && !(await isToldToBegin())) return EXIT_FAILED;
+  if (!(await mayBegin(() => import('./daemon.js')))) return EXIT_FAILED;
   const home = holdOwnDirectory();
   const log = daemonLogger('compute', process.env['AURORA_LOG_LEVEL'] ?? 'info', {}, new LogOutput());
   logCrashes(log);
@@ -100,20 +101,6 @@ export async function run(args: readonly string[]): Promise<number> {
       : activator.leaveAsleep(errorMessage(err)));
     return code === 'EPOCH_FENCED' ? EXIT_FENCED : EXIT_FAILED;
   }
-}
-
-/** Loads the daemon while the parent prepares its start. False: the parent has gone without starting it. */
-async function isToldToBegin(): Promise<boolean> {
-  delete process.env[SPARE_VARIABLE];
-  const told = new Promise<boolean>((resolve) => {
-    process.once('message', () => resolve(true));
-    // A message is lost if the channel has closed before there was a listener. The parent has then recorded our pid.
-    const onGone = (): void => resolve(isOwnPidRecorded());
-    if (process.connected) process.once('disconnect', onGone);
-    else onGone();
-  });
-  await import('./daemon.js');
-  return told;
 }
 
 /** The channel to the parent closes when the parent exits, for whatever reason. */

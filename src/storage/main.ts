@@ -22,6 +22,7 @@ import { replaceFileNow } from '../engine/replace-file.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
 import { exitWithoutWriting, HeldDirectory, holdOwnDirectory } from '../net/daemon/held-directory.js';
 import { writeOwnPid, PID_FILE_VARIABLE } from '../net/daemon/pid-file.js';
+import { mayBegin } from '../net/daemon/spare.js';
 import { loadStorageConfig, unknownStorageSettings } from './config.js';
 import { LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from './directories.js';
 import { StorageNode } from './node/node.js';
@@ -36,6 +37,7 @@ import { deathsBefore, Watchdog, takeOver } from './node/watchdog.js';
 
 /** Runs the node until it is stopped or fails; returns the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
+  if (!(await mayBegin())) return 1;
   // Installed first: the parent may stop this process the moment it learns that the node is ready.
   const signal = new Promise<NodeJS.Signals>((resolve) => {
     for (const name of ['SIGTERM', 'SIGINT'] as const) process.once(name, resolve);

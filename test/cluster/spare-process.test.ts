@@ -1,24 +1,51 @@
-/** A compute's process that is spawned before its start. */
+/** A daemon's process that is spawned before its start. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { spawnSpare, startDaemon } from '../../src/cluster/daemons/daemon-process.js';
+import { startDaemon, withSpares } from '../../src/cluster/daemons/daemon-process.js';
+import { clusterLayout, daemonLogFile } from '../../src/cluster/directory/layout.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
+import { childrenOf } from '../../lab/servers/processor-time.js';
 
 describe('a spare process', () => {
-  let runDir: string;
-  beforeEach(() => (runDir = mkdtempSync(path.join(os.tmpdir(), 'oa-spare-'))));
-  afterEach(() => rmSync(runDir, { recursive: true, force: true }));
-
-  it('begins even if its command has stopped waiting before it is loaded', async () => {
-    const spec = { name: 'compute-a', runDir, logFile: path.join(runDir, 'a.log') };
-    const drop = spawnSpare(spec);
-    const { pid } = await startDaemon({ ...spec, kind: 'compute', config: {} }, 30_000, 'spawned').finally(
-      drop,
-    );
-    assert.ok(await gone(pid, 50_000));
-    // Only a process that has begun reads its configuration, and refuses this one.
-    assert.match(readFileSync(spec.logFile, 'utf8'), /volumeId/);
+  let root: string;
+  beforeEach(() => {
+    root = mkdtempSync(path.join(os.tmpdir(), 'oa-spare-'));
+    mkdirSync(clusterLayout(root).run);
   });
+  afterEach(() => rmSync(root, { recursive: true, force: true }));
+
+  const spares = (): number[] =>
+    childrenOf(process.pid).filter((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(root));
+
+  for (const kind of ['compute', 'storage'] as const) {
+    const name = `${kind}-a`;
+
+    it(`begins even if its command has stopped waiting before it is loaded: ${kind}`, async () => {
+      const layout = clusterLayout(root);
+      const spec = { kind, name, runDir: layout.run, logFile: daemonLogFile(layout, name), config: {} };
+      const pid = await withSpares(root, [name], async () => {
+        const before = spares();
+        const started = await startDaemon(spec, 30_000, 'spawned');
+        assert.deepEqual([started.pid], before);
+        return started.pid;
+      });
+      assert.ok(await gone(pid, 50_000));
+      // Only a process that has begun reads its configuration, and refuses this one.
+      assert.match(readFileSync(spec.logFile, 'utf8'), /volumeId/);
+    });
+
+    it(`is spawned once, and ended if the work fails before its start: ${kind}`, async () => {
+      let pids: number[] = [];
+      const work = (): Promise<never> => ((pids = spares()), Promise.reject(new Error('refused')));
+      await assert.rejects(
+        withSpares(root, [name], () => withSpares(root, [name], work)),
+        /refused/,
+      );
+      assert.equal(pids.length, 1);
+      assert.ok(await gone(pids[0]!, 50_000));
+      assert.equal(readFileSync(daemonLogFile(clusterLayout(root), name), 'utf8'), '');
+    });
+  }
 });

@@ -226,7 +226,7 @@ const VARIABLES: readonly Variables[] = [
   {
     names: ['AURORA_SPARE'],
     kind: 'internal',
-    about: 'Set by the commands: the compute of a new branch waits until its start is due.',
+    about: 'Set by the commands: a daemon that was spawned early waits until its start is due.',
   },
   {
     names: [

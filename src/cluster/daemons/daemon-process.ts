@@ -26,8 +26,15 @@ import { INSTALLATION_VARIABLE } from '../../net/daemon/installation.js';
 import { recordUnwanted, recordWanted } from '../../net/daemon/wanted-file.js';
 import { answerStarts, askService } from './service-link.js';
 import { unwritableIn } from '../directory/file-trouble.js';
-import { clusterLayout, homeLayout } from '../directory/layout.js';
-import { pidFile, configFile, readPid, runningPid, watchdogPid } from '../directory/running.js';
+import { clusterLayout, daemonLogFile, homeLayout, type ClusterLayout } from '../directory/layout.js';
+import {
+  computeDaemonName,
+  pidFile,
+  configFile,
+  readPid,
+  runningPid,
+  watchdogPid,
+} from '../directory/running.js';
 import { keepSpare, takeSpare } from './spare-process.js';
 
 /**
@@ -159,10 +166,27 @@ function spawnDaemon(spec: Spawned, config: string, isSpare = false): ChildProce
   }
 }
 
-/** Spawns the process for the next startDaemon() of a compute; see spare-process.ts. Returns as keepSpare(). */
-export function spawnSpare(spec: Omit<Spawned, 'kind'>): () => void {
-  const config = configFile(spec.runDir, spec.name);
-  return keepSpare(config, spawnDaemon({ ...spec, kind: 'compute' }, config, true));
+/** Spawns the process for the next startDaemon() of that name; see spare-process.ts. Returns as keepSpare(). */
+export function spawnSpare(layout: ClusterLayout, name: string): () => void {
+  const kind = name.startsWith(computeDaemonName('')) ? 'compute' : 'storage';
+  const spec = { kind, name, runDir: layout.run, logFile: daemonLogFile(layout, name) } as const;
+  const config = configFile(layout.run, name);
+  return keepSpare(config, () => spawnDaemon(spec, config, true));
+}
+
+/** Runs `work`, which is going to start these daemons, while their processes load. */
+export async function withSpares<T>(
+  root: string,
+  names: readonly string[],
+  work: () => Promise<T>,
+): Promise<T> {
+  const drops: (() => void)[] = [];
+  try {
+    for (const name of names) drops.push(spawnSpare(clusterLayout(root), name));
+    return await work();
+  } finally {
+    for (const drop of drops) drop();
+  }
 }
 
 /**

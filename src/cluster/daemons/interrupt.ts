@@ -136,7 +136,7 @@ export async function endingNewDaemons<T>(
 }
 
 /** Returns the names of the cluster's running daemons, computes first. */
-function runningDaemons(root: string): string[] {
+export function runningDaemons(root: string): string[] {
   return Cluster.use(root, ({ layout, manifest }) => {
     const names = [
       ...manifest.computes.map((compute) => computeDaemonName(compute.name)),

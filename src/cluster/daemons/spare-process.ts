@@ -1,14 +1,15 @@
 /**
- * A compute's process that is spawned before its start, so that Node.js loads it while the storage nodes make its
- * branch. It does nothing until it is told to begin, and ends when its channel closes before that.
+ * A daemon's process that is spawned before its start, so that Node.js loads it while the command waits for something
+ * else. It does nothing until it is told to begin, and ends when its channel closes before that.
  */
 import type { ChildProcess } from 'node:child_process';
 
 /** By the file of their configuration. */
 const spares = new Map<string, ChildProcess>();
 
-/** Returns the function that ends it, unless it was taken. */
-export function keepSpare(config: string, child: ChildProcess): () => void {
+/** Spawns one, unless there is one. Returns the function that ends it, unless it was taken. */
+export function keepSpare(config: string, spawn: () => ChildProcess): () => void {
+  const child = spares.get(config) ?? spawn();
   const drop = (): void => {
     if (spares.get(config) !== child) return;
     spares.delete(config);

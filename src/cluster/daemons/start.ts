@@ -13,7 +13,7 @@ import { needsAllPages } from '../../storage/fetch/source-file.js';
 import { loadPendingRestore } from '../../storage/import/pending-restore.js';
 import { recordWalDirectory } from '../../storage/wal-directory.js';
 import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
-import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
+import { endDaemon, spawnSpare, startDaemon, cancelPendingRestart } from './daemon-process.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { branchRules } from '../directory/branch-rules.js';
 import { lendersOf } from '../directory/lenders.js';
@@ -157,6 +157,7 @@ async function startMissing(
   options: StartOptions,
 ): Promise<Started> {
   const started: string[] = [];
+  let dropSpare: (() => void) | undefined;
   try {
     if (!manifest.volume.isBranch) keepSpareSpace(layout);
     await memberTls(layout, manifest.volume, 'tool'); // renewed with the others
@@ -207,9 +208,10 @@ async function startMissing(
       manifest.setComputePort(compute.name, port);
     }
     linkSocket(layout, volume, port);
+    const name = computeDaemonName(compute.name);
+    if (!volume.isBranch) dropSpare = spawnSpare(layout, name);
     const inTime = (await startStorage(layout, manifest, volume, options, started)) !== 'late';
     options.progress?.('starting the compute: electing an epoch, making a data directory from storage');
-    const name = computeDaemonName(compute.name);
     const tls = await memberTls(layout, volume, `compute:${compute.name}`);
     const config = computeConfig(layout, manifest, volume, { ...compute, port }, tls, options);
     await giveDestinations(layout, volume);
@@ -240,6 +242,8 @@ async function startMissing(
     if (isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
     for (const name of started.reverse()) await endDaemon(layout.run, name, 'SIGTERM', 10_000);
     throw err;
+  } finally {
+    dropSpare?.();
   }
 }
 

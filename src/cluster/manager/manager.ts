@@ -288,9 +288,16 @@ export class ClusterManager {
    */
   async restart(options: RestartOptions = {}): Promise<Started> {
     const operation = begin(this.scope, options);
+    const { root } = operation;
+    await findRunning(root);
+    const { runningDaemons } = await import('../daemons/interrupt.js');
+    const { withSpares } = await import('../daemons/daemon-process.js');
+    return withSpares(root, runningDaemons(root), () => this.stopAndStart(operation, options));
+  }
+
+  private async stopAndStart(operation: Operation, options: RestartOptions): Promise<Started> {
     const { root, timeoutMs, progress, cancellation } = operation;
     const { mode, port, pgBindir, logFile, wait = true } = options;
-    await findRunning(root);
     const settings = options.settings ?? (await import('../daemons/last-start.js')).runningOptions(root);
     await (await import('../daemons/restart-check.js')).checkRestart(root, options);
     await (await import('./full-disk-check.js')).assertRoomToRestart(root);

@@ -15,7 +15,8 @@ import { BranchRegistry, identityOf, parentOf, type Branch } from '../branches/r
 import { shownBranch } from '../branches/registry/shown.js';
 import { putAside, takeOver } from '../branches/restore/take-over.js';
 import { applySettings } from '../branches/settings.js';
-import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
+import { withSpares } from '../daemons/daemon-process.js';
+import { runningDaemons, startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
@@ -43,7 +44,17 @@ export interface BranchChange {
 }
 
 /** Returns the branch's new entry, and whether its server ran. The caller holds the locks for changes and for resets. */
-export async function changeBranch(
+export function changeBranch(
+  home: string,
+  journal: Journal,
+  change: BranchChange,
+  options: BranchChangeOptions,
+): Promise<{ entry: Branch; ran: boolean }> {
+  const running = runningDaemons(branchDirectory(clusterLayout(home), change.old.volumeId));
+  return withSpares(change.made.root, running, () => takePlace(home, journal, change, options));
+}
+
+async function takePlace(
   home: string,
   journal: Journal,
   { old, made, aside, isKept, isOwnHistory }: BranchChange,

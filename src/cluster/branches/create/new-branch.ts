@@ -9,7 +9,7 @@ import { spawnSpare } from '../../daemons/daemon-process.js';
 import { startOrUndo, type Cancellation } from '../../daemons/interrupt.js';
 import { isMasked } from '../../directory/branch-rules.js';
 import { Cluster } from '../../directory/cluster.js';
-import { clusterLayout, daemonLogFile } from '../../directory/layout.js';
+import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp } from '../../directory/lock.js';
 import { computeDaemonName } from '../../directory/running.js';
 import { dataAgeNotice } from '../../status/data-age.js';
@@ -110,8 +110,7 @@ function lastingOf(home: string, wanted: WantedBranch): Lasting {
 async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasting): Promise<NewBranch> {
   const drops: (() => void)[] = [];
   const onPlaced = (root: string, compute: string): void => {
-    const [layout, name] = [clusterLayout(root), computeDaemonName(compute)];
-    drops.push(spawnSpare({ name, runDir: layout.run, logFile: daemonLogFile(layout, name) }));
+    drops.push(spawnSpare(clusterLayout(root), computeDaemonName(compute)));
   };
   try {
     return await createWith(home, wanted, lasting, wanted.start ? onPlaced : undefined);
