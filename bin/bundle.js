@@ -62,6 +62,15 @@ const implementation = {
     }));
   },
 };
+/** The manifest's commands are in order already. To sort them again, oclif would make Node.js set up a collation. */
+const unsorted = {
+  name: 'unsorted',
+  setup({ onLoad }) {
+    onLoad({ filter: /\/@oclif\/core\/lib\/config\/plugin\.js$/ }, ({ path: file }) => ({
+      contents: readFileSync(file, 'utf8').replace('.sort((a, b) => a.id.localeCompare(b.id))', ''),
+    }));
+  },
+};
 const LIVE = `exports.showLive = async (...given) => (await import('../src/terminal/live.js')).showLive(...given);\n`;
 
 const commands = readdirSync(path.join(ROOT, 'commands'), { recursive: true })
@@ -87,7 +96,10 @@ const COMMON = {
   sourcemap: true,
   sourcesContent: false,
   supported: { 'dynamic-import': false },
-  banner: { js: '"use strict";const importMetaUrl = require("node:url").pathToFileURL(__filename).href;' },
+  // es_ is for withoutHiddenClasses().
+  banner: {
+    js: '"use strict";const importMetaUrl = require("node:url").pathToFileURL(__filename).href;const es_=(one)=>__esm(one);',
+  },
   define: {
     'import.meta.url': 'importMetaUrl',
     // As later releases of Node.js have it. Without it pg makes a Response to find out what it
@@ -103,6 +115,7 @@ const commandsMade = await build({
   stdin: {
     contents: [
       "export { commandNotFound, runCommand } from './src/cli/run-command.ts';",
+      "export const statusOf = (root) => require('./src/cli/run-psql.ts').statusOf(root);",
       `export const COMMANDS = {\n${commands.join('\n')}\n};`,
       "export const HELP = { get default() { return require('./src/cli/help.ts').default; } };",
     ].join('\n'),
@@ -110,13 +123,15 @@ const commandsMade = await build({
     sourcefile: 'main.js',
   },
   outfile: path.join(OUT, 'aurora.cjs'),
-  plugins: [liveViews, framework],
+  plugins: [liveViews, framework, unsorted],
 });
-// For "aurora dev -- COMMAND", which would spend most of its time on reading the bundle of all commands.
+// For commands that would spend most of their time on reading the bundle of all commands.
 await build({
   ...COMMON,
-  entryPoints: [path.join(ROOT, 'src/cli/run-dev.ts')],
-  outfile: path.join(OUT, 'dev.cjs'),
+  entryPoints: { dev: 'src/cli/run-dev.ts', psql: 'src/cli/run-plain-psql.ts' },
+  absWorkingDir: ROOT,
+  outdir: OUT,
+  outExtension: { '.js': '.cjs' },
   sourcemap: false,
 });
 const frameworkMade = await build({
@@ -147,6 +162,23 @@ const libraryMade = await build({
   plugins: [implementation],
 });
 writeFileSync(path.join(OUT, 'live.cjs'), LIVE);
+/**
+ * The bundler names a module's function by making it the only method of an object. With a prototype, each such object
+ * gets a hidden class of its own, and a thousand of them take a twentieth of a command's start. The new text has the
+ * length of the old, so the source map stays right.
+ */
+function withoutHiddenClasses(file) {
+  const text = readFileSync(file, 'latin1');
+  const changed = text.replace(/__esm\(\{("[^"]+"\(\)\{)"use strict";/g, 'es_({__proto__:null,$1');
+  writeFileSync(file, changed, 'latin1');
+}
+for (const file of [
+  `${OUT}/aurora.cjs`,
+  `${OUT}/psql.cjs`,
+  `${DAEMONS}/storage.cjs`,
+  `${DAEMONS}/compute.cjs`,
+])
+  withoutHiddenClasses(file);
 // Removes the code that V8 compiled of earlier bundles.
 for (const directory of [OUT, DAEMONS])
   for (const name of readdirSync(directory)) if (name.includes('.code')) rmSync(path.join(directory, name));

@@ -7,17 +7,21 @@ import './node-version.js';
 import { requireWithCode } from './with-code.js';
 
 const BUNDLE = path.join(import.meta.dirname, '..', 'dist', 'cli', 'aurora.cjs');
-const DEV_BUNDLE = path.join(path.dirname(BUNDLE), 'dev.cjs');
+const [DEV_BUNDLE, PSQL_BUNDLE] = ['dev.cjs', 'psql.cjs'].map((name) =>
+  path.join(path.dirname(BUNDLE), name),
+);
 // Code compiled with special options is useless to other processes, and is not kept.
 const special = process.execArgv.length > 0 || process.env.NODE_OPTIONS || process.env.NODE_V8_COVERAGE;
 
 const [, , command = '', ...words] = process.argv;
 /**
- * Each command has compiled code of its own: that of all would take longer to load than it saves. Its first run may
- * have needed little, so one run in eight looks for more.
+ * The frequent commands have compiled code of their own: that of all would take longer to load than it saves. The others
+ * share a file, since each takes 2 MB. A first run may have needed little, so one run in eight looks for more.
  */
-const ownCode = /^[a-z][a-z_]{0,19}$/.test(command)
-  ? { variant: `-${command}`, grows: process.pid % 8 === 0 }
+const OWN_CODE = ['branch', 'dev', 'inspect', 'psql', 'restart', 'start', 'status', 'stop'];
+const grows = process.pid % 8 === 0;
+const ownCode = /^[a-z]/.test(command)
+  ? { variant: `-${OWN_CODE.includes(command) ? command : 'others'}`, grows }
   : {};
 // An unknown command fails, and so leaves no file.
 const worthKeeping = (status) => !special && (status === 0 || !ownCode.variant);
@@ -44,7 +48,15 @@ async function hasRunDev() {
   return requireWithCode(DEV_BUNDLE, () => !special).runIfReady(words.slice(1));
 }
 
-if (!(await hasRunDev())) {
+/** The same for most sessions of psql. */
+async function hasRunPsql() {
+  if (command !== 'psql' || process.env.DEBUG || !existsSync(PSQL_BUNDLE)) return false;
+  let all;
+  const statusOf = (root) => (all ??= loadBundle()).statusOf(root);
+  return requireWithCode(PSQL_BUNDLE, worthKeeping, { grows }).runIfPlain(words, statusOf);
+}
+
+if (!(await hasRunDev()) && !(await hasRunPsql())) {
   // For stack traces that name the sources, Node.js has to load the bundle itself.
   if (process.env.DEBUG) process.setSourceMapsEnabled(true);
   const { runCommand } = loadBundle();

@@ -6,8 +6,11 @@
 import {
   accessSync,
   chmodSync,
+  closeSync,
   constants,
+  openSync,
   readFileSync,
+  readSync,
   renameSync,
   rmSync,
   statSync,
@@ -44,6 +47,18 @@ function readIfThere(file) {
   }
 }
 
+/** Reads a bundle into its place inside a module's wrapper: V8 would copy a joined string into its heap. */
+function readWrapped(bundle, size) {
+  const [head, tail] = [Module.wrapper[0], Module.wrapper[1]];
+  const bytes = Buffer.allocUnsafe(head.length + size + tail.length);
+  let end = bytes.write(head);
+  const fd = openSync(bundle, 'r');
+  for (let count = 1; count > 0; end += count)
+    count = readSync(fd, bytes, end, head.length + size - end, null);
+  closeSync(fd);
+  return bytes.toString('latin1', 0, end + bytes.write(tail, end));
+}
+
 function isWritable(directory) {
   try {
     accessSync(directory, constants.W_OK);
@@ -62,14 +77,13 @@ function isWritable(directory) {
 export function requireWithCode(bundle, worthKeeping, { variant = '', grows = false } = {}) {
   const directory = path.dirname(bundle);
   // The build time is part of the name, because V8 itself compares only the length of the source.
-  const made = Math.trunc(statSync(bundle).mtimeMs).toString(36);
+  const { mtimeMs, size } = statSync(bundle);
+  const made = Math.trunc(mtimeMs).toString(36);
   const name = path.basename(bundle, '.cjs');
   const stem = path.join(directory, `${name}-${made}-${process.version}-${process.arch}`);
   const code = `${stem}${variant}.code`;
   const require = createRequire(bundle);
-  // Joined as bytes: V8 would copy a joined string into its heap.
-  const [head, tail] = Module.wrapper.map((text) => Buffer.from(text));
-  const source = Buffer.concat([head, readFileSync(bundle), tail]).toString('latin1');
+  const source = readWrapped(bundle, size);
   const own = readCode(code);
   const cachedData = own ?? readCode(`${stem}.code`);
   const script = new vm.Script(source, { filename: bundle, cachedData });

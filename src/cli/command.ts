@@ -4,10 +4,11 @@ import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
 import { clusterDenied } from '../cluster/directory/owner.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
-import { DbError, errnoWords, errorMessage, failureMessage, hasErrno } from '../engine/errors.js';
-import { jsonText, printable } from '../engine/printable.js';
+import { DbError, errnoWords, errorMessage, failureMessage } from '../engine/errors.js';
+import { jsonText } from '../engine/printable.js';
 import { withBranch, withHintFields, type HintedBranch } from './hints/branch-hints.js';
 import { directoryHint } from './hints/directory-hint.js';
+import { printAs, printHintOf } from './output/messages.js';
 
 /** -D of every cluster command; AURORA_HOME stands in for it, as PGDATA does for pg_ctl. */
 export const directoryFlag = {
@@ -236,18 +237,10 @@ export abstract class AuroraCommand extends Command {
         `${JSON.stringify({ error: { code: err instanceof DbError ? err.code : usage ? 'USAGE' : 'INTERNAL', message } })}\n`,
       );
     }
-    // Messages contain names that users chose, so they are escaped. A server's messages keep their lines and tabs.
-    const say = (what: string, text: string): void =>
-      void process.stderr.write(`${this.program}: ${what}: ${printable(text, '\n\t')}\n`);
-    say('error', message);
-    if (err instanceof DbError && err.hint) say('hint', this.forBranch(err.hint));
-    else if (hasErrno(err, 'ENOSPC', 'EDQUOT', 'SQLITE_FULL'))
-      say(
-        'hint',
-        'Free some space, and try again. If the disk is the cluster\'s, "aurora status" lists what takes it.',
-      );
+    printAs(this.program, 'error', message);
+    printHintOf(this.program, err, (hint) => this.forBranch(hint));
     if (/^(create|drop)db$/.test(this.id ?? '')) this.hintAtHome(this.argv);
-    if (usage) say('hint', `Try "${this.program} --help" for more information.`);
+    if (usage) printAs(this.program, 'hint', `Try "${this.program} --help" for more information.`);
     const signal =
       err instanceof DbError && err.code === 'INTERRUPTED' ? /SIG\w+/.exec(message)?.[0] : undefined;
     this.exit(SIGNAL_STATUS[signal ?? ''] ?? this.failureStatus);

@@ -3,12 +3,12 @@
  * write errors on output, and hints for unknown commands.
  */
 import type { Hook, Interfaces } from '@oclif/core';
-import { errnoWords, failureMessage } from '../engine/errors.js';
+import { errnoWords } from '../engine/errors.js';
 import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
 import { proposal } from './hints/proposal.js';
 import { checkDaemonSettings, checkEnvironment } from './inputs/environment.js';
-import { printWarning } from './inputs/warning.js';
+import { exitOn, printWarning } from './output/messages.js';
 
 /** Commands that run the PostgreSQL program of the same name (postgres-program.ts). */
 const PROGRAMS =
@@ -29,13 +29,6 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   checkEnvironment(process.env, args[0] === 'serve').forEach(printWarning);
   (await checkDaemonSettings(process.env)).forEach(printWarning);
   await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args });
-}
-
-/** For an error in a callback, which no command can catch. Node.js would print a line of the bundle, which may be very long. */
-function exitOn(err: unknown): never {
-  const text = process.env['DEBUG'] && err instanceof Error ? String(err.stack) : failureMessage(err);
-  process.stderr.write(`aurora: error: ${printable(text, '\n\t')}\n`);
-  process.exit(1);
 }
 
 /** pg_ctl also accepts options before these words. */

@@ -3,6 +3,7 @@
  * once.
  */
 
+import type { ClusterReport } from '../cluster/status/status.js';
 import { withHintFields } from './hints/branch-hints.js';
 import { managerOf } from './command.js';
 
@@ -23,8 +24,13 @@ export async function runPsqlOn(
   const { processIo } = await import('../psql/io.js');
   if (!root) return runPsql(argv, processIo(), () => null);
   const { defaultServer } = await import('../cluster/default-server.js');
-  const cluster = async () => withHintFields(await (await managerOf(root)).status(), forBranch);
+  const cluster = async () => withHintFields(await statusOf(root), forBranch);
   return runPsql(argv, processIo(), () => defaultServer(root), cluster, past);
+}
+
+/** For \aurora. */
+export async function statusOf(root: string): Promise<ClusterReport> {
+  return (await managerOf(root)).status();
 }
 
 /** Returns the value of --branch in psql's arguments. */

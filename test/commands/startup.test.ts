@@ -42,6 +42,7 @@ const HEAVY = {
 const ALL = Object.keys(HEAVY) as (keyof typeof HEAVY)[];
 const but = (...used: (keyof typeof HEAVY)[]): typeof ALL => ALL.filter((name) => !used.includes(name));
 const BUNDLE = 'dist/cli/aurora.cjs';
+const PSQL_BUNDLE = 'dist/cli/psql.cjs';
 
 /** Part of what V8 writes: the script's functions, and how often each ran. */
 interface Coverage {
@@ -92,7 +93,7 @@ describe('the modules that a command loads', function () {
         if (!url.startsWith('file:')) continue;
         const file = path.relative(ROOT, fileURLToPath(url));
         files.add(file);
-        if (file !== BUNDLE) continue;
+        if (file !== BUNDLE && file !== PSQL_BUNDLE) continue;
         // The bundler names the function that is a module after its source.
         for (const { functionName, ranges } of functions)
           if (functionName.includes('/') && ranges[0]!.count > 0) modules.add(functionName);
@@ -131,7 +132,7 @@ describe('the modules that a command loads', function () {
       args: () => ['psql', '-h', path.join(dir, 'nobody'), '-c', 'select 1'],
       unused: but('client'),
       files: 4,
-      modules: 230,
+      modules: 130,
       status: 2,
       says: /No such file or directory/,
     },
@@ -237,6 +238,13 @@ describe("V8's compiled code of the bundle", function () {
     assert.equal((await kept()).length, 1);
     assert.equal((await aurora(['status', '--help'], { program })).status, 0);
     assert.equal((await kept()).filter(({ name }) => name.endsWith('-status.code')).length, 1);
+  });
+
+  it('is one file for all the rarer commands', async () => {
+    const before = (await kept()).length;
+    for (const command of ['createdb', 'logs', 'promote'])
+      assert.equal((await aurora([command, '--help'], { program: path.join(dir, 'bin/run.js') })).status, 0);
+    assert.equal((await kept()).length, before + 1);
   });
 
   it('is not used for another bundle', async () => {

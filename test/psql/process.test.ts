@@ -5,10 +5,12 @@
 import assert from 'node:assert/strict';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
+import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { packageRoot } from '../../src/engine/package-root.js';
 import { LOADER } from '../helpers/loader.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
-import { baseEnv, runProcess } from './harness.js';
+import { baseEnv, runProcess, type Transcript } from './harness.js';
 
 const PROGRAM = [process.execPath, ...LOADER, fileURLToPath(new URL('run-psql.ts', import.meta.url))];
 
@@ -75,6 +77,28 @@ describe('psql as a process', function () {
     const command = `'${PROGRAM.join("' '")}' -X -Atc 'select generate_series(1, 200000)' | head -n 1`;
     const result = await runProcess(['/bin/sh', '-c', command], { args: [] }, env);
     assert.deepEqual(result, { stdout: '1\n', stderr: '', status: 0 });
+  });
+
+  describe('from its own bundle', () => {
+    const AURORA = `'${process.execPath}' '${path.join(packageRoot(), 'bin/run.js')}' psql -X`;
+    // Settings for daemons are checked by the whole command only.
+    const WHOLE = 'AURORA_COMPUTE_SETTINGS={}';
+    const cases: Record<string, [tail: string, status: number]> = {
+      'a query': [`-c 'select 1'`, 0],
+      'a failed script': [`-v ON_ERROR_STOP=1 -c 'select 1/0'`, 1],
+      'an unknown option': ['--nonsense', 1],
+      'a full disk for a file': [`-o /dev/full -c 'select 1'`, 1],
+      'a full disk for its output': [`-c 'select 1' >/dev/full`, 1],
+      'a reader that goes away': [`-Atc 'select generate_series(1, 200000)' | head -n 1`, 0],
+    };
+    for (const [name, [tail, status]] of Object.entries(cases))
+      it(`does what the whole command does: ${name}`, async () => {
+        const run = (variable: string): Promise<Transcript> =>
+          runProcess(['/bin/sh', '-c', `${variable} ${AURORA} ${tail}`], { args: [] }, env);
+        const plain = await run('');
+        assert.deepEqual(plain, await run(WHOLE));
+        assert.equal(plain.status, status);
+      });
   });
 
   it('holds back a large COPY for a slow reader without losing any of it', async () => {

@@ -4,7 +4,7 @@ import { createReadStream } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { DbError, errnoWords, type ErrorCode } from '../../engine/errors.js';
 import { asUtf8, readUserFile } from '../../engine/user-file.js';
-import { printWarning } from '../inputs/warning.js';
+import { printWarning } from '../output/messages.js';
 
 const STANDARD_INPUT = 0;
 

@@ -68,6 +68,9 @@ const DAEMON_SETTINGS = {
   AURORA_STORAGE_SETTINGS: async () => (await import('../../storage/config.js')).unknownStorageSettings,
 };
 
+export const hasDaemonSettings = (env: NodeJS.ProcessEnv): boolean =>
+  Object.keys(DAEMON_SETTINGS).some((variable) => variable in env);
+
 /** Returns warnings of what the daemons would name only in their logs. They refuse text that is not JSON themselves. */
 export async function checkDaemonSettings(env: NodeJS.ProcessEnv): Promise<string[]> {
   const warnings: string[] = [];
