@@ -96,10 +96,7 @@ const COMMON = {
   sourcemap: true,
   sourcesContent: false,
   supported: { 'dynamic-import': false },
-  // es_ is for withoutHiddenClasses().
-  banner: {
-    js: '"use strict";const importMetaUrl = require("node:url").pathToFileURL(__filename).href;const es_=(one)=>__esm(one);',
-  },
+  banner: { js: '"use strict";const importMetaUrl = require("node:url").pathToFileURL(__filename).href;' },
   define: {
     'import.meta.url': 'importMetaUrl',
     // As later releases of Node.js have it. Without it pg makes a Response to find out what it
@@ -162,23 +159,6 @@ const libraryMade = await build({
   plugins: [implementation],
 });
 writeFileSync(path.join(OUT, 'live.cjs'), LIVE);
-/**
- * The bundler names a module's function by making it the only method of an object. With a prototype, each such object
- * gets a hidden class of its own, and a thousand of them take a twentieth of a command's start. The new text has the
- * length of the old, so the source map stays right.
- */
-function withoutHiddenClasses(file) {
-  const text = readFileSync(file, 'latin1');
-  const changed = text.replace(/__esm\(\{("[^"]+"\(\)\{)"use strict";/g, 'es_({__proto__:null,$1');
-  writeFileSync(file, changed, 'latin1');
-}
-for (const file of [
-  `${OUT}/aurora.cjs`,
-  `${OUT}/psql.cjs`,
-  `${DAEMONS}/storage.cjs`,
-  `${DAEMONS}/compute.cjs`,
-])
-  withoutHiddenClasses(file);
 // Removes the code that V8 compiled of earlier bundles.
 for (const directory of [OUT, DAEMONS])
   for (const name of readdirSync(directory)) if (name.includes('.code')) rmSync(path.join(directory, name));

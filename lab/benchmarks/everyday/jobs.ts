@@ -17,7 +17,7 @@ import type { Site } from './site.js';
 const LOOKUPS = 5000;
 const COMMITS = 1000;
 /** Between the first commits and the later ones. */
-const WARM_UP_COMMITS = 4000;
+const WARM_UP_COMMITS = 3000;
 const TRUNCATED = 100;
 /** Short jobs run this often in each round, and their mean counts. */
 const REPEATS = 5;
