@@ -62,6 +62,15 @@ const implementation = {
     }));
   },
 };
+/** The manifest's commands are in order already. To sort them again, oclif would make Node.js set up a collation. */
+const unsorted = {
+  name: 'unsorted',
+  setup({ onLoad }) {
+    onLoad({ filter: /\/@oclif\/core\/lib\/config\/plugin\.js$/ }, ({ path: file }) => ({
+      contents: readFileSync(file, 'utf8').replace('.sort((a, b) => a.id.localeCompare(b.id))', ''),
+    }));
+  },
+};
 const LIVE = `exports.showLive = async (...given) => (await import('../src/terminal/live.js')).showLive(...given);\n`;
 
 const commands = readdirSync(path.join(ROOT, 'commands'), { recursive: true })
@@ -103,6 +112,7 @@ const commandsMade = await build({
   stdin: {
     contents: [
       "export { commandNotFound, runCommand } from './src/cli/run-command.ts';",
+      "export const statusOf = (root) => require('./src/cli/run-psql.ts').statusOf(root);",
       `export const COMMANDS = {\n${commands.join('\n')}\n};`,
       "export const HELP = { get default() { return require('./src/cli/help.ts').default; } };",
     ].join('\n'),
@@ -110,13 +120,15 @@ const commandsMade = await build({
     sourcefile: 'main.js',
   },
   outfile: path.join(OUT, 'aurora.cjs'),
-  plugins: [liveViews, framework],
+  plugins: [liveViews, framework, unsorted],
 });
-// For "aurora dev -- COMMAND", which would spend most of its time on reading the bundle of all commands.
+// For commands that would spend most of their time on reading the bundle of all commands.
 await build({
   ...COMMON,
-  entryPoints: [path.join(ROOT, 'src/cli/run-dev.ts')],
-  outfile: path.join(OUT, 'dev.cjs'),
+  entryPoints: { dev: 'src/cli/run-dev.ts', psql: 'src/cli/run-plain-psql.ts' },
+  absWorkingDir: ROOT,
+  outdir: OUT,
+  outExtension: { '.js': '.cjs' },
   sourcemap: false,
 });
 const frameworkMade = await build({

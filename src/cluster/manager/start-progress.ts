@@ -84,7 +84,9 @@ function starting(
   name: string | undefined,
 ): { name: string; problem: string; isWaiting: boolean }[] {
   return (report?.computes ?? []).flatMap(({ name: who, state, problem, isWaiting = false }) =>
-    state === 'starting' && problem !== null && (name ?? who) === who ? [{ name: who, problem, isWaiting }] : [],
+    state === 'starting' && problem !== null && (name ?? who) === who
+      ? [{ name: who, problem, isWaiting }]
+      : [],
   );
 }
 
