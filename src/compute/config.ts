@@ -95,7 +95,7 @@ export interface ComputeConfig {
   isMasked: boolean;
   /** The cluster is a temporary copy, whose PostgreSQL connects to no other server. */
   isTrial: boolean;
-  /** The computes on this host from whose files a branch's primary borrows blocks, the nearest ancestor's first. */
+  /** The computes on this host from whose files this one borrows blocks: its volume's, and then its ancestors', the nearest first. */
   lenders: LenderConfig[];
   /** The compute's directory. It is only a cache, and may be deleted while the compute is stopped. */
   dir: string;

@@ -75,9 +75,9 @@ export class Family {
   }
 
   /** Waits until each lender has answered. */
-  borrowing(branch: string): Promise<BorrowingStatus> {
+  borrowing(branch: string, compute?: string): Promise<BorrowingStatus> {
     return eventually('the lenders answer', async () => {
-      const { host, name } = this.addressOf(branch);
+      const { host, name } = this.addressOf(branch, compute);
       const { borrowing } = await computeStatus({ socketDir: host }, name, 60_000);
       return borrowing!.lenders.every(({ obstacle }) => !obstacle?.includes('not answered yet')) && borrowing;
     });

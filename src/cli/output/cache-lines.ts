@@ -21,7 +21,7 @@ const REASONS: Readonly<Record<ColdReason, string>> = {
 };
 
 export function cacheLines(computes: readonly ComputeReport[]): string[] {
-  return computes.flatMap(({ name, cache, pages, borrowing }) => {
+  return computes.flatMap(({ name, role, cache, pages, borrowing }) => {
     if (!cache) return [];
     const { coldReason, adoptedBytes, isAdopting, prewarmedBytes, prewarmProgress } = cache;
     // A compute of a later release may know other reasons.
@@ -29,7 +29,11 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
       coldReason === null
         ? `warm start, ${shortBytes(adoptedBytes)} adopted${isAdopting ? ' so far' : ''}`
         : `cold start (${REASONS[coldReason] ?? printable(coldReason)})`;
-    const start = [`cache of ${name}: ${how}`, ...borrowingLines(borrowing), ...damageLines(pages)];
+    const start = [
+      `cache of ${name}: ${how}`,
+      ...borrowingLines(borrowing, role === 'primary' ? 'the branch point' : 'this start'),
+      ...damageLines(pages),
+    ];
     const fetched = shortBytes(prewarmedBytes);
     if (prewarmProgress !== null)
       return [...start, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
@@ -37,7 +41,7 @@ export function cacheLines(computes: readonly ComputeReport[]): string[] {
   });
 }
 
-function borrowingLines(borrowing: ComputeReport['borrowing']): string[] {
+function borrowingLines(borrowing: ComputeReport['borrowing'], point: string): string[] {
   if (!borrowing) return [];
   const { isOn, borrowedBytes, lenders } = borrowing;
   if (lenders.length === 0)
@@ -48,7 +52,7 @@ function borrowingLines(borrowing: ComputeReport['borrowing']): string[] {
     `  borrowed ${shortBytes(borrowedBytes)}`,
     ...lenders.map(({ branch, compute, obstacle }) =>
       printable(
-        `    ${compute} of "${branch}" ${obstacle === null ? 'lends what it had cached at the branch point' : `does not lend: ${obstacle}`}`,
+        `    ${compute} of "${branch}" ${obstacle === null ? `lends what it had cached at ${point}` : `does not lend: ${obstacle}`}`,
       ),
     ),
   ];

@@ -8,6 +8,7 @@ import { evictFormerPostgres } from '../../compute/postgres/former.js';
 import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
+import { MAIN } from '../../storage/branch-row.js';
 import { redoVerifySetting } from '../../storage/config.js';
 import { needsAllPages } from '../../storage/fetch/source-file.js';
 import { loadPendingRestore } from '../../storage/import/pending-restore.js';
@@ -16,7 +17,7 @@ import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
 import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { branchRules } from '../directory/branch-rules.js';
-import { lendersOf } from '../directory/lenders.js';
+import { asLenders, lendersOf } from '../directory/lenders.js';
 import { clearUpPointInTime } from '../directory/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
 import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
@@ -479,6 +480,8 @@ export function computeConfig(
   const last = isAsBefore ? lastStartOf(layout, compute.name) : null;
   const settings = last ? (last.startOptions ?? last.settings) : options.settings;
   const { logFile } = last ?? options;
+  const branch = volume.isBranch ? branchRules(layout.root) : null;
+  const others = manifest.computes.filter(({ name }) => name !== compute.name);
   return {
     volumeId: volume.volumeId,
     name: compute.name,
@@ -486,11 +489,11 @@ export function computeConfig(
     failover: { enabled: own.failover, priority: own.priority },
     // With other computes there may have been a failover that this one does not know of.
     yields: manifest.computes.length > 1 || volume.network !== undefined,
-    ...(volume.isBranch && {
-      ofBranch: true,
-      isMasked: branchRules(layout.root).isMasked,
-      lenders: lendersOf(homeOfBranch(layout), volume.volumeId),
-    }),
+    ...(branch && { ofBranch: true, isMasked: branch.isMasked }),
+    lenders: [
+      ...asLenders(others, branch?.name ?? MAIN, volume),
+      ...(branch ? lendersOf(homeOfBranch(layout), volume.volumeId) : []),
+    ],
     ...(options.isTrial && { isTrial: true }),
     dir: compute.dir,
     socketDir: volume.socketDir,

@@ -1,4 +1,4 @@
-/** Finds the computes on this host from which a branch's primary may borrow blocks. */
+/** Finds the computes on this host from which a compute may borrow blocks. */
 import { existsSync } from 'node:fs';
 import type { LenderConfig } from '../../compute/config.js';
 import { controlSocketPath } from '../../compute/control/status.js';
@@ -6,6 +6,7 @@ import { MAIN } from '../../storage/branch-row.js';
 import { Cluster } from './cluster.js';
 import { connect } from './connections.js';
 import { branchDirectory, clusterLayout } from './layout.js';
+import type { ComputeInfo, VolumeInfo } from './manifest.js';
 
 /** The parent first. The name is null for a volume that has no servers of a branch. Nodes list eight ancestors at most. */
 const ANCESTORS = `with recursive line (id, depth) as (
@@ -34,12 +35,20 @@ export function lendersOf(home: string, branchId: string): LenderConfig[] {
 function computesIn(root: string, branch: string, volumeId: string): LenderConfig[] {
   if (!existsSync(clusterLayout(root).manifest)) return [];
   return Cluster.use(root, ({ manifest: { volume, computes } }) =>
-    computes.map(({ name, dir }) => ({
-      branch,
-      compute: name,
-      volumeId,
-      dir,
-      controlSocket: controlSocketPath(volume.socketDir, name),
-    })),
+    asLenders(computes, branch, { ...volume, volumeId }),
   );
+}
+
+export function asLenders(
+  computes: readonly ComputeInfo[],
+  branch: string,
+  { volumeId, socketDir }: VolumeInfo,
+): LenderConfig[] {
+  return computes.map(({ name, dir }) => ({
+    branch,
+    compute: name,
+    volumeId,
+    dir,
+    controlSocket: controlSocketPath(socketDir, name),
+  }));
 }

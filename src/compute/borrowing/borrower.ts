@@ -1,39 +1,41 @@
 /**
- * Makes the loans of a branch's primary, and makes them again when they have ended
+ * Makes the loans of a compute, and makes them again when they have ended
  * (docs/architecture/borrowing.md). A failure only leaves the reads to storage.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import type { Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { BlockList } from '../../engine/pages/block-list.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';
 import { ANCESTORS_FEATURE } from '../../net/features.js';
 import type { Ancestor } from '../../net/storage-client.js';
+import { orAfter } from '../../net/time/waiting.js';
 import type { LenderConfig } from '../config.js';
-import type { StorageLinks } from '../nodes/links.js';
-import type { MemberFeatures } from '../nodes/member-features.js';
-import type { ReadRouter } from '../nodes/read-router.js';
-import type { FileOwner } from '../pagein/files.js';
+import { readUnchanged, type Position } from '../nodes/unchanged.js';
+import type { RunContext } from '../run/context.js';
 import type { PageJudge } from '../warm/check.js';
-import type { StartingVolume } from '../warm/kept-cache.js';
+import type { JudgedVolume } from '../warm/kept-cache.js';
+import { programsOf } from '../warm/surroundings.js';
 import { termsOf, type Terms } from './lineage.js';
 import { LoanFiles, type Loan } from './loan-files.js';
 import { offerOf } from './offers.js';
 
+/** The longest that a compute's first clients wait for its loans. Later ones are used too. */
+const LOANS_MS = 1000;
 const ANCESTORS_MS = 5000;
 /** The pause before a lender is asked again doubles from the first to the second. */
 const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 30_000;
 
-/** What a branch's primary reads from the files of its ancestors' computes. */
+/** What a compute reads from the files of others on its host. */
 export interface BorrowingStatus {
   /** False if `switches.borrowing` is off. */
   isOn: boolean;
   /** Bytes that this run has read there. */
   borrowedBytes: number;
-  /** The computes of its ancestors on this host, the nearest first. */
+  /** The computes on this host that it may borrow from, the nearest relative's first. */
   lenders: {
     /** Its name when the borrower's daemon was started. */
     branch: string;
@@ -44,17 +46,19 @@ export interface BorrowingStatus {
 }
 
 export interface BorrowerOptions {
-  readonly isOn: boolean;
-  readonly lenders: readonly LenderConfig[];
   readonly mapsDir: string;
-  readonly owner: FileOwner | null;
-  readonly programs: string;
-  readonly start: StartingVolume;
-  readonly links: StorageLinks;
-  readonly reader: ReadRouter;
-  readonly features: MemberFeatures;
-  readonly log: Logger;
+  /** The absent blocks are wanted as of its LSN. */
+  readonly start: JudgedVolume;
+  readonly replica?: {
+    /** Resolves when replay has reached that LSN. Nothing is borrowed before. */
+    readonly reached: Promise<unknown>;
+    readonly position: Position;
+    /** So many bytes of borrowed blocks are kept on its disk. */
+    readonly roomBytes: number;
+  };
 }
+
+type BorrowerContext = Pick<RunContext, 'config' | 'install' | 'links' | 'reader' | 'features' | 'log'>;
 
 interface Candidate {
   readonly lender: LenderConfig;
@@ -66,23 +70,34 @@ interface Candidate {
 }
 
 export class Borrower {
-  /** Resolves when each lender has been asked once. Never rejects. */
+  /** Resolves when each lender has been asked once, or that has taken too long. Never rejects. */
   readonly begun: Promise<unknown>;
   private readonly checked = PoolCheck.fromEnvironment();
   private readonly candidates: readonly Candidate[];
   private readonly files: LoanFiles | null;
   private terms: Promise<Map<string, Terms>> | null = null;
   private published: Promise<unknown> = Promise.resolve();
-  private judge: Promise<PageJudge> | null = null;
+  private judge: { readonly lsn: Lsn; readonly judge: PageJudge } | null = null;
   private isClosed = false;
 
   /** Call it before PostgreSQL starts. Throws the file system's error. */
-  constructor(private readonly options: BorrowerOptions) {
-    const { isOn, lenders, mapsDir, owner } = options;
+  constructor(
+    private readonly context: BorrowerContext,
+    private readonly options: BorrowerOptions,
+  ) {
+    const { config, install } = context;
+    const { mapsDir, replica } = options;
+    // The other computes of a primary's volume are behind it.
+    const lenders = config.lenders.filter(
+      ({ volumeId }) => volumeId !== config.volumeId || replica || config.past,
+    );
     const unasked = { loan: null, obstacle: 'it has not answered yet', dueMs: 0, pauseMs: PAUSE_MS_MIN };
-    this.candidates = isOn ? lenders.map((lender) => ({ lender, ...unasked })) : [];
-    this.files = this.candidates.length > 0 ? new LoanFiles(mapsDir, owner, this.checked !== null) : null;
-    this.begun = Promise.all(this.candidates.map((candidate) => this.ask(candidate)));
+    this.candidates = config.switches.borrowing ? lenders.map((lender) => ({ lender, ...unasked })) : [];
+    this.files =
+      this.candidates.length > 0
+        ? new LoanFiles(mapsDir, install.runAs, this.checked !== null, replica?.roomBytes)
+        : null;
+    this.begun = orAfter(Promise.all(this.candidates.map((one) => this.ask(one))), LOANS_MS, null);
   }
 
   get borrowedBlocks(): number {
@@ -95,7 +110,11 @@ export class Borrower {
       compute,
       obstacle: lasts(loan) ? null : obstacle,
     }));
-    return { isOn: this.options.isOn, borrowedBytes: this.borrowedBlocks * BLCKSZ, lenders };
+    return {
+      isOn: this.context.config.switches.borrowing,
+      borrowedBytes: this.borrowedBlocks * BLCKSZ,
+      lenders,
+    };
   }
 
   /** PostgreSQL has asked the agent for blocks. Only that leads to new loans, so an idle branch costs its parent nothing. */
@@ -110,9 +129,13 @@ export class Borrower {
 
   /** The checked mode. Throws COMPUTE_AGENT_REQUEST if the page is wrong, and NODE_NONE_READABLE. */
   async check(file: string, block: number, borrowed: Buffer, stored: Buffer): Promise<void> {
-    const { reader, start, mapsDir } = this.options;
-    this.judge ??= import('../warm/check.js').then(({ PageJudge }) => new PageJudge(reader, start));
-    const fault = await (await this.judge).faultOf(file, block, borrowed, stored);
+    const { start, mapsDir, replica } = this.options;
+    const { PageJudge } = await import('../warm/check.js');
+    const fault = await readUnchanged(this.judge?.lsn ?? start.lsn, replica?.position ?? null, (lsn) => {
+      if (this.judge?.lsn !== lsn)
+        this.judge = { lsn, judge: new PageJudge(this.context.reader, { ...start, lsn }) };
+      return this.judge.judge.faultOf(file, block, borrowed, stored);
+    });
     if (fault === null) return this.checked?.count('borrowedBlocks', 1);
     const difference = `borrowed block ${block} of ${file} for ${mapsDir} ${fault}`;
     this.checked?.differs(difference);
@@ -126,11 +149,13 @@ export class Borrower {
   }
 
   private async ask(candidate: Candidate): Promise<void> {
-    const { log } = this.options;
+    const { log } = this.context;
     const { branch, compute } = candidate.lender;
     candidate.dueMs = Infinity;
     try {
-      await this.publish(candidate, await this.loanOf(candidate.lender));
+      const loan = await this.loanOf(candidate.lender);
+      await this.options.replica?.reached;
+      await this.publish(candidate, loan);
       candidate.obstacle = 'it has restarted or is gone, and is asked again at the next miss';
       candidate.pauseMs = PAUSE_MS_MIN;
       log.info({ branch, compute }, 'borrowing blocks');
@@ -144,25 +169,33 @@ export class Borrower {
   }
 
   private async loanOf(lender: LenderConfig): Promise<Loan> {
-    const terms = (await (this.terms ??= this.findTerms())).get(lender.volumeId);
-    if (!terms) {
-      this.terms = null;
-      throw new DbError('NODE_NO_PAGES', 'no storage node can list the blocks that the two branches share');
-    }
+    const terms = await this.termsFor(lender);
     const { runDir, isPrimary, buffersFile, staleDatabases } = await offerOf(
-      this.options,
+      { ...this.context, programs: programsOf(this.context.install) },
       lender,
       terms.point,
     );
     const buffers = buffersFile === null ? [] : [await fs.readFile(buffersFile)];
     const excluded = [...terms.excluded, ...buffers, BlockList.ofDatabases(staleDatabases)];
-    return { runDir, isPrimary, point: terms.point, excluded };
+    return { runDir, isPrimary: isPrimary && this.options.start.isPrimary, point: terms.point, excluded };
+  }
+
+  private async termsFor({ volumeId }: LenderConfig): Promise<Terms> {
+    const { lsn } = this.options.start;
+    if (volumeId === this.context.config.volumeId) return { point: lsn, excluded: [] };
+    const terms = (await (this.terms ??= this.findTerms())).get(volumeId);
+    if (!terms) {
+      this.terms = null;
+      throw new DbError('NODE_NO_PAGES', 'no storage node can list the blocks that the two branches share');
+    }
+    if (terms.point > lsn) throw new DbError('NODE_NO_PAGES', 'the branch point is after this moment');
+    return terms;
   }
 
   /** Asks one node after the other, until the farthest lender is covered. Never rejects. */
   private async findTerms(): Promise<Map<string, Terms>> {
-    const { links, features, lenders, start, log } = this.options;
-    const wanted = { lsn: start.lsn, farthestId: lenders.at(-1)!.volumeId };
+    const { links, features, config, log } = this.context;
+    const wanted = { lsn: this.options.start.lsn, farthestId: config.lenders.at(-1)!.volumeId };
     const answers: Ancestor[][] = [];
     const joined = (): Map<string, Terms> => termsOf(answers, links.holders.striping?.groups ?? Infinity);
     for (const node of links.connected()) {

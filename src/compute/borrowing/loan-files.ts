@@ -3,12 +3,14 @@ import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { writeLsn, type Lsn } from '../../engine/lsn.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
 import { RANGE_BYTES } from '../../engine/pages/block-list.js';
 import { LocalFiles, type FileOwner } from '../pagein/files.js';
 
 const LOANS = 'loans';
 const REPORT = 'borrowed';
-const CHECKED_AT = 8;
+const KEPT_AT = 8;
+const CHECKED_AT = 16;
 /** See struct loan in library/files/loan.c. */
 const RUN_AT = 24;
 const PATH_MAX = 4096;
@@ -18,6 +20,7 @@ export interface Loan {
   /** The real path of the directory with its `data` and `maps`. */
   readonly runDir: string;
   readonly point: Lsn;
+  /** Both computes are primaries, so all kinds of index are lent. */
   readonly isPrimary: boolean;
   /** BlockLists. */
   readonly excluded: readonly Buffer[];
@@ -25,16 +28,16 @@ export interface Loan {
 
 /** All methods throw the file system's error. */
 export class LoanFiles {
-  /** Call it before PostgreSQL starts. */
+  /** Call it before PostgreSQL starts. The first `keptBytes` that are borrowed stay on the borrower's disk. */
   constructor(
     private readonly mapsDir: string,
     private readonly owner: FileOwner | null,
     isChecked: boolean,
+    keptBytes = 0,
   ) {
-    new LocalFiles(mapsDir, owner).write(
-      REPORT,
-      Buffer.alloc(CHECKED_AT + 1).fill(Number(isChecked), CHECKED_AT),
-    );
+    const report = Buffer.alloc(CHECKED_AT + 1).fill(Number(isChecked), CHECKED_AT);
+    report.writeUIntLE(Math.floor(keptBytes / BLCKSZ), KEPT_AT, 6);
+    new LocalFiles(mapsDir, owner).write(REPORT, report);
   }
 
   get borrowedBlocks(): number {

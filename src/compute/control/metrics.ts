@@ -178,8 +178,8 @@ const COUNTERS: Metrics = {
     value: (now) => pages(now).prefetchDropped ?? 0,
   },
   pages_borrowed_total: {
-    help: "Blocks that a branch's primary read from the files of an ancestor's compute",
-    value: ({ primary }) => primary?.parts.borrower?.borrowedBlocks ?? 0,
+    help: 'Blocks that were read from the files of another compute on this host',
+    value: ({ primary, replica }) => (primary ?? replica)?.parts.borrower?.borrowedBlocks ?? 0,
   },
   pool_hits_total: {
     help: 'Blocks that PostgreSQL read from the page pool',

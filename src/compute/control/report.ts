@@ -54,7 +54,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
   const { primary, replica } = present;
   const past = present.role === 'past' ? present.past : null;
   const parts = primary?.parts;
-  const { agent, cache, postgres, point } = parts ?? replica?.parts ?? past?.parts ?? {};
+  const { agent, cache, postgres, point, borrower } = parts ?? replica?.parts ?? past?.parts ?? {};
   // After a crash, the daemon first closes the services of the run, and only then begins the next start.
   const state = present.state === 'running' && !postgres?.running ? 'starting' : present.state;
   const writer = parts?.writer ?? present.following?.epoch.writer;
@@ -99,7 +99,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     },
     cache: (parts ?? replica?.parts)?.warmer.status ?? null,
     ...(primary?.unloggedProgress && { unlogged: primary.unloggedProgress }),
-    ...(parts?.borrower && { borrowing: parts.borrower.status }),
+    ...(borrower && (parts || borrower.status.lenders.length > 0) && { borrowing: borrower.status }),
     storage: links.endpoints.map(({ id }) => {
       const node = progress.get(id);
       return {

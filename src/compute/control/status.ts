@@ -58,7 +58,7 @@ export interface ComputeStatus {
   cache?: CacheStatus | null;
   /** Only while a primary stops, and has unlogged relations to store. */
   unlogged?: UnloggedProgress;
-  /** Only for a branch's primary. */
+  /** For a branch's primary, and for any other compute that has lenders. */
   borrowing?: BorrowingStatus;
   storage: {
     id: string;

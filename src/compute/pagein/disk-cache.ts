@@ -176,7 +176,11 @@ export class DiskCache implements PageSource {
 
   /** Whether more blocks can be kept without bringing on a sweep. */
   get hasRoom(): boolean {
-    return !this.scarce && this.used + this.fetched < this.limit - this.sweepBytes;
+    return !this.scarce && this.roomBytes > 0;
+  }
+
+  get roomBytes(): number {
+    return Math.max(0, this.limit - this.sweepBytes - this.used - this.fetched);
   }
 
   /** Counts a file that was taken over from the last run. Call this after start(). */

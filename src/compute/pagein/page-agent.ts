@@ -79,7 +79,7 @@ export interface SlotSource {
   fetchSegment(name: string): Promise<void>;
 }
 
-/** The loans of a branch's primary; see Borrower. */
+/** The loans of a compute; see Borrower. */
 export interface Loans {
   missed(): void;
   check(file: string, block: number, borrowed: Buffer, stored: Buffer): Promise<void>;

@@ -77,6 +77,7 @@ export class PointInTimeRun extends PostgresRun {
     await cache?.close();
     lease.close();
     await agent.close();
+    await this.parts.borrower?.close();
     // This only speeds up the next session.
     await source
       .close()

@@ -11,6 +11,7 @@ import { assertNotRefused } from '../replication/refusal.js';
 import { majorOf } from '../../engine/majors.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
+import { Borrower } from '../borrowing/borrower.js';
 import type { ComputeConfig, PointInTimeConfig } from '../config.js';
 import type { ComputeDirs, RunDirs } from '../dirs.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
@@ -57,6 +58,8 @@ export interface PointInTimeParts {
   /** Null: the compute's disk has no limit. */
   cache: DiskCache | null;
   postgres: PostgresProcess;
+  /** Null if it reads backups. */
+  borrower: Borrower | null;
 }
 
 /**
@@ -117,7 +120,18 @@ export async function startPointInTime(
       ? scratchSettings(config, dirs, prepared && Math.max(prepared, state.parameters.maxPreparedXacts))
       : readOnlySettings(config, dirs, limitsWith(state.parameters, config.settings));
     const cache = await makeDiskCache(context, dirs, source, onFailure);
-    const agent = await startAgent(context, dirs, { source: cache ?? source, directories }, onFailure);
+    const borrowing = {
+      mapsDir: dirs.maps,
+      start: { volume: config, postgresMajor: state.postgresMajor, lsn, isPrimary: past.scratch },
+    };
+    const borrower = past.backups ? null : await onDisk(context, () => new Borrower(context, borrowing));
+    onFailure(() => borrower?.close());
+    const agent = await startAgent(
+      context,
+      dirs,
+      { source: cache ?? source, directories, loans: borrower },
+      onFailure,
+    );
     directories.makeAhead(source.firstFiles);
     const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop });
     cache?.start({ ...cachedPointInTime(reader, lsn, past.scratch), evicted: () => agent.spareDisk() });
@@ -144,7 +158,20 @@ export async function startPointInTime(
       },
       'PostgreSQL is ready, as of a point in time',
     );
-    return { dirs, lsn, committedAt, clockWarning, point, prepared, lease, source, agent, cache, postgres };
+    return {
+      dirs,
+      lsn,
+      committedAt,
+      clockWarning,
+      point,
+      prepared,
+      lease,
+      source,
+      agent,
+      cache,
+      postgres,
+      borrower,
+    };
   });
 }
 

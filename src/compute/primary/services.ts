@@ -14,7 +14,6 @@ import { BulkLoadLimit, StreamLimit, WalGate } from '../shipping/back-pressure.j
 import { FeatureUse, UnloggedBlocks } from './unlogged-blocks.js';
 import { Borrower } from '../borrowing/borrower.js';
 import { ReadLsn } from '../pagein/read-lsn.js';
-import { programsOf } from '../warm/surroundings.js';
 import { onDisk, type OnFailure } from '../run/start-steps.js';
 import { makeDiskCache, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
@@ -83,7 +82,8 @@ export async function startPageServices(context: RunContext, start: PreparedStar
   const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, isWoken, lease, isWarm);
   onFailure(() => source.close());
   source.readLsn = await onDisk(context, () => new ReadLsn(dirs.maps, install.runAs, point.lsn));
-  const borrower = config.ofBranch ? await onDisk(context, () => makeBorrower(context, start)) : null;
+  const wanted = { mapsDir: dirs.maps, start: startingVolume(config.volumeId, start) };
+  const borrower = config.ofBranch ? await onDisk(context, () => new Borrower(context, wanted)) : null;
   onFailure(() => borrower?.close());
   const cache = await makeDiskCache(context, dirs, source, onFailure);
   const agent = await startAgent(
@@ -109,19 +109,6 @@ export async function startPageServices(context: RunContext, start: PreparedStar
 
   directories.makeAhead(source.firstFiles);
   return { source, agent, cache, blocks, oldLog, borrower };
-}
-
-function makeBorrower(context: RunContext, start: PreparedStart): Borrower {
-  const { config, install } = context;
-  return new Borrower({
-    ...context,
-    isOn: config.switches.borrowing,
-    lenders: config.lenders,
-    mapsDir: start.dirs.maps,
-    owner: install.runAs,
-    programs: programsOf(install),
-    start: startingVolume(config.volumeId, start),
-  });
 }
 
 /** Starts PostgreSQL and the stream of its WAL, then the services that need sessions. */

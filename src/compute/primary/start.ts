@@ -12,7 +12,7 @@ import { forgetPosition } from '../run/replay-position.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally } from '../run/start-warm.js';
 import type { CacheWarmer } from '../warm/cache-warmer.js';
-import { orAfter, untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { SlotKeeper } from '../slots/slot-keeper.js';
@@ -26,9 +26,6 @@ import { UnloggedRelations } from './unlogged-relations.js';
 import { UNLOGGED_FILE } from '../../engine/copies/unlogged-file.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { VolumeSessions } from '../postgres/sessions.js';
-
-/** The longest that a branch's first clients wait for its loans. Later ones are used too. */
-const LOANS_MS = 1000;
 
 /** The parts of a running primary. */
 export interface RunParts extends PageServices, ServerServices {
@@ -66,10 +63,9 @@ export async function startPrimaryRun(
     const checkRelease = await onDisk(context, () => guardMinorRelease(context, dataDir.dirs, volumeFiles));
     const start = { ...recovery, ...dataDir, onFailure, stop };
     const pages = await startPageServices(context, start);
-    const loans = pages.borrower && orAfter(pages.borrower.begun, LOANS_MS, null);
     const server = await startServer(context, start, pages, onStreamLost);
     await untilStopped(checkRelease(), stop);
-    await loans;
+    await pages.borrower?.begun;
 
     const { core, lease, writer } = recovery.epoch;
     const { point, recoveryLsn } = recovery.beginning;

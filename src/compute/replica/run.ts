@@ -204,6 +204,7 @@ export class ReplicaRun extends PostgresRun {
     this.parts.restartLease.close();
     await server.close();
     await agent.close();
+    await this.parts.borrower.close();
     this.parts.warmer.released();
   }
 

@@ -29,6 +29,7 @@ import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally, warmerOfStart } from '../run/start-warm.js';
 import type { CacheWarmer } from '../warm/cache-warmer.js';
 import { committedWal } from '../warm/committed-wal.js';
+import { Borrower } from '../borrowing/borrower.js';
 import { ReadLsn } from '../pagein/read-lsn.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
@@ -62,6 +63,7 @@ export interface ReplicaParts {
   cache: DiskCache | null;
   postgres: PostgresProcess;
   warmer: CacheWarmer;
+  borrower: Borrower;
 }
 
 export interface ReplicaStartOptions {
@@ -163,10 +165,19 @@ export async function startReplica(
     const firstLsn = adoptedLsn > point.lsn ? adoptedLsn : point.lsn;
     source.readLsn = await onDisk(context, () => new ReadLsn(dirs.maps, install.runAs, firstLsn));
     const cache = await makeDiskCache(context, dirs, source, onFailure);
+    let onReached!: () => void;
+    const reached = new Promise<void>((resolve) => (onReached = resolve));
+    const borrowing = {
+      mapsDir: dirs.maps,
+      start: { ...starting, lsn: point.minRecoveryPoint },
+      replica: { reached, position: lease, roomBytes: cache?.roomBytes ?? Number.MAX_SAFE_INTEGER },
+    };
+    const borrower = await onDisk(context, () => new Borrower(context, borrowing));
+    onFailure(() => borrower.close());
     const agent = await startAgent(
       context,
       dirs,
-      { source: cache ?? source, directories },
+      { source: cache ?? source, directories, loans: borrower },
       onFailure,
       (err) => {
         if (isGone(err)) options.onGone(err);
@@ -179,8 +190,12 @@ export async function startReplica(
         throw err;
       },
     );
+    // A kept block has the page of the minimum recovery point, so its stamp must not be lower.
+    await onDisk(context, () => source.readLsn?.raise(point.minRecoveryPoint));
+    onReached();
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
     await onDisk(context, () => checkSettingsFiles(context, dirs.data, settings));
+    await borrower.begun;
     relay.onEpoch = () => warmer.saw(point.redo, relay.history);
     relay.onEpoch();
     useDirectories(dirs, context, warmer.start({ directories, agent, cache }));
@@ -210,6 +225,7 @@ export async function startReplica(
       cache,
       postgres,
       warmer,
+      borrower,
     };
   });
 }

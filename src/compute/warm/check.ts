@@ -1,4 +1,4 @@
-/** The checked mode: every block that a start will adopt, or that a branch borrows, is compared with storage's page. */
+/** The checked mode: every block that a start will adopt, or that a compute borrows, is compared with storage's page. */
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
@@ -9,7 +9,7 @@ import { isOnDisk } from '../pagein/files.js';
 import { parseDataPath } from '../pagein/page-path.js';
 import { readVerified } from '../pagein/stamps.js';
 import type { Adoption } from './adoption.js';
-import type { StartingVolume } from './kept-cache.js';
+import type { JudgedVolume, StartingVolume } from './kept-cache.js';
 import { faultOfPage, type Facts } from './proofs.js';
 import { StoredFacts } from './stored-facts.js';
 
@@ -23,7 +23,7 @@ export class PageJudge {
   /** `hintsLsn`: the end of the WAL on which hints may depend. */
   constructor(
     private readonly reader: ReadRouter,
-    private readonly start: StartingVolume,
+    private readonly start: JudgedVolume,
     private readonly hintsLsn: Lsn = start.lsn,
   ) {}
 

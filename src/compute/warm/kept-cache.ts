@@ -56,6 +56,11 @@ export interface StartingVolume extends OfMajorVersion {
   history(end: Lsn): Promise<EpochHistory>;
 }
 
+/** What the checked mode needs to know of it. */
+export type JudgedVolume = Pick<StartingVolume, 'lsn' | 'isPrimary' | 'postgresMajor'> & {
+  readonly volume: { readonly volumeId: string };
+};
+
 export function keptFileOf(dataDir: string): string {
   return path.join(path.dirname(dataDir), KEPT_FILE);
 }

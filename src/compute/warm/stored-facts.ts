@@ -17,7 +17,7 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import { GLOBAL_TABLESPACE } from '../../engine/wal/relation-path.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import type { ReadRouter } from '../nodes/read-router.js';
-import type { StartingVolume } from './kept-cache.js';
+import type { JudgedVolume } from './kept-cache.js';
 import {
   deleterOf,
   wasNeverInserted,
@@ -52,7 +52,7 @@ export class StoredFacts implements Transactions {
     private readonly reader: ReadRouter,
     readonly lsn: Lsn,
     private readonly frame: DataDirFrame,
-    start: StartingVolume,
+    start: JudgedVolume,
   ) {
     const states = frame.twoPhase.map(({ data }) => parseTwoPhaseState(data, 'in the volume', start));
     this.prepared = new Set(states.flatMap(({ xid, subxacts }) => [xid, ...subxacts]));
@@ -66,7 +66,7 @@ export class StoredFacts implements Transactions {
       .map(catalogXminOf);
   }
 
-  static async asOf(lsn: Lsn, reader: ReadRouter, start: StartingVolume): Promise<StoredFacts> {
+  static async asOf(lsn: Lsn, reader: ReadRouter, start: JudgedVolume): Promise<StoredFacts> {
     const frame = await reader.read('the list of databases', (node) => node.dataDirFrame({ lsn }));
     return new StoredFacts(reader, lsn, frame, start);
   }

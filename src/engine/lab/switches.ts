@@ -35,7 +35,7 @@ export interface ComputeSwitches {
   preferredHolders: boolean;
   /** Whether PostgreSQL reads pages from the pool itself. Otherwise each comes from a storage node. */
   pagePool: boolean;
-  /** Whether a branch's primary reads unchanged blocks from the files of its ancestors' computes on this host. */
+  /** Whether branches, replicas and point-in-time computes read unchanged blocks from the files of other computes on this host. */
   borrowing: boolean;
   /**
    * Whether pools that nodes serve as remote memory are read: `auto`, `off`, or `always`, even if the pool is on this

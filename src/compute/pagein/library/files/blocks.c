@@ -362,6 +362,32 @@ static bool find_pages(const struct iovec *iov, int count, char **pages)
     return true;
 }
 
+/* Like keep_pages(), for those of the blocks `r` that were borrowed. */
+static void keep_borrowed(const struct tracked *t, int fd, int lock_fd, struct range r, char *const *pages,
+                          const bool *is_borrowed)
+{
+    for (uint32_t i = 0, end; i < r.end - r.first; i = end) {
+        end = i + 1;
+        if (!is_borrowed[i]) continue;
+        while (end < r.end - r.first && is_borrowed[end] && pages[end] == pages[end - 1] + BLOCK_SIZE) end++;
+        if (!keep_pages(t, fd, lock_fd, pages[i], (struct range){r.first + i, r.first + end})) return;
+    }
+}
+
+/* Returns whether any page was borrowed. Blocks that are to be kept are locked, so that they stay absent. */
+static bool take_lent(const struct tracked *t, int fd, struct range r, char *const *pages, bool *is_borrowed,
+                      bool keeps)
+{
+    int lock_fd = keeps ? lock_blocks(t, fd, r) : -1;
+    if (keeps && lock_fd < 0) return false;
+    /* Without the lock, its descriptor cannot show a map that is cut short. */
+    bool has_any = r.end <= length_of(t, fd) && borrow(t, r, pages, is_borrowed) > 0 &&
+                   map_is_whole(t, lock_fd) && borrowed_accept(t, r, pages, is_borrowed);
+    if (!keeps) return has_any;
+    if (has_any) keep_borrowed(t, fd, lock_fd, r, pages, is_borrowed);
+    return unlock(lock_fd, has_any);
+}
+
 ssize_t read_borrowing(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
     char *pages[RUN_MAX];
@@ -370,15 +396,14 @@ ssize_t read_borrowing(const struct tracked *t, int fd, const struct iovec *iov,
     size_t size = total_size(iov, count);
     struct range r = blocks_of(t, offset, size);
     if (!may_borrow(t) || offset % BLOCK_SIZE != 0 || !find_pages(iov, count, pages)) return 0;
-    if (((size_t) offset + size) / BLOCK_SIZE > length_of(t, fd)) return 0;
-    if (borrow(t, r, pages, is_borrowed) == 0) return 0;
-    /* The marks were read without the lock, whose descriptor would have shown a map that is cut short. */
-    if (!map_is_whole(t, -1) || !borrowed_accept(t, r, pages, is_borrowed)) return 0;
-    bool is_scan = r.end - r.first >= SCAN_BLOCKS;
+    if (size == 0 || r.end - r.first != size / BLOCK_SIZE) return 0;
+    bool keeps = borrowing_keeps();
+    if (!take_lent(t, fd, r, pages, is_borrowed, keeps)) return 0;
+    bool is_scan = !keeps && r.end - r.first >= SCAN_BLOCKS;
     for (uint32_t i = 0, end; i < r.end - r.first; i = end + 1) {
         for (end = i; end < r.end - r.first && !is_borrowed[end]; end++)
             rest[end] = (struct iovec){pages[end], BLOCK_SIZE};
-        if (end < r.end - r.first) hints_note_borrowed(t, r.first + end, pages[end]);
+        if (end < r.end - r.first && !keeps) hints_note_borrowed(t, r.first + end, pages[end]);
         if (end == i) continue;
         bool keeps_none = is_scan && is_first_miss(t, r.first + i);
         ssize_t n =

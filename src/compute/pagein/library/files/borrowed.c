@@ -22,7 +22,7 @@
 
 /* MAPS/borrowed; NULL unless this compute borrows. */
 static struct {
-    uint64_t count;
+    uint64_t count, kept_max;
     bool is_checked;
 } *report;
 /* Shared by the server's processes. */
@@ -44,6 +44,8 @@ bool borrowing_configure(void)
 }
 
 bool borrowing_is_checked(void) { return report && report->is_checked; }
+
+bool borrowing_keeps(void) { return __atomic_load_n(&report->count, __ATOMIC_RELAXED) < report->kept_max; }
 
 bool may_borrow(const struct tracked *t)
 {

@@ -1,6 +1,6 @@
 /*
- * The borrower's side of a loan: which of its own blocks may come from a lender. They go only to the reader,
- * and stay REMOTE. Nothing here takes a lock on a block.
+ * The borrower's side of a loan: which of its own blocks may come from a lender. Nothing here takes a lock
+ * on a block, or changes its mark.
  */
 #ifndef OPENAURORA_PAGEIN_BORROWED_H
 #define OPENAURORA_PAGEIN_BORROWED_H
@@ -13,6 +13,8 @@
 bool borrowing_configure(void);
 bool borrowing_is_checked(void);
 bool may_borrow(const struct tracked *t);
+/* Whether the next borrowed blocks are to be written to this compute's files, as a replica's are. */
+bool borrowing_keeps(void);
 
 /*
  * Reads what it can of the blocks `r`, at most RUN_MAX, sets `is_borrowed` for each, and returns their

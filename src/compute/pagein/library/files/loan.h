@@ -1,5 +1,5 @@
 /*
- * The loans of a branch's primary, which its daemon publishes in MAPS/loans (PROTOCOL.md), and the reading of
+ * The loans of a compute, which its daemon publishes in MAPS/loans (PROTOCOL.md), and the reading of
  * a lender's files. docs/architecture/borrowing.md gives the reason for each check.
  */
 #ifndef OPENAURORA_PAGEIN_LOAN_H
