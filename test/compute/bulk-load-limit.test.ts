@@ -139,6 +139,21 @@ describe('the bulk load limit', () => {
     assert.ok(slow < 200 * 1024, `${slow} bytes`);
   });
 
+  it('keeps the window of a load that is slower than the quorum, and flushes it in quarters', () => {
+    let [window, durable] = [0, 0];
+    const limit = new BulkLoadLimit(
+      { lagBytes: WANTED, bytesPerSecondMin: MIB / 4 },
+      { setBulkLoadRate: () => undefined, setBulkLoadWindow: (told) => (window = told) },
+    );
+    for (let ms = 0; ms < 20_000; ms += 20) {
+      const step = Math.max(32 * 1024, window / 4);
+      limit.update(null, { applied: durable, lag: step }, ms);
+      limit.update(null, { applied: (durable += step), lag: 0 }, ms + 1);
+      // Below this, each session sets a timer at every wait.
+      assert.ok(window >= 256 * 1024, `${window} bytes after ${ms} ms`);
+    }
+  });
+
   it('does not slow a load that writes less than nodes can accept', () => {
     const { written, limit } = play({ writes: 20, takes: 100, applies: 30, seconds: 10 });
     assert.ok(Math.abs(written - 200) < 0.01);

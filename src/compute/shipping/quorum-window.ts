@@ -105,13 +105,14 @@ export class QuorumWindow {
     const longestMs = roundTripMs + QUEUE_MS_MAX;
     const leastMs = this.isAlone ? DELAY_MS_ALONE : DELAY_MS_MIN;
     const wantedMs = Math.max(leastMs, Math.min(ROUND_TRIPS * roundTripMs, longestMs));
+    const isFilled = bytes > this.size / 2;
     const perMs = bytes / tookMs;
     const wanted = Math.max(perMs * wantedMs, Math.min(BYTES_HARMLESS, perMs * longestMs), BYTES_MIN);
     if (tookMs > wantedMs) this.allowed = wanted;
     // A burst passes faster than a stream would, so its rate is discounted.
     if (tookMs <= wantedMs || wanted > this.size) this.grow(Math.min(wanted, GROWTH * bytes));
     else this.size = wanted;
-    if (nowMs >= this.periodEndMs) this.beginPeriod(wantedMs, nowMs);
+    if (nowMs >= this.periodEndMs) this.beginPeriod(wantedMs, isFilled, nowMs);
   }
 
   private grow(size: number): void {
@@ -119,9 +120,9 @@ export class QuorumWindow {
     this.allowed = Math.max(this.allowed, this.size);
   }
 
-  private beginPeriod(wantedMs: number, nowMs: number): void {
-    // A load that has just begun found no queue.
-    if (nowMs - this.triedAtMs < PERIOD_MS_MIN) this.drainedEnd = this.end;
+  private beginPeriod(wantedMs: number, isFilled: boolean, nowMs: number): void {
+    // A load that has just begun, or is slower than the quorum, found no queue. The latter could not regain the window.
+    if (isFilled && nowMs - this.triedAtMs < PERIOD_MS_MIN) this.drainedEnd = this.end;
     this.periodEndMs = nowMs + Math.max(PERIOD_MS_MIN, PERIOD_DELAYS * wantedMs);
     this.quickestBeforeMs = this.quickestMs;
     this.quickestMs = Infinity;
@@ -130,6 +131,6 @@ export class QuorumWindow {
   private endDrain(): void {
     this.drainedEnd = null;
     // The load fills the window at once, and a burst waits longer than a stream.
-    this.size = Math.max(BYTES_MIN, this.size / 2);
+    this.size = Math.max(this.allowed < BYTES_UNTRIED ? BYTES_MIN : BYTES_UNTRIED, this.size / 2);
   }
 }
