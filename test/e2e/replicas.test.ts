@@ -435,7 +435,7 @@ describe('read replicas', function () {
         insert into dense select id, 0, repeat('x', 500) from generate_series(1, ${blocks}) id`);
       await primary.query('checkpoint');
       try {
-        await computes.add('fresh', { settings: { recovery_prefetch: prefetch } });
+        await computes.add('fresh', { settings: { recovery_prefetch: prefetch }, borrows: false });
         const replica = await computes.client('fresh');
         const served = async (): Promise<number> => {
           await caughtUp(primary, replica);

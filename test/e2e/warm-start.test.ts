@@ -166,7 +166,7 @@ describe('a warm start', function () {
   });
 
   it('follows a switchover, on both computes', async () => {
-    await computes.add('r1', { settings: { autovacuum: 'off' } });
+    await computes.add('r1', { settings: { autovacuum: 'off' }, borrows: false });
     assert.ok((await check('r1')) >= TABLE_BYTES / BLCKSZ);
     await write('primary', 'update big set n = n + 1 where id % 100 = 0');
     await switchTo('r1');

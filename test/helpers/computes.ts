@@ -5,6 +5,7 @@ import { addReplica, startComputeNamed } from '../../src/cluster/computes/comput
 import type { ComputeReport } from '../../src/cluster/status/status.js';
 import { formatLsn, parseLsn } from '../../src/engine/lsn.js';
 import { eventually, type TestCluster } from './cluster.js';
+import { withEnvironment } from './storage-settings.js';
 import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
 import { computePid } from '../../src/cluster/directory/running.js';
 
@@ -15,6 +16,8 @@ export interface ReplicaOptions {
   failover?: boolean;
   priority?: number;
   settings?: Record<string, string>;
+  /** False: it reads every block from storage, as on another host than its primary's. */
+  borrows?: boolean;
 }
 
 export class Computes {
@@ -23,15 +26,20 @@ export class Computes {
   constructor(readonly cluster: TestCluster) {}
 
   async add(name: string, options: ReplicaOptions = {}): Promise<number> {
-    const { port } = await addReplica({
-      root: this.cluster.layout.root,
-      name,
-      start: true,
-      timeoutMs: PATIENCE_MS,
-      failover: options.failover ?? false,
-      priority: options.priority ?? 50,
-      settings: options.settings ?? {},
-    });
+    const daemon = options.borrows === false && {
+      AURORA_COMPUTE_SETTINGS: '{"switches": {"borrowing": false}}',
+    };
+    const { port } = await withEnvironment({ ...daemon }, () =>
+      addReplica({
+        root: this.cluster.layout.root,
+        name,
+        start: true,
+        timeoutMs: PATIENCE_MS,
+        failover: options.failover ?? false,
+        priority: options.priority ?? 50,
+        settings: options.settings ?? {},
+      }),
+    );
     return port;
   }
 
