@@ -223,6 +223,7 @@ static ssize_t advance(int fd, off_t from, ssize_t done)
 ssize_t read(int fd, void *buf, size_t size)
 {
     ready();
+    if (map_marks(fd) < 0) return -1;
     if (!tracked(fd)) return unless_cut(fd, size, real.read(fd, buf, size));
     ssize_t wanted = copy_skip(fd, size);
     if (wanted < 0) return -1;
@@ -264,6 +265,7 @@ static ssize_t read_reported(struct tracked *t, int fd, const struct iovec *iov,
 ssize_t pread(int fd, void *buf, size_t size, off_t offset)
 {
     ready();
+    if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     if (!t) {
         senders_before_read(fd, offset, size);
@@ -290,6 +292,7 @@ ssize_t __pread64_chk(int fd, void *buf, size_t size, off64_t offset, size_t cap
 ssize_t preadv(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
+    if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     if (t) return read_reported(t, fd, iov, count, offset);
     return unless_cut(fd, total_size(iov, count), real.preadv(fd, iov, count, offset));
@@ -332,6 +335,7 @@ ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
     limit_bulk_load();
+    if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     ssize_t n = t ? write_reported(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset);
     return written(fd, count == 1 ? iov->iov_base : NULL, offset, grown(fd, offset, n));
@@ -346,6 +350,7 @@ ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
 {
     ready();
     limit_bulk_load();
+    if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     struct iovec iov = {(void *) buf, size};
     if (t) return written(fd, buf, offset, grown(fd, offset, write_reported(t, fd, &iov, 1, offset)));
@@ -362,6 +367,7 @@ ssize_t pwrite64(int fd, const void *buf, size_t size, off64_t offset)
 int ftruncate(int fd, off_t size)
 {
     ready();
+    if (size > 0 && map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     /* PostgreSQL's truncation must not hide another's. */
     if (check_descriptor(fd) < 0) return -1;
@@ -422,6 +428,7 @@ int posix_fallocate(int fd, off_t offset, off_t size)
 {
     ready();
     limit_bulk_load();
+    if (map_marks(fd) < 0) return errno;
     struct tracked *t = tracked(fd);
     int result = t ? allocate(t, fd, offset, size) : real.posix_fallocate(fd, offset, size);
     if (result == 0) grown(fd, offset, size);
@@ -433,6 +440,7 @@ int posix_fallocate64(int fd, off64_t offset, off64_t size) { return posix_fallo
 int posix_fadvise(int fd, off_t offset, off_t size, int advice)
 {
     ready();
+    if (advice == POSIX_FADV_WILLNEED && map_marks(fd) < 0) return errno;
     struct tracked *t = tracked(fd);
     if (t && advice == POSIX_FADV_WILLNEED) {
         /*

@@ -74,7 +74,7 @@ static int settle(const char *path, const char *rel)
     }
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return -2;
-    int held = tracked(fd) ? hold_whole(tracked(fd), fd) : -1, saved = errno;
+    int held = map_marks(fd) == 0 && tracked(fd) ? hold_whole(tracked(fd), fd) : -1, saved = errno;
     int result = tracked(fd) && held < 0 ? -2 : held;
     close(fd);
     errno = saved;

@@ -81,14 +81,12 @@ enum { LOCK_DROPPED = -2 };
  */
 static int lock_blocks(const struct tracked *t, int fd, struct range r)
 {
-    struct stat st;
     if (files_are_lost()) return io_error();
     /* Otherwise every read of fixups after a mark writes the inode. */
     int lock_fd = open_map(t, O_RDWR | O_NOATIME);
     if (lock_fd < 0) {
         int err = errno;
-        /* Dropped while we had it open: its contents no longer matter. */
-        if (!expected_is_current(t->expected) && fstat(fd, &st) == 0 && st.st_nlink == 0) return LOCK_DROPPED;
+        if (is_dropped(t, fd)) return LOCK_DROPPED;
         complain("%s: could not lock its map: %s", t->rel, strerror(err));
         return io_error();
     }
@@ -540,7 +538,8 @@ int truncate_locked(const struct tracked *t, int fd, off_t size)
     /* The cut may fall inside the last remaining block. */
     struct range behind = {cut < length ? cut : length, t->nblocks};
     int64_t deadline_ms = agent_deadline();
-    int lock_fd = behind.first < behind.end ? lock_blocks(t, fd, behind) : LOCK_DROPPED;
+    int lock_fd =
+        behind.first < behind.end && (length > 0 || size > 0) ? lock_blocks(t, fd, behind) : LOCK_DROPPED;
     if (lock_fd == LOCK_DROPPED) return real.ftruncate(fd, size);
     if (lock_fd < 0) return -1;
     char page[BLOCK_SIZE] IO_ALIGNED;

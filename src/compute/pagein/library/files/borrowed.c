@@ -50,7 +50,7 @@ bool borrowing_keeps(void) { return __atomic_load_n(&report->count, __ATOMIC_REL
 bool may_borrow(const struct tracked *t)
 {
     struct block_range file;
-    if (!report || !t->stamps || !parse_main_fork(t->rel, &file)) return false;
+    if (!report || !t->has_stamps || !parse_main_fork(t->rel, &file)) return false;
     if (file.relation < FIRST_USER_OID) return false;
     return !__atomic_load_n(&shared->is_copy[file.database % COPY_PLACES], __ATOMIC_ACQUIRE);
 }

@@ -52,9 +52,51 @@ void forget(int fd)
     files[fd] = NULL;
     if (--t->refs > 0) return;
     int saved = errno;
-    munmap((void *) t->map, t->stamps ? STAMPS_END : t->nblocks);
+    if (t->map) munmap((void *) t->map, t->has_stamps ? STAMPS_END : t->nblocks);
     free(t);
     errno = saved;
+}
+
+static int map_into(struct tracked *t, int map_fd)
+{
+    size_t size = t->has_stamps ? STAMPS_END : t->nblocks;
+    uint8_t *map =
+        mmap(NULL, size, t->has_stamps ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, map_fd, 0);
+    if (map == MAP_FAILED) return -1;
+    /* Otherwise the kernel fills its cache with the holes around each page that is used. */
+    if (t->has_stamps) madvise(map, size, MADV_RANDOM);
+    t->stamps = t->has_stamps ? (struct stamp *) (map + STAMP_AT(0)) : NULL;
+    __atomic_store_n(&t->map, map, __ATOMIC_RELEASE);
+    return 0;
+}
+
+static int refuse_map(const char *rel)
+{
+    int saved = errno;
+    /* PostgreSQL closes another file, and tries again. */
+    if (saved == EMFILE || saved == ENFILE) return -1;
+    complain("%s: could not use its map: %s", rel, strerror(saved));
+    errno = EIO;
+    return -1;
+}
+
+bool is_dropped(const struct tracked *t, int fd)
+{
+    struct stat st;
+    return !expected_is_current(t->expected) && fstat(fd, &st) == 0 && st.st_nlink == 0;
+}
+
+int map_marks(int fd)
+{
+    struct tracked *t = tracked(fd);
+    if (!t || __atomic_load_n(&t->map, __ATOMIC_ACQUIRE)) return 0;
+    int map_fd = open_map(t, O_RDWR), result = 0, saved = errno;
+    /* A later file of its name may have a map with the same inode number. */
+    if (t->expected.entry && is_dropped(t, fd)) forget(fd);
+    else if (map_fd < 0 || map_into(t, map_fd) < 0) result = -1, saved = map_fd < 0 ? saved : errno;
+    if (map_fd >= 0) real.close(map_fd);
+    errno = saved;
+    return result < 0 ? refuse_map(t->rel) : 0;
 }
 
 int track(int fd, const char *rel, int flags)
@@ -64,53 +106,35 @@ int track(int fd, const char *rel, int flags)
     forget(fd); /* left over only if the descriptor was closed without our close() */
     if (map_path(path, rel) < 0) return -1;
     struct expectation before = expectation_of(expected_of(fd));
-    int map_fd = real.open(path, O_RDWR | O_CLOEXEC);
-    if (map_fd < 0) {
-        /* PostgreSQL closes another file, and tries again. */
-        if (errno == EMFILE || errno == ENFILE) return -1;
-        if (check_map(&before, NULL) < 0 || (errno != ENOENT && errno != ENOTDIR && errno != EISDIR)) {
-            complain("%s: could not open its map: %s", rel, strerror(errno));
-            errno = EIO;
-            return -1;
-        }
+    if (fstatat(AT_FDCWD, path, &st, 0) < 0) {
+        if (check_map(&before, NULL) < 0 || (errno != ENOENT && errno != ENOTDIR)) return refuse_map(rel);
         /* No map: a local file, unless file and map were both removed just now. */
         if (fstat(fd, &st) < 0 || st.st_nlink > 0) return 0;
         errno = ENOENT;
         return -1;
     }
-    struct tracked *t = NULL;
-    uint8_t *map = MAP_FAILED;
-    int result = -1;
-    size_t size = 0;
-    if (fstat(map_fd, &st) < 0 || check_map(&before, &st) < 0) goto out;
-    if (!S_ISREG(st.st_mode) || st.st_size == 0) {
-        result = 0;
-        goto out;
-    }
+    if (S_ISDIR(st.st_mode) && !before.file.entry) return 0;
+    if (check_map(&before, &st) < 0) return refuse_map(rel);
+    if (!S_ISREG(st.st_mode) || st.st_size == 0) return 0;
     if ((unsigned) fd >= FD_MAX) {
         errno = EMFILE;
-        goto out;
+        return -1;
     }
-    bool has_stamps = st.st_size >= STAMPED_MAP_BYTES;
-    uint32_t marks = st.st_size < SEGMENT_BLOCKS ? (uint32_t) st.st_size : SEGMENT_BLOCKS;
-    size = has_stamps ? STAMPS_END : marks;
-    map = mmap(NULL, size, has_stamps ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, map_fd, 0);
-    if (map == MAP_FAILED || !(t = malloc(sizeof *t + strlen(rel) + 1))) goto out;
-    /* Otherwise the kernel fills its cache with the holes around each page that is used. */
-    if (has_stamps) madvise(map, size, MADV_RANDOM);
-    struct stamp *stamps = has_stamps ? (struct stamp *) (map + STAMP_AT(0)) : NULL;
-    *t = (struct tracked){map,       stamps,    marks, 1,          (flags & O_ACCMODE) == O_RDWR,
-                          st.st_dev, st.st_ino, 0,     before.file};
+    struct tracked *t = malloc(sizeof *t + strlen(rel) + 1);
+    if (!t) return -1;
+    *t = (struct tracked){.has_stamps = st.st_size >= STAMPED_MAP_BYTES,
+                          .nblocks = st.st_size < SEGMENT_BLOCKS ? (uint32_t) st.st_size : SEGMENT_BLOCKS,
+                          .refs = 1,
+                          .writable = (flags & O_ACCMODE) == O_RDWR,
+                          .map_dev = st.st_dev,
+                          .map_ino = st.st_ino,
+                          .expected = before.file};
     memcpy(t->rel, rel, strlen(rel) + 1);
     files[fd] = t;
-    result = 0;
-out:;
-    int saved = errno;
-    if (result < 0) complain("%s: could not use its map: %s", rel, strerror(saved));
-    if (!t && map != MAP_FAILED) munmap(map, size);
-    real.close(map_fd);
-    errno = saved;
-    return result;
+    /* Only a file with an entry can be told later from its successor. */
+    if (before.file.entry || map_marks(fd) == 0) return 0;
+    forget(fd);
+    return -1;
 }
 
 int track_duplicate(int from, int to)

@@ -20,8 +20,9 @@
 
 /* The state of an open file that has a map. Shared by duplicates of the descriptor. */
 struct tracked {
-    const uint8_t *map;
-    struct stamp *stamps; /* in the same mapping; NULL if the map has none */
+    const uint8_t *map;   /* NULL until map_marks() */
+    struct stamp *stamps; /* in the same mapping */
+    bool has_stamps;
     uint32_t nblocks;
     int refs;
     bool writable;
@@ -45,6 +46,14 @@ struct tracked *tracked(int fd);
  * After -1, with errno, the file must not be used.
  */
 int track(int fd, const char *rel, int flags);
+/*
+ * Call this before a descriptor's marks or stamps are used. PostgreSQL opens many files only to create,
+ * measure or empty them, and a mapping would double that cost. A file that has been dropped is no longer
+ * tracked afterwards. Returns 0, also for a local file, or -1 with errno.
+ */
+int map_marks(int fd);
+/* Whether PostgreSQL has dropped the file while it was open, so that its contents no longer matter. */
+bool is_dropped(const struct tracked *t, int fd);
 /* Lets `to` stand for the same file as `from`. -1 with errno when it cannot. */
 int track_duplicate(int from, int to);
 void forget(int fd);

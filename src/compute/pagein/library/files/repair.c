@@ -76,7 +76,7 @@ static int repair(const struct tracked *t, int fd, int lock_fd, uint32_t block, 
 int read_verified(const struct tracked *t, int fd, int lock_fd, uint32_t block, char *page,
                   int64_t deadline_ms)
 {
-    bool has_stamp = t->stamps && block < t->nblocks;
+    bool has_stamp = t->has_stamps && block < t->nblocks;
     for (;;) {
         struct stamp stamp = has_stamp ? stamp_of(t, block) : (struct stamp){0, 0, 0};
         ssize_t n = real.pread(fd, page, BLOCK_SIZE, (off_t) block * BLOCK_SIZE);

@@ -21,7 +21,10 @@ const struct wal_positions *wal_positions;
 
 static uint64_t present_stamp(void) { return wal_positions ? wal_positions->stamp() : STAMP_UNKNOWN; }
 
-static bool is_stamped(const struct tracked *t, uint32_t block) { return t->stamps && block < t->nblocks; }
+static bool is_stamped(const struct tracked *t, uint32_t block)
+{
+    return t->has_stamps && block < t->nblocks;
+}
 
 bool is_writable(void *word)
 {
@@ -94,7 +97,7 @@ static void cancel_write(const struct tracked *t, uint32_t block)
 
 bool read_is_intact(const struct tracked *t, const struct iovec *iov, off_t offset, size_t size)
 {
-    if (!t->stamps) return true;
+    if (!t->has_stamps) return true;
     if (offset % BLOCK_SIZE != 0 || size % BLOCK_SIZE != 0) return false;
     uint32_t block = (uint32_t) (offset / BLOCK_SIZE);
     for (size_t at = 0; size > 0 && is_stamped(t, block); size -= BLOCK_SIZE, at += BLOCK_SIZE, block++) {
