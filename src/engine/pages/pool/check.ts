@@ -1,6 +1,6 @@
 /**
  * The mode in which tests compare with storage every page from the pool, every write that a compute drops, and every
- * block that a warm start adopts or a branch borrows. Daemons append differences to the file that AURORA_POOL_CHECK names, and what they
+ * block that a warm start adopts or a compute borrows. Daemons append differences to the file that AURORA_POOL_CHECK names, and what they
  * have compared to one beside it.
  */
 import { appendFileSync, readFileSync } from 'node:fs';
