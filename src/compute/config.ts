@@ -181,8 +181,8 @@ export interface ComputeConfig {
    */
   keepCache: boolean;
   /**
-   * After a cold start, up to this many bytes of the blocks that were in use before are fetched in the
-   * background. 0: none are.
+   * Up to this many bytes are fetched in the background: after a cold start the blocks that were in use before, and on
+   * main's primary those around blocks that clients keep missing. 0: none are.
    */
   prewarmBytes: number;
   /** A primary that has been idle for this long sleeps until the next client connects. null: never. */

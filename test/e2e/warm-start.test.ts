@@ -165,6 +165,31 @@ describe('a warm start', function () {
     assert.equal((expected as { small: string }).small, '2');
   });
 
+  it('is made up for by a fetch of the blocks around those that clients keep missing', async () => {
+    const blocks = TABLE_BYTES / BLCKSZ;
+    const read = (from: number, count: number): Promise<unknown> =>
+      ask(
+        'primary',
+        ...Array.from(
+          { length: count },
+          (_, i) => `select n from big where ctid = '(${((from + i) * 151) % blocks},1)'`,
+        ),
+      );
+    await stopAndRemoveCache();
+    rmSync(path.join(cluster.computeDir, 'hot-blocks'), { force: true });
+    await start('primary');
+    await read(0, 40);
+    assert.equal((await cacheOf('primary')).prewarmedBytes, 0);
+    await read(40, 40);
+    await eventually(
+      'the table is fetched',
+      async () => (await cacheOf('primary')).prewarmedBytes >= (blocks - 80) * BLCKSZ,
+    );
+    const fetched = await check('primary');
+    assert.ok(fetched < blocks / 3, `${fetched} blocks were fetched`);
+    await compareWithStorage('primary');
+  });
+
   it('follows a switchover, on both computes', async () => {
     await computes.add('r1', { settings: { autovacuum: 'off' }, borrows: false });
     assert.ok((await check('r1')) >= TABLE_BYTES / BLCKSZ);

@@ -168,6 +168,8 @@ const SETTINGS_FILE = 'postgresql.auto.conf';
 export class PageAgent {
   /** The time from a request for blocks to its reply. */
   readonly latency = new LatencyHistogram(READ_BUCKETS_SECONDS);
+  /** Is told of each single block that a client fetches outside a scan. */
+  onRandomRead: ((file: string, block: number) => void) | null = null;
   private readonly server: net.Server;
   private readonly connections = new Set<AgentConnection>();
   private readonly readAhead: ReadAhead;
@@ -361,6 +363,7 @@ export class PageAgent {
     checkRange(request);
     const { name, first, count } = request;
     const isScan = this.readAhead.isScan(name, first, count);
+    if (!isScan && count === 1 && !this.readAhead.holds(name, first)) this.onRandomRead?.(name, first);
     if (isScan && this.options.pool?.passes(name, first, count)) return false;
     return this.source.keeps?.(name, first, count, isScan) ?? true;
   }

@@ -79,7 +79,10 @@ export async function startPrimaryRun(
     const { agent, cache, source } = pages;
     const beforePrewarm = (): Promise<void> => source.savePrefetchList();
     warmer.saw(recoveryLsn, core.history);
-    useDirectories(dirs, context, warmer.start({ directories, agent, cache, beforePrewarm }));
+    const paging = { directories, agent, cache, beforePrewarm };
+    useDirectories(dirs, context, warmer.start(paging));
+    // A branch is to take little disk space, and a user's policies decide alone.
+    if (!context.config.ofBranch && !context.policies) warmer.followMisses(paging);
     lease.moveTo(() => writer.commitLsn);
     log.info(
       {

@@ -20,7 +20,8 @@ import type { PageAgent } from '../pagein/page-agent.js';
 import type { PgInstall } from '../postgres/install.js';
 import type { Adoption } from './adoption.js';
 import { keepCache, recordRun, type StartingVolume } from './kept-cache.js';
-import { fetchHotBlocks, listHotBlocks, type PrewarmProgress } from './prewarm.js';
+import { MissedRegions } from './missed-regions.js';
+import { fetchBlocks, fetchHotBlocks, listHotBlocks, mayFetch, type PrewarmProgress } from './prewarm.js';
 import type { ColdReason, Extent } from './rule.js';
 
 /** The list of hot blocks. It is in the compute's directory, so that it outlives those of the runs. */
@@ -85,6 +86,7 @@ export class CacheWarmer {
   private readonly closing = new AbortController();
   private work: Promise<void> = Promise.resolve();
   private fetching: Promise<void> = Promise.resolve();
+  private following: Promise<void> = Promise.resolve();
   private lastWork: Promise<void> = Promise.resolve();
 
   constructor(
@@ -127,6 +129,25 @@ export class CacheWarmer {
     return listed;
   }
 
+  /** From now on fetches the regions that clients keep missing. That spares them misses, so it does not give way to them. */
+  followMisses({ agent, cache, beforePrewarm }: CacheWarmerParts): void {
+    const { config, install, pagein } = this.options;
+    const { signal } = this.stopping;
+    const limits = { bytes: config.prewarmBytes, hasRoom: () => cache?.hasRoom ?? true };
+    const regions = new MissedRegions();
+    const fetchWanted = async (): Promise<void> => {
+      if (!regions.isAnyWanted || !mayFetch(limits, this.progress)) return;
+      await beforePrewarm?.();
+      await fetchBlocks({ install, pagein, signal }, regions.lines(), limits, this.progress);
+    };
+    agent.onRandomRead = (file, block) => {
+      if (!mayFetch(limits, this.progress) || !regions.missed(file, block)) return;
+      this.following = this.following.then(() =>
+        this.attempt('could not fetch a region that is often missed', fetchWanted),
+      );
+    };
+  }
+
   /** Lets the next start adopt the files after a sudden end. Call this once PostgreSQL runs, and when a new epoch is seen. */
   saw(walFrom: Lsn, history: EpochHistory): void {
     if (this.seen && this.seen.history.at(-1)?.epoch === history.at(-1)?.epoch) return;
@@ -164,7 +185,7 @@ export class CacheWarmer {
     this.closing.abort();
     this.adoption?.close();
     // An adoption may be waiting for storage, but it is closed.
-    await Promise.all([this.lastWork, this.adoption ? this.fetching : this.work]);
+    await Promise.all([this.lastWork, this.following, this.adoption ? this.fetching : this.work]);
   }
 
   /** Describes the files after a clean stop, which spares the next start some reading. Call this after released(). */

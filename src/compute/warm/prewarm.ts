@@ -44,8 +44,8 @@ export interface PrewarmLimits {
   readonly bytes: number;
   /** Whether the cache can take more blocks without evicting any. */
   hasRoom(): boolean;
-  /** The page agent's count of requests. */
-  requests(): number;
+  /** The page agent's count of requests. Without it, the fetch does not give way to clients. */
+  requests?(): number;
 }
 
 /** Replaces `file` with a list of at most `bytes` of a directory's blocks. Throws COMPUTE_PREWARM. */
@@ -88,7 +88,7 @@ export async function hotRuns(prewarmer: Prewarmer): Promise<BlockRun[]> {
   return runs.sort((a, b) => blocks.get(a.relNumber)! - blocks.get(b.relNumber)!);
 }
 
-/** Fetches the listed blocks that are absent, one request at a time. Throws COMPUTE_PREWARM. */
+/** Fetches the listed blocks that are absent, and gives way to clients. Throws COMPUTE_PREWARM. */
 export async function fetchHotBlocks(
   prewarmer: Prewarmer,
   file: string,
@@ -96,24 +96,38 @@ export async function fetchHotBlocks(
   progress: PrewarmProgress,
 ): Promise<void> {
   const list = await unlessAbsent(fs.readFile(file), Buffer.alloc(0));
-  if (list.length === 0) return;
+  function* lines(): Generator<string> {
+    for (let at = 0, end; (end = list.indexOf('\n', at)) >= 0; at = end + 1) {
+      yield list.toString('latin1', at, end);
+      progress.done = (end + 1) / list.length;
+    }
+  }
+  if (list.length > 0) await fetchBlocks(prewarmer, lines(), limits, progress);
+}
+
+/** Fetches the absent blocks that these lines name, one request at a time. Throws COMPUTE_PREWARM. */
+export async function fetchBlocks(
+  prewarmer: Prewarmer,
+  lines: Iterable<string>,
+  limits: PrewarmLimits,
+  progress: PrewarmProgress,
+): Promise<void> {
   const { child, ended } = start(prewarmer, 'fetch', 'pipe');
   ended.catch(() => undefined); // it is awaited below
   child.stdin!.on('error', () => undefined); // its exit says more
   const answers = createInterface(child.stdout!)[Symbol.asyncIterator]();
-  let seen = limits.requests();
+  let seen = limits.requests?.() ?? 0;
   try {
-    for (let at = 0, end; (end = list.indexOf('\n', at)) >= 0; at = end + 1) {
-      const line = list.toString('latin1', at, end);
+    for (const line of lines) {
       // After a power failure the rest of the file may be anything.
-      if (!LINE.test(line) || progress.fetchedBytes >= limits.bytes || !limits.hasRoom()) break;
+      if (!LINE.test(line) || !mayFetch(limits, progress)) break;
       const begun = performance.now();
       child.stdin!.write(`${line}\n`);
       const answer = await answers.next();
       if (answer.done) break;
       const [blocks, requests] = answer.value.split(' ').map(Number) as [number, number];
       progress.fetchedBytes += blocks * BLCKSZ;
-      progress.done = (end + 1) / list.length;
+      if (!limits.requests) continue;
       const hasOthers = limits.requests() - seen > requests;
       seen = limits.requests();
       const pauseMs = Math.min(
@@ -126,6 +140,10 @@ export async function fetchHotBlocks(
     child.stdin!.end();
     await ended;
   }
+}
+
+export function mayFetch(limits: PrewarmLimits, { fetchedBytes }: PrewarmProgress): boolean {
+  return fetchedBytes < limits.bytes && limits.hasRoom();
 }
 
 /** Like the sweeper, it is the library, loaded into a postgres that does nothing else. */

@@ -96,6 +96,16 @@ static bool fetch_range(const char *rel, struct range r)
     const struct tracked *t = tracked(fd);
     ssize_t n = 1;
     if (t && r.end > t->nblocks) r.end = t->nblocks;
+    struct range first = t ? remote_run(t, r) : r;
+    /* Where clients have left gaps, one request for the whole range is cheaper than one for each gap. */
+    if (t && first.end - first.first < count_remote(t, r)) {
+        uint32_t absent = count_remote(t, r);
+        neighbours_are(r);
+        n = pread(fd, pages, BLOCK_SIZE, (off_t) first.first * BLOCK_SIZE);
+        neighbours_are((struct range){0, 0});
+        uint32_t left = count_remote(t, r);
+        if (n > 0) blocks += left < absent ? absent - left : 0, requests++;
+    }
     while (t && n > 0) {
         struct range run = remote_run(t, r);
         if (run.first >= run.end) break;

@@ -11,10 +11,13 @@
 
 static const struct range none = {0, 0};
 static bool is_disabled;
+static struct range given;
 
 void neighbours_disable(void) { is_disabled = true; }
 
-static uint32_t count_remote(const struct tracked *t, struct range r)
+void neighbours_are(struct range group) { given = group; }
+
+uint32_t count_remote(const struct tracked *t, struct range r)
 {
     uint32_t count = 0;
     for (uint32_t b = r.first; b < r.end; b++) count += state_of(t, b) == REMOTE;
@@ -23,6 +26,7 @@ static uint32_t count_remote(const struct tracked *t, struct range r)
 
 struct range group_of(const struct tracked *t, uint32_t block, uint32_t length)
 {
+    if (given.first < given.end) return (struct range){given.first, given.end < length ? given.end : length};
     if (is_disabled || length < REGION_BLOCKS) return none;
     /* A block that follows a present one may be part of a scan, which the page agent reads ahead of. */
     if (block == 0 || state_of(t, block - 1) != REMOTE) return none;

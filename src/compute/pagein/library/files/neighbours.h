@@ -13,6 +13,10 @@
 
 /* From now on this process fetches only the blocks that it reads. */
 void neighbours_disable(void);
+/* Gives the group of this process's next reads, which must lie within it. An empty one ends that. */
+void neighbours_are(struct range group);
+
+uint32_t count_remote(const struct tracked *t, struct range r);
 
 /*
  * The group of an absent block, in a file of `length` mapped blocks. Empty if the block should be fetched
