@@ -92,7 +92,7 @@ int map_marks(int fd)
     if (!t || __atomic_load_n(&t->map, __ATOMIC_ACQUIRE)) return 0;
     int map_fd = open_map(t, O_RDWR), result = 0, saved = errno;
     /* A later file of its name may have a map with the same inode number. */
-    if (t->expected.entry && is_dropped(t, fd)) forget(fd);
+    if (is_dropped(t, fd)) forget(fd);
     else if (map_fd < 0 || map_into(t, map_fd) < 0) result = -1, saved = map_fd < 0 ? saved : errno;
     if (map_fd >= 0) real.close(map_fd);
     errno = saved;
@@ -131,8 +131,9 @@ int track(int fd, const char *rel, int flags)
                           .expected = before.file};
     memcpy(t->rel, rel, strlen(rel) + 1);
     files[fd] = t;
-    /* Only a file with an entry can be told later from its successor. */
-    if (before.file.entry || map_marks(fd) == 0) return 0;
+    /* The prewarmer and the server's last process read marks at once. Their files have no entries. */
+    if (before.file.entry || (map_marks(fd) == 0 && tracked(fd))) return 0;
+    if (!tracked(fd)) errno = ENOENT; /* it was dropped just now */
     forget(fd);
     return -1;
 }
