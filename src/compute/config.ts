@@ -97,7 +97,7 @@ export interface ComputeConfig {
   keepsPassword: boolean;
   /** The cluster is a temporary copy, whose PostgreSQL connects to no other server. */
   isTrial: boolean;
-  /** The computes on this host from whose files a branch's primary borrows blocks, the nearest ancestor's first. */
+  /** The computes on this host from whose files this one borrows blocks: its volume's, and then its ancestors', the nearest first. */
   lenders: LenderConfig[];
   /** The compute's directory. It is only a cache, and may be deleted while the compute is stopped. */
   dir: string;
@@ -183,8 +183,8 @@ export interface ComputeConfig {
    */
   keepCache: boolean;
   /**
-   * After a cold start, up to this many bytes of the blocks that were in use before are fetched in the
-   * background. 0: none are.
+   * Up to this many bytes are fetched in the background: after a cold start the blocks that were in use before, and on
+   * main's primary those around blocks that clients keep missing. 0: none are.
    */
   prewarmBytes: number;
   /** A primary that has been idle for this long sleeps until the next client connects. null: never. */
