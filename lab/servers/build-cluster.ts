@@ -234,9 +234,13 @@ export class BuildCluster {
   }
 
   /** Adds a replica at once. The cluster must have none. */
-  async addReplica(): Promise<void> {
+  async addReplica(settings?: DaemonSettings): Promise<void> {
     const replica = { name: `r${++this.made}`, port: await freePort() };
-    await this.aurora('replica', 'add', replica.name, `--port=${replica.port}`, ...WAIT);
+    this.signal.throwIfAborted();
+    await this.command(
+      ['replica', 'add', replica.name, `--port=${replica.port}`, ...WAIT],
+      settings && { AURORA_COMPUTE_SETTINGS: JSON.stringify(settings) },
+    );
     this.replica = replica;
   }
 

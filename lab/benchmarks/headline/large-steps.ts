@@ -121,7 +121,7 @@ export class LargeRun {
     const { cluster } = this;
     const ms = await timed(async () => {
       await sql(cluster, 'checkpoint'); // as pg_basebackup does
-      await cluster.addReplica();
+      await cluster.addReplica({ switches: { borrowing: false } }); // as on another host
       await firstQuery(cluster.replicaAddress, read(1));
     });
     this.add(cluster, 'replica', ms / 1000);

@@ -43,7 +43,12 @@ function rowsOf({ figures, size }: LargeResults): Row[] {
       isInSummary: true,
       ...both('branch reads'),
     },
-    { title: "a new replica's first scan", unit: 's', isInSummary: true, ...both('replica scan') },
+    {
+      title: "a new replica's first scan, through storage",
+      unit: 's',
+      isInSummary: true,
+      ...both('replica scan'),
+    },
     { title: 'loading the table', unit: 's', isInSummary: true, ...both('load') },
     ...ofFault('failover', 'a failover'),
     ...ofFault('crash', 'a crash of PostgreSQL'),

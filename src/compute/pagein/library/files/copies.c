@@ -48,6 +48,7 @@ static bool is_stored(const struct tracked *t, uint32_t block)
 
 ssize_t copy_skip(int fd, size_t size)
 {
+    if (may_skip && map_marks(target) < 0) return -1;
     const struct tracked *from = tracked(fd), *to = tracked(target);
     struct stat st;
     if (!may_skip || !to || !file_may_leave(to->rel) || sweeps() == 0 || !server_waits_for("CopyFileRead") ||
