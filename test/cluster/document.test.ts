@@ -43,7 +43,7 @@ describe('the membership document', () => {
   afterEach(() => cluster.destroy());
 
   it('is written by the first change only; a read asks no node to remember anything', async () => {
-    assert.deepEqual(await readDocument(cluster.host('a')), { isKept: true, document: null });
+    assert.deepEqual(await readDocument(cluster.host('a')), { isOnNodes: true, document: null });
     assert.deepEqual(
       cluster.nodes.map(({ record }) => record),
       [null, null, null],
@@ -129,7 +129,7 @@ describe('the membership document', () => {
     it('lets the only host remove it with its cluster.db', async () => {
       const host = two.host('a');
       await two.nodes[1]!.close();
-      assert.deepEqual(await remove(host, '2'), { isKept: false, document: null });
+      assert.deepEqual(await remove(host, '2'), { isOnNodes: false, document: null });
     });
 
     it('gives up a change that the loss interrupted', async () => {
@@ -139,10 +139,10 @@ describe('the membership document', () => {
       lost.onMessage = (name) => {
         if (name === 'AcceptDocument') closed ??= lost.close();
       };
-      assert.equal((await add(host, '3')).isKept, false);
+      assert.equal((await add(host, '3')).isOnNodes, false);
       await closed;
       assert.match(stays.record!.accepted!.value.text, /"id":"3"/);
-      assert.equal((await remove(host, '2')).isKept, false);
+      assert.equal((await remove(host, '2')).isOnNodes, false);
       host.record.change(without(host, '2'));
       const { document } = await readDocument(host);
       assert.equal(document?.configuration.members.length, 3);
@@ -163,7 +163,7 @@ describe('the membership document', () => {
         assert.match(err.hint, /--force/);
         return true;
       });
-      assert.equal((await remove({ ...second, isAlone: true }, '2')).isKept, false);
+      assert.equal((await remove({ ...second, isAlone: true }, '2')).isOnNodes, false);
     });
   });
 });

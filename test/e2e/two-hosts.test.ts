@@ -60,8 +60,8 @@ describe('two hosts that change the members of a cluster', function () {
     Cluster.use(root, async ({ layout, manifest }) => {
       const nodes = new NodeClients(root);
       try {
-        const { isKept, document } = await readDocument({ layout, record: manifest.stored, nodes });
-        assert.ok(isKept && document);
+        const { isOnNodes, document } = await readDocument({ layout, record: manifest.stored, nodes });
+        assert.ok(isOnNodes && document);
         assert.equal(document.configuration.generation, manifest.membership.generation);
       } finally {
         nodes.close();

@@ -47,8 +47,8 @@ export async function syncKeys(
   // Without the lock, a document that was read before a key's creation would revoke it.
   await withDocument(home, (access) =>
     whileNaming(access.layout, async () => {
-      const { isKept, document } = await readDocument(access);
-      if (!isKept) return;
+      const { isOnNodes, document } = await readDocument(access);
+      if (!isOnNodes) return;
       takeOver(db, keysIn(document));
       const own = ownKeys(db);
       if (isCurrent(own, keysIn(document))) return;
@@ -56,7 +56,7 @@ export async function syncKeys(
         const apiKeys = merged(own, keysIn(now));
         return { ...sameMembers(access.layout, access.record, now), apiKeys } as MembersDocument;
       });
-      if (changed.isKept) takeOver(db, keysIn(changed.document));
+      if (changed.isOnNodes) takeOver(db, keysIn(changed.document));
     }),
   );
 }

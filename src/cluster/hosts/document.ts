@@ -38,15 +38,15 @@ export interface DocumentAccess {
 
 /**
  * The document on the storage nodes, which has been copied to cluster.db by the time it is returned.
- * `document` is null until the first one is written. `isKept` is false if cluster.db alone decides: half
+ * `document` is null until the first one is written. `isOnNodes` is false if cluster.db alone decides: half
  * of the nodes are gone, and no other host has ever changed it.
  */
 export interface Kept {
-  readonly isKept: boolean;
+  readonly isOnNodes: boolean;
   readonly document: MembersDocument | null;
 }
 
-const NOT_KEPT: Kept = { isKept: false, document: null };
+const NOT_KEPT: Kept = { isOnNodes: false, document: null };
 
 /** Throws DOCUMENT_TOO_FEW, DOCUMENT_BUSY, DOCUMENT_UNREADABLE. */
 export function readDocument(access: DocumentAccess): Promise<Kept> {
@@ -152,7 +152,7 @@ class Attempt {
       if (this.isRead || !isWaiting) throw this.failure();
       return null;
     }
-    if (this.isRead && this.isUnused(stored)) return { isKept: true, document: null };
+    if (this.isRead && this.isUnused(stored)) return { isOnNodes: true, document: null };
     for (const { promised } of stored.values()) this.highest = Math.max(this.highest, promised?.number ?? 0);
     const round = new Round({ number: this.highest + 1, by: randomUUID() }, quorum);
     const prepare = round.prepare();
@@ -162,7 +162,7 @@ class Attempt {
     if (!round.isPrepared) return null;
 
     const { value, next, then } = change.proposal(round.read, quorum);
-    if (!value) return { isKept: true, document: null };
+    if (!value) return { isOnNodes: true, document: null };
     this.next = next;
     const accept = round.accept(value, next);
     const accepted = await this.ask(able, (client) => client.acceptDocument(accept, ASK_TIMEOUT_MS));
@@ -173,7 +173,7 @@ class Attempt {
     if (document.placement) record.markSpread();
     // The command stores its own change in the record, because only it knows the details.
     if (then === 'behind' || this.isRead) adoptDocument(layout, record, document);
-    return then === 'behind' ? null : { isKept: true, document };
+    return then === 'behind' ? null : { isOnNodes: true, document };
   }
 
   /**

@@ -38,7 +38,7 @@ export interface BranchChange {
   readonly made: CreatedBranch;
   /** The new name of the previous state. */
   readonly aside: string;
-  readonly isKept: boolean;
+  readonly keepsPreviousState: boolean;
   /** `made` comes from the branch itself, or from one of its former states. */
   readonly isOwnHistory: boolean;
 }
@@ -57,7 +57,7 @@ export function changeBranch(
 async function takePlace(
   home: string,
   journal: Journal,
-  { old, made, aside, isKept, isOwnHistory }: BranchChange,
+  { old, made, aside, keepsPreviousState, isOwnHistory }: BranchChange,
   options: BranchChangeOptions,
 ): Promise<{ entry: Branch; ran: boolean }> {
   const { timeoutMs, progress } = options;
@@ -73,12 +73,12 @@ async function takePlace(
     journal.record({
       running: computes.map(({ name }) => name).filter((name) => computePid(layout, name) !== null),
       settings: volume.autostart?.settings,
-      exchange: { formerId: old.volumeId, nextId: made.branch.volumeId, isDiscarded: !isKept },
+      exchange: { formerId: old.volumeId, nextId: made.branch.volumeId, isDiscarded: !keepsPreviousState },
       warnings: notice,
     }),
   );
   await stopComputes(oldRoot);
-  if (isKept) await putAside(oldRoot, timeoutMs, progress);
+  if (keepsPreviousState) await putAside(oldRoot, timeoutMs, progress);
   // A failover, or a command, may have changed them meanwhile.
   await copyComputes(oldRoot, made.root);
 

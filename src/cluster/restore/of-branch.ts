@@ -68,7 +68,7 @@ interface Plan {
   readonly oldRoot: string;
   readonly from: BranchAt;
   readonly isOwnHistory: boolean;
-  readonly isKept: boolean;
+  readonly keepsPreviousState: boolean;
 }
 
 /** Throws BRANCH_*, MOMENT_*, USAGE_INIT_SQL, and as createBranch. */
@@ -115,9 +115,9 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
     const other = registry.find(from.name);
     const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
     // The new one would share pages with it.
-    const isKept = preserveAs !== null || options.keeps === true || from.name === name;
-    if (!isKept || old.isProtected) assertGivenUp(registry, old, replacement);
-    return { old, oldRoot: registry.directory(old), from, isOwnHistory, isKept };
+    const keepsPreviousState = preserveAs !== null || options.keeps === true || from.name === name;
+    if (!keepsPreviousState || old.isProtected) assertGivenUp(registry, old, replacement);
+    return { old, oldRoot: registry.directory(old), from, isOwnHistory, keepsPreviousState };
   });
 }
 
@@ -246,12 +246,13 @@ async function exchange(
 ): Promise<RestoredBranch> {
   const aside = options.preserveAs ?? freeName(home, old.name);
   // The source's history may have led to the old one, whose pages are shared then.
-  const isKept =
-    plan.isKept || BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
-  const change = { old, made, aside, isKept, isOwnHistory };
+  const keepsPreviousState =
+    plan.keepsPreviousState ||
+    BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
+  const change = { old, made, aside, keepsPreviousState, isOwnHistory };
   const { entry, ran } = await changeBranch(home, journal, change, options);
   const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
-  return { branch, from: from.name, keptAs: isKept ? aside : null, root: made.root, ran };
+  return { branch, from: from.name, keptAs: keepsPreviousState ? aside : null, root: made.root, ran };
 }
 
 /** Throws BRANCH_UNKNOWN, BRANCH_NO_PARENT. */

@@ -165,14 +165,14 @@ async function tryToLeave(
 
 /** Null: the node has no vote, or takes it along. Throws MEMBER_*. */
 function voteGoesTo(
-  state: Roster & Pick<SpreadState, 'statuses' | 'passing' | 'isKept'>,
+  state: Roster & Pick<SpreadState, 'statuses' | 'passing' | 'isOnNodes'>,
   id: string,
   isForced: boolean,
 ): string | null {
   const { members, statuses, passing } = state;
   if (passing?.from === id) return passing.to;
   // Without the document, taking out a lost voter is the only change that is possible.
-  if (!members.some((member) => member.id === id && member.voter) || passing?.to === id || !state.isKept)
+  if (!members.some((member) => member.id === id && member.voter) || passing?.to === id || !state.isOnNodes)
     return null;
   if (state.adding.includes(id)) return null;
   assertNonePassing(state);

@@ -38,7 +38,7 @@ export interface SpreadState {
   readonly statuses: Statuses;
   readonly placement: Placement;
   /** False if too few voters are left for the document, which only a forced command accepts. */
-  readonly isKept: boolean;
+  readonly isOnNodes: boolean;
   /** The member that is being added, if any. */
   readonly adding: readonly string[];
   readonly passing: PassingVote | null;
@@ -147,8 +147,8 @@ async function stateOf(steps: Steps): Promise<SpreadState> {
   const { voters, electQuorum } = quorumOf(steps.record.configuration);
   const isHalfLost = voters.filter((id) => statuses.has(id)).length < electQuorum;
   // Without the document the command would overlook a vote that is being passed, or a replacement.
-  const { isKept, document } =
-    first.isKept || (steps.isForced && isHalfLost) ? first : await readDocument(steps);
+  const { isOnNodes, document } =
+    first.isOnNodes || (steps.isForced && isHalfLost) ? first : await readDocument(steps);
   const known = await announcedPlacement(steps.nodes);
   const placement = newestPlacement(document, known);
   if (!placement) throw notSpread();
@@ -157,7 +157,7 @@ async function stateOf(steps: Steps): Promise<SpreadState> {
   const adding = members.filter(({ id }) => id === placement.adding).map(({ id }) => id);
   const passing = stillPassing(document, steps.record.configuration) ?? null;
   const replacing = document?.replacing ?? {};
-  return { members, statuses, placement, isKept, adding, passing, replacing };
+  return { members, statuses, placement, isOnNodes, adding, passing, replacing };
 }
 
 export function notSpread(): DbError {

@@ -53,7 +53,7 @@ export async function* catalogRecords(
   control: ControlFile,
 ): AsyncGenerator<NewRecord> {
   const dataDir = newDir(space);
-  const isKept = keptRelations(space, manifest);
+  const isCarriedOver = keptRelations(space, manifest);
   const [before, after] = [state.checkpoint, control.checkpoint];
   if (after.nextMulti !== before.nextMulti || after.nextXid < before.nextXid)
     throw unusable('its transaction counters do not continue those of the volume');
@@ -64,7 +64,9 @@ export async function* catalogRecords(
       databases.push(place);
 
   yield* transactions(dataDir, state, after.nextXid);
-  const dropped = new Map(manifest.relations.filter((rel) => !isKept(rel)).map((rel) => [keyOf(rel), rel]));
+  const dropped = new Map(
+    manifest.relations.filter((rel) => !isCarriedOver(rel)).map((rel) => [keyOf(rel), rel]),
+  );
   const mainData = encodeAbort(postgresNow(), [...dropped.values()]);
   yield { rmid: Rmgr.Transaction, info: XactOp.abort | ABORT_DROPS, xid: usableXid(after.nextXid), mainData };
   // pg_upgrade keeps the OIDs of all databases but template0.
@@ -75,7 +77,7 @@ export async function* catalogRecords(
   for (const { dir, spcOid, dbOid } of directories) {
     for (const fork of await relationsIn(dataDir, dir)) {
       const rel = { spcOid, dbOid, relNumber: fork.relNumber };
-      if (!isKept(rel)) yield* images(rel, fork);
+      if (!isCarriedOver(rel)) yield* images(rel, fork);
     }
     const map = await readOptional(path.join(dataDir, dir, 'pg_filenode.map'));
     if (map) yield record(Rmgr.RelMap, Op.updateMap, words(dbOid, spcOid, map.length), map);

@@ -56,9 +56,9 @@ export function adapt(
     if (kind === 'ACL' || kind === 'DEFAULT ACL') {
       // A service may let its roles call functions such as pg_read_file(), which it restricts by other means.
       const isLeftOut = entry.schema === 'pg_catalog' ? isOfService : isTheirs;
-      const isKept = (line: string): boolean =>
+      const isWanted = (line: string): boolean =>
         !isLeftOut((PRIVILEGE.exec(line)?.[4] ?? GRANTOR.exec(line)?.[1] ?? '').replace(/^"|"$/g, ''));
-      create = create.split('\n').filter(isKept).join('\n');
+      create = create.split('\n').filter(isWanted).join('\n');
     }
     const isOwnIdentity =
       kind === 'SEQUENCE' &&

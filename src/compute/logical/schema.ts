@@ -283,8 +283,8 @@ export class SchemaChange {
     const records: string[] = [];
     for (const entry of await this.dump()) {
       const wanted = this.wanted.get(keyOf(entry));
-      const isKept = entry.kind === 'ACL' ? this.isGranted(entry) : this.kept.has(keyOf(entry));
-      if (!wanted || !isKept || this.unfinished.has(wanted)) continue;
+      const isInPlace = entry.kind === 'ACL' ? this.isGranted(entry) : this.kept.has(keyOf(entry));
+      if (!wanted || !isInPlace || this.unfinished.has(wanted)) continue;
       if (records.push(recordOf(wanted.digest, entry)) % ENTRIES_PER_TURN === 0) await turn();
     }
     return records;

@@ -689,7 +689,7 @@ export class PageStore implements PageReader {
     await this.reopening;
     await this.flushing;
     const { names } = this.parts;
-    if (names?.options.pool.isKept && this.isWritable)
+    if (names?.options.pool.outlastsProcess && this.isWritable)
       await names.changes
         .save(path.join(this.dir, LAST_CHANGES_FILE), this.appliedLsn)
         .catch((err: unknown) => names.options.pool.failed(err));

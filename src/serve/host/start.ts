@@ -32,14 +32,15 @@ export async function settleDirectory(settings: ServeSettings, say: Say): Promis
 export function wantedNetwork(settings: ServeSettings, self: string | null, say: Say): Network | null {
   return Cluster.use(settings.root, ({ layout, manifest: { volume, storageNodes, computes } }) => {
     const now = volume.network;
-    const isKept = now !== undefined && !isLoopback(now.advertise) && settings.advertise === undefined;
-    const listen = settings.isListenGiven || !isKept ? settings.listen : now.listen;
-    if (isKept && !settings.isListenGiven && isLoopback(settings.listen))
+    const keepsFormerAddress =
+      now !== undefined && !isLoopback(now.advertise) && settings.advertise === undefined;
+    const listen = settings.isListenGiven || !keepsFormerAddress ? settings.listen : now.listen;
+    if (keepsFormerAddress && !settings.isListenGiven && isLoopback(settings.listen))
       say(
         `warning: the gateway listens on loopback only; for clients of ${now.advertise}, set AURORA_LISTEN`,
       );
     if (!settings.isListenGiven && !settings.peers && settings.advertise === undefined) return null;
-    const wanted = isKept ? { ...now, listen } : ownNetwork(settings, self);
+    const wanted = keepsFormerAddress ? { ...now, listen } : ownNetwork(settings, self);
     if (!wanted || (wanted.listen === now?.listen && wanted.advertise === now.advertise)) return null;
     const isKnown = storageNodes.some(({ dir }) => dir === '');
     const isRunning =

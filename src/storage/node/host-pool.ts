@@ -50,7 +50,7 @@ type PoolConfig = Pick<StorageConfig, 'pool' | 'dir' | 'nodeId' | 'volumeId'> &
 export class HostPool implements Pool {
   /** Only members of the cluster can work the name out, and other accounts cannot list the directory. */
   readonly path: string;
-  readonly isKept: boolean;
+  readonly outlastsProcess: boolean;
   readonly takesAll: boolean;
   readonly checked = PoolCheck.fromEnvironment();
   hasRoom = true;
@@ -80,8 +80,8 @@ export class HostPool implements Pool {
     private readonly logger: Logger,
   ) {
     const { directory } = config.pool;
-    this.isKept = directory !== null;
-    this.takesAll = this.isKept || Boolean(config.fabric?.provider);
+    this.outlastsProcess = directory !== null;
+    this.takesAll = this.outlastsProcess || Boolean(config.fabric?.provider);
     this.directory = directory ?? defaultPoolDirectory();
     makeWithParents(config.dir, 0o700);
     this.owner = fs.realpathSync(path.dirname(withDirectoryNames(config.dir)));
@@ -136,10 +136,10 @@ export class HostPool implements Pool {
   /** Call it when the stores are closed. */
   async stop(): Promise<void> {
     const { isOn } = this;
-    const file = this.isKept ? this.file(false) : null;
+    const file = this.outlastsProcess ? this.file(false) : null;
     this.isOn = false;
     if (file) await this.leaveToken(file).catch((err: unknown) => this.failed(err));
-    else if (isOn && !this.isKept) this.attempt(() => this.remove(this.path));
+    else if (isOn && !this.outlastsProcess) this.attempt(() => this.remove(this.path));
     this.use(null);
     await Promise.all([...this.releasing, this.stopRemover?.()]);
   }
@@ -228,7 +228,7 @@ export class HostPool implements Pool {
     makePoolDirectory(this.directory);
     const found = this.openExisting();
     if (found || !creates) return found;
-    if (!this.isKept)
+    if (!this.outlastsProcess)
       this.stopRemover ??= removeAtDeath(this.path, (err) =>
         this.logger.warn(
           { err: errorMessage(err) },
@@ -312,7 +312,7 @@ export class HostPool implements Pool {
     for (const directory of [former, defaultPoolDirectory()])
       if (directory && directory !== current)
         for (const file of poolsOf(this.owner, directory)) this.remove(file);
-    if (!current || !this.isKept) fs.rmSync(record, { force: true });
+    if (!current || !this.outlastsProcess) fs.rmSync(record, { force: true });
     else if (former !== current) fs.writeFileSync(record, current, { mode: 0o600 });
   }
 
@@ -343,7 +343,7 @@ export class HostPool implements Pool {
 
   /** Whether the file is as this node's last stop left it. A token is good for one start. */
   private continues(token: Buffer | null): boolean {
-    const file = token && this.isKept ? this.openExisting() : null;
+    const file = token && this.outlastsProcess ? this.openExisting() : null;
     if (!token || !file) return false;
     try {
       const stamp = readAt(file.fd, this.tokenAt, TOKENS.bytes);

@@ -40,10 +40,10 @@ export async function syncBranches(home: string): Promise<void> {
     try {
       // Most often nothing has changed. Commands then need not take turns, which is slow while a node is silent.
       const first = await readDocument(access);
-      if (!first.isKept || isCurrent(home, branchesIn(first.document))) return;
+      if (!first.isOnNodes || isCurrent(home, branchesIn(first.document))) return;
       await whileNaming(access.layout, async () => {
-        const { document, isKept } = await readDocument(access);
-        if (isKept) await takeOver(home, access, branchesIn(document));
+        const { document, isOnNodes } = await readDocument(access);
+        if (isOnNodes) await takeOver(home, access, branchesIn(document));
       });
     } catch (err) {
       if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
@@ -180,7 +180,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
   // Branches that are still being created are not announced.
   const changed = put.filter(({ state }) => state !== 'creating').map(({ isTold: _, ...branch }) => branch);
   if (changed.length + gone.length === 0) return;
-  const { isKept } = await changeDocument(access, (now) => {
+  const { isOnNodes } = await changeDocument(access, (now) => {
     const before = branchesIn(now);
     const others = before.filter(
       ({ volumeId }) => !gone.includes(volumeId) && !changed.some((branch) => branch.volumeId === volumeId),
@@ -192,7 +192,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
       branches: [...others, ...changed],
     } as WithBranches;
   });
-  if (!isKept) {
+  if (!isOnNodes) {
     // Computes trust the storage nodes, which would keep naming the former main.
     if (changed.some(({ name }) => name === MAIN)) throw tooFewForMain();
     return;

@@ -113,7 +113,7 @@ export class Steps implements DocumentAccess {
       return await readDocument(this);
     } catch (err) {
       if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
-      return { isKept: false, document: null }; // the next step reports this, if there is one
+      return { isOnNodes: false, document: null }; // the next step reports this, if there is one
     }
   }
 

@@ -63,14 +63,14 @@ export async function changePlacementWith(
 ): Promise<Placement | null> {
   const { layout, record, nodes } = access;
   const known = await announcedPlacement(nodes);
-  const { isKept, document } = await changeDocument(access, (now) => {
+  const { isOnNodes, document } = await changeDocument(access, (now) => {
     const before = newestPlacement(now, known);
     const next = change(before);
     if (next === null) return null;
     const placement = parsePlacement({ ...next, version: (before?.version ?? 0) + 1 });
     return { ...sameMembers(layout, record, now), placement };
   });
-  if (!isKept)
+  if (!isOnNodes)
     throw new DbError(
       'DOCUMENT_TOO_FEW',
       'most storage nodes with a vote must take part in a change of the placement',

@@ -18,8 +18,8 @@ export const hostsIn = (document: MembersDocument | null): readonly RecordedHost
 /** Updates this host's copy. Throws DOCUMENT_*. */
 export function syncHosts(home: string): Promise<void> {
   return withDocument(home, async (access) => {
-    const { isKept, document } = await readDocument(access);
-    if (isKept) storeKnownHosts(access.layout, hostsIn(document));
+    const { isOnNodes, document } = await readDocument(access);
+    if (isOnNodes) storeKnownHosts(access.layout, hostsIn(document));
   });
 }
 
@@ -30,13 +30,13 @@ export function changeHost(
   change: (before: RecordedHost | undefined) => Omit<RecordedHost, 'address'>,
 ): Promise<void> {
   return withDocument(home, async (access) => {
-    const { isKept, document } = await changeDocument(access, (now) => {
+    const { isOnNodes, document } = await changeDocument(access, (now) => {
       const hosts = hostsIn(now);
       const entry = { ...change(hosts.find((host) => host.address === address)), address };
       const hostList = [...hosts.filter((host) => host.address !== address), entry];
       return { ...sameMembers(access.layout, access.record, now), hostList } as MembersDocument;
     });
-    if (!isKept)
+    if (!isOnNodes)
       throw new DbError('DOCUMENT_TOO_FEW', 'too few storage nodes can store the list of hosts', {
         hint: 'Check with "aurora storage status" that most of them run.',
       });

@@ -20,7 +20,7 @@ export interface Pool {
   /** Whether pages may be added now. */
   readonly hasRoom: boolean;
   /** Whether the file can outlast this process. */
-  readonly isKept: boolean;
+  readonly outlastsProcess: boolean;
   /** Whether a volume's own pages are added at their first read: the pool is set up for a later start, or other hosts. */
   readonly takesAll: boolean;
   /** If set, every hit is compared with the page that is built, and a difference is reported here. */

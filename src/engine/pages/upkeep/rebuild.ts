@@ -254,7 +254,7 @@ export class PageRebuild {
   /** True when the parent no longer keeps the pages that were to be shared: the rebuild must start over. */
   get isOrphan(): boolean {
     const { origin } = this.store.parts;
-    return origin.from !== null && !origin.isKept;
+    return origin.from !== null && !origin.isRetainedByParent;
   }
 
   /**

@@ -38,7 +38,7 @@ export function unsharedInSteps(store: PageStore, at: Lsn | null): Generator<voi
   const forksAt = at ?? (Number.MAX_SAFE_INTEGER as Lsn);
   return store.readInSteps(at ?? store.appliedLsn, null, function* (parts) {
     const { origin, holdings } = parts;
-    if (!origin.isKept || origin.from!.lsn !== origin.from!.upTo) return null;
+    if (!origin.isRetainedByParent || origin.from!.lsn !== origin.from!.upTo) return null;
     const point = origin.from!.lsn;
     // Garbage collection removes a version only after a truncation or another version, so the forks come last.
     const changed = yield* changedInSteps(parts);

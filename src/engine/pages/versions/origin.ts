@@ -200,14 +200,14 @@ export class Origin {
   }
 
   /** Whether the parent keeps its pages as of the point. */
-  get isKept(): boolean {
+  get isRetainedByParent(): boolean {
     const { ancestor, point } = this;
     return ancestor !== null && point !== null && ancestor.points.find(point.name) === point.lsn;
   }
 
   /** The parent's holdings; null unless it keeps pages for this store. */
   get holdings(): Holdings | null {
-    return this.isKept ? this.ancestor!.holdings : null;
+    return this.isRetainedByParent ? this.ancestor!.holdings : null;
   }
 
   /** The number of a fork's blocks for which any ancestor may have a page. Throws PAGE_PARENT_GONE. */
@@ -222,7 +222,7 @@ export class Origin {
   kept(): { readonly ancestor: Ancestor; readonly point: SharedPoint } {
     const { ancestor, point } = this;
     if (ancestor === null) throw parentGone(point, this.db.dir, 'which is not open');
-    if (point === null || !this.isKept) throw parentGone(point, this.db.dir);
+    if (point === null || !this.isRetainedByParent) throw parentGone(point, this.db.dir);
     return { ancestor, point };
   }
 

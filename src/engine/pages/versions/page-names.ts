@@ -61,7 +61,7 @@ export class PageNames implements NameSource {
   /** The store that has the same history up to an LSN, and whose pages as of that one are inherited. */
   private parent(at: Lsn): { names: NameSource; at: Lsn } | null {
     const { origin } = this.parts;
-    if (!origin.isKept) return null;
+    if (!origin.isRetainedByParent) return null;
     const { ancestor, point } = origin.kept();
     const isUsable = point.lsn === point.upTo && point.lsn <= at && ancestor.db.isWritable;
     return isUsable && ancestor.names ? { names: ancestor.names, at: point.lsn } : null;

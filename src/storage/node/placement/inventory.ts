@@ -174,7 +174,9 @@ export class Inventory {
 /** Whether the store has pages, and those that it shares are still there. */
 function hasPages({ pages, rebuild }: Volume): boolean {
   return (
-    rebuild.pagesReady && pages.appliedLsn > 0 && (pages.sharedFrom === null || pages.parts.origin.isKept)
+    rebuild.pagesReady &&
+    pages.appliedLsn > 0 &&
+    (pages.sharedFrom === null || pages.parts.origin.isRetainedByParent)
   );
 }
 

@@ -160,9 +160,9 @@ export class Mover {
       waitingFor ??= this.inVolume(move, obstacle ?? this.backoffs.get(keyOf(move))?.waitingFor ?? null);
     }
     this.waitingFor = waitingFor;
-    const isKept = ({ kind, volumeId, groups }: Move): boolean =>
+    const isNeededForHistory = ({ kind, volumeId, groups }: Move): boolean =>
       kind === 'drop' && this.dropper.keepsForHistory(volumeId, groups);
-    this.keepingUnder = moves.length > 0 && moves.every(isKept) ? placement : null;
+    this.keepingUnder = moves.length > 0 && moves.every(isNeededForHistory) ? placement : null;
     return false;
   }
 

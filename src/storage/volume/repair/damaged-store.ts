@@ -37,7 +37,7 @@ export class DamagedStore {
     this.exists = existsSync(parts.asideDirectory);
   }
 
-  get isKept(): boolean {
+  get isSetAside(): boolean {
     return this.exists;
   }
 

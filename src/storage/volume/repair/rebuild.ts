@@ -237,7 +237,7 @@ export class Rebuild {
 
   /** Whether a damaged store that has outlasted the rebuild may be due for removal, or needed again. */
   private get isAsideDue(): boolean {
-    if (!this.aside.isKept) return false;
+    if (!this.aside.isSetAside) return false;
     return this.aside.isWorthAsking(this.parts.peers().connected.map(({ status }) => status));
   }
 
@@ -357,7 +357,7 @@ export class Rebuild {
     if (holders.striping === null) return null;
     const others = await this.askHolders();
     // An earlier damaged store would make way for this one.
-    const groups = [...new Set([...holders.held, ...((this.aside.isKept && holders.named) || [])])];
+    const groups = [...new Set([...holders.held, ...((this.aside.isSetAside && holders.named) || [])])];
     const own = { id: this.options.nodeId, groups, isDamaged: this.damage !== null };
     const { length } = irreplaceableGroups(own, others, peers().all.length);
     if (length === 0) return null;
@@ -380,7 +380,7 @@ export class Rebuild {
     try {
       const others = await this.askHolders();
       if (this.stopping.signal.aborted) return;
-      if (aside.isKept && aside.isDispensable(others)) {
+      if (aside.isSetAside && aside.isDispensable(others)) {
         await aside.remove();
         this.logger.info('the damaged pages are removed: their groups are held again');
         return;
@@ -430,7 +430,7 @@ export class Rebuild {
     });
     if (this.pagesMissing) return;
     recordPagesGivenUp(false);
-    if (this.aside.isKept) return;
+    if (this.aside.isSetAside) return;
     this.logger.warn(
       { applied: formatLsn(pages.appliedLsn) },
       'no peer is intact: the damaged pages of this node are back in service',
