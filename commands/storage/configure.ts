@@ -1,7 +1,7 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import { historyFlags, placementFlags } from '../../src/cli/flags/storage-flags.js';
-import type { HistorySetting } from '../../src/cluster/hosts/members/history-window.js';
+import type { HistorySetting } from '../../src/cluster/members/history-window.js';
 import type { PlacementSetting } from '../../src/cluster/spread/configure.js';
 import { printable } from '../../src/engine/printable.js';
 import { longAge, shortBytes } from '../../src/terminal/units.js';

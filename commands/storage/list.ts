@@ -1,7 +1,7 @@
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import { orDash } from '../../src/cli/output/compute-table.js';
-import type { StorageList as List, ListedNode } from '../../src/cluster/hosts/members/nodes.js';
+import type { StorageList as List, ListedNode } from '../../src/cluster/members/nodes.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
 
 const COLUMNS: readonly Column<ListedNode>[] = [

@@ -1,6 +1,6 @@
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
+import type { ChangeResult } from '../../src/cluster/members/change.js';
 import { addressOf, changeFlags, deleteDataFlag, newNodeFlags } from '../../src/cli/flags/storage-flags.js';
 
 export default class StorageReplace extends ClusterCommand {

@@ -1,7 +1,7 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { changeFlags } from '../../src/cli/flags/storage-flags.js';
-import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
+import type { ChangeResult } from '../../src/cluster/members/change.js';
 
 export default class StorageVote extends ClusterCommand {
   static override summary = 'Pass the vote of a storage node, which may be dead, to a page node.';

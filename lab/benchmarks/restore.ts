@@ -9,7 +9,7 @@ import { promises as fs } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BasesJson } from '../../src/cli/output/bases-text.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import type { Figures } from '../../src/experiment/index.js';
 import type { LabBench } from '../servers/bench.js';

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { clusterLayout, storageDir } from '../../src/cluster/directory/layout.js';
-import { withNodes, type NodeClients } from '../../src/cluster/status/node-clients.js';
+import { withNodes, type NodeClients } from '../../src/cluster/connections/node-clients.js';
 import { errorMessage } from '../../src/engine/errors.js';
 import { groupsIn } from '../../src/engine/placement/group-mask.js';
 import { inspectPlacement } from '../../src/inspect/placement/inspect.js';

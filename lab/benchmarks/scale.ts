@@ -6,7 +6,7 @@
  * Prints Markdown, and fails if a goal is missed. docs/research/METHODS.md has the method.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster, BuildOptions } from '../servers/build-cluster.js';
 import { LimitedDisks } from '../servers/limited-disks.js';

@@ -4,7 +4,7 @@
  * pool as remote memory, with the same tables.
  */
 import { randomInt } from 'node:crypto';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { toolAccess } from '../../src/cluster/tls/access.js';
 import { linkedRouter } from '../../src/compute/nodes/linked-router.js';
 import { StorageLinks } from '../../src/compute/nodes/links.js';

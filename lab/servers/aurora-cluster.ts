@@ -2,7 +2,7 @@
 import type pg from 'pg';
 import type { CreateOptions } from '../../src/cluster/create/create.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { toolAccess } from '../../src/cluster/tls/access.js';
 import { DbError } from '../../src/engine/errors.js';
 import type { Trace } from '../../src/engine/trace/trace.js';

@@ -3,7 +3,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { storagePid } from '../../src/cluster/directory/running.js';
 import { postmasterOf } from '../../src/compute/postgres/former.js';

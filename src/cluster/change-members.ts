@@ -5,7 +5,7 @@
 import { homeOf } from './branches/registry/branch-directory.js';
 import { syncBranches } from './branches/registry/hosts.js';
 import { withBranches } from './branches/members/members.js';
-import { Cluster } from './directory/cluster.js';
+import { Cluster } from './records/cluster.js';
 import {
   addStorageNode,
   removeStorageNode,
@@ -14,7 +14,7 @@ import {
   type ChangeResult,
   type RemoveOptions,
   type ReplaceOptions,
-} from './hosts/members/change.js';
+} from './members/change.js';
 import { addToSpread } from './spread/add.js';
 import { removeFromSpread, replaceInSpread } from './spread/remove.js';
 import { notSpread } from './spread/session.js';

@@ -4,7 +4,7 @@ import { findPostgres, postgresOf } from '../compute/postgres/install.js';
 import { installAdvice, isProgram } from '../compute/postgres/machine.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../engine/errors.js';
-import { Cluster } from './directory/cluster.js';
+import { Cluster } from './records/cluster.js';
 
 /**
  * Finds the program in the cluster's PostgreSQL installation, or else in one of the default version. `postgresMajor`

@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isDbError } from '../engine/errors.js';
 import { defaultServer } from './default-server.js';
-import { Cluster } from './directory/cluster.js';
+import { Cluster } from './records/cluster.js';
 import { ClusterManager } from './manager/manager.js';
 
 /** A killed program's initdb, or another process that uses the cluster, may still be adding files. */

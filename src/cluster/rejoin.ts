@@ -12,13 +12,13 @@ import { ensureDirectory, homeOf, removeDirectory } from './branches/registry/br
 import { syncBranches } from './branches/registry/hosts.js';
 import { BranchRegistry, MAIN } from './branches/registry/registry.js';
 import { suspendCompute } from './computes/sleep.js';
-import { Cluster } from './directory/cluster.js';
+import { Cluster } from './records/cluster.js';
 import { clusterLayout } from './directory/layout.js';
 import { whileChanging, whileNaming } from './directory/lock.js';
-import { statusesOf } from './hosts/members/steps.js';
+import { statusesOf } from './members/steps.js';
 import { AnyWriter } from './spread/any-writer.js';
 import { syncMembers } from './status/sync-members.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './connections/node-clients.js';
 
 const POLL_MS = 100;
 const SUSPEND_MS = 3000;

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { BranchRegistry, identityOf, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from '../cluster/branches/url.js';
-import { Cluster } from '../cluster/directory/cluster.js';
+import { Cluster } from '../cluster/records/cluster.js';
 import { offerInstallation } from '../cluster/directory/installation.js';
 import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
 import { isBeingSetUp } from '../cluster/directory/lock.js';

@@ -1,7 +1,7 @@
 /** What a command gets from `aurora dev`: its variables, and a database that stays awake. */
 import { spawn } from 'node:child_process';
 import path from 'node:path';
-import { Cluster } from '../cluster/directory/cluster.js';
+import { Cluster } from '../cluster/records/cluster.js';
 import type { Choices, Variable } from './choices.js';
 import { markOf, type DevDatabase, type Ready } from './database.js';
 import { clusterOf } from './project.js';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { defaultServer } from '../cluster/default-server.js';
-import { Cluster } from '../cluster/directory/cluster.js';
+import { Cluster } from '../cluster/records/cluster.js';
 import { lastingDir } from '../compute/postgres/caches.js';
 import { isFetched, makeEnvironment } from '../compute/postgres/conda.js';
 import { postgresOf } from '../compute/postgres/install.js';

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../cluster/directory/cluster.js';
+import { Cluster } from '../cluster/records/cluster.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import type { Project } from './project.js';
 

@@ -8,7 +8,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { developmentLock, isHeld, whileDeveloping } from '../cluster/directory/lock.js';
-import { makeDirectories } from '../cluster/directory/new-directory.js';
+import { makeDirectories } from '../cluster/files/new-directory.js';
 import { userData } from '../compute/postgres/machine.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../engine/absent-files.js';
 import { DbError } from '../engine/errors.js';

@@ -6,7 +6,7 @@ import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { defaultServer } from '../cluster/default-server.js';
-import { Cluster } from '../cluster/directory/cluster.js';
+import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
 import { DbError, isDbError } from '../engine/errors.js';

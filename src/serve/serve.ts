@@ -4,7 +4,7 @@ import { spawnForCommands } from '../cluster/daemons/daemon-process.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { whileServing } from '../cluster/directory/lock.js';
 import { assertOwner } from '../cluster/directory/owner.js';
-import { makeDirectories } from '../cluster/directory/new-directory.js';
+import { makeDirectories } from '../cluster/files/new-directory.js';
 import { isActive } from '../cluster/directory/running.js';
 import { isRemoved } from '../cluster/hosts/record/host-list.js';
 import { ClusterManager } from '../cluster/manager/manager.js';

@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { addMember, removeMember } from '../../src/cluster/change-members.js';
-import { changePlacement } from '../../src/cluster/hosts/placement/change-placement.js';
+import { changePlacement } from '../../src/cluster/placement/change-placement.js';
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import {
   DEFAULT_REPLACE_AFTER_MS,

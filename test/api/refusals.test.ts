@@ -14,7 +14,7 @@ import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 

@@ -21,7 +21,7 @@ import { applyRetention } from '../../src/archive/retention.js';
 import { answers, nextStamp } from '../../src/archive/settings.js';
 import { DirectoryStore } from '../../src/archive/stores/directory.js';
 import { surveyBackups } from '../../src/archive/survey.js';
-import { ancestorsAmong } from '../../src/cluster/backup/lineage.js';
+import { ancestorsAmong } from '../../src/cluster/branches/backups/lineage.js';
 import { lackAfterStop } from '../../src/cluster/daemons/backup-warning.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { decodeBaseManifest } from '../../src/migrations/backups.js';

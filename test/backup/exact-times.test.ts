@@ -5,7 +5,7 @@ import { writeVolumeFacts } from '../../src/archive/format/volume.js';
 import { ownerOf } from '../../src/archive/ownership.js';
 import { placeTarget } from '../../src/archive/target-time.js';
 import { findBackups } from '../../src/cluster/point-in-time/backup-source.js';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
 import { aurora, tempDirectory } from '../commands/cli.js';

@@ -18,7 +18,7 @@ import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import { surveyBackups } from '../../src/archive/survey.js';
 import { buildCluster } from '../../src/cluster/create/create.js';
 import { restoreCluster } from '../../src/cluster/create/restore.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';

@@ -10,7 +10,7 @@ import { GAPS } from '../../src/archive/format/names.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
 import { restoreCluster } from '../../src/cluster/create/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
-import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
+import { stopStorageNodes } from '../../src/cluster/members/nodes.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { parseLsn } from '../../src/engine/lsn.js';

@@ -5,7 +5,7 @@ import type pg from 'pg';
 import { Sessions } from '../../lab/servers/sessions.js';
 import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
 import { computeStatus } from '../../src/cluster/daemons/control-client.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import type { BorrowingStatus } from '../../src/compute/borrowing/borrower.js';
 import { comparedBy } from '../../src/engine/pages/pool/check.js';
 import { aurora, type CliOptions } from '../commands/cli.js';

@@ -13,7 +13,7 @@ import { freeze } from '../helpers/freeze.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { pauseSeconds } from '../../src/net/daemon/restart-policy.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
+import { stopStorageNodes } from '../../src/cluster/members/nodes.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 

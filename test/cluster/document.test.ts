@@ -6,9 +6,9 @@ import {
   readDocument,
   type DocumentAccess,
   type Kept,
-} from '../../src/cluster/hosts/document.js';
-import { nextDocument } from '../../src/cluster/directory/members-document.js';
-import type { StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
+} from '../../src/cluster/connections/document.js';
+import { nextDocument } from '../../src/cluster/records/members-document.js';
+import type { StorageNodeInfo } from '../../src/cluster/records/manifest.js';
 import { firstPlacement } from '../../src/engine/placement/placement.js';
 import { defaultQuorum, type Configuration } from '../../src/engine/quorum/index.js';
 import { placementChange } from '../../src/storage/node/placement/proposer.js';

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
 import { ERROR_CODES, errorKind, type ErrorKind } from '../../src/engine/error-codes.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { branchDirectory, clusterLayout } from '../../src/cluster/directory/layout.js';
-import { RecordFile } from '../../src/cluster/directory/record-file.js';
+import { RecordFile } from '../../src/cluster/records/record-file.js';
 import { tempDirectory } from '../commands/cli.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 

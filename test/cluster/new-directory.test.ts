@@ -15,11 +15,7 @@ import {
 } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import {
-  assertEmpty,
-  makeDirectories,
-  NewClusterDirectory,
-} from '../../src/cluster/directory/new-directory.js';
+import { assertEmpty, makeDirectories, NewClusterDirectory } from '../../src/cluster/files/new-directory.js';
 
 describe('the directory of a new cluster', () => {
   let dir: string;

@@ -19,8 +19,8 @@ import {
 import os from 'node:os';
 import path from 'node:path';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
-import { whileStartingHere } from '../../src/cluster/directory/new-place.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
+import { whileStartingHere } from '../../src/cluster/files/new-place.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { loadFileSecret, loadSecret } from '../../src/net/security/secret.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';

@@ -1,7 +1,7 @@
 /** The connections of a command to the storage nodes. */
 import assert from 'node:assert/strict';
 import type { StorageClient } from '../../src/net/storage-client.js';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { DocumentCluster } from '../helpers/document-nodes.js';
 
 describe('withNodes', () => {

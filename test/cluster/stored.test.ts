@@ -10,7 +10,7 @@ import pg from 'pg';
 import { ensureRunning } from '../../src/cluster/branches/start.js';
 import { asleepSince, suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';

@@ -3,10 +3,10 @@
 // ends at q and ^C with the terminal as it was.
 import assert from 'node:assert/strict';
 import path from 'node:path';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { addPeerViews } from '../../src/cluster/status/peer-views.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
 import { TestVolume } from '../storage/volume.js';

@@ -7,7 +7,7 @@ import type { ChildProcess } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
-import { pointInTimeComputes } from '../../src/cluster/directory/point-in-time-records.js';
+import { pointInTimeComputes } from '../../src/cluster/records/point-in-time-records.js';
 import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
 import type { ClusterReport, ComputeReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';

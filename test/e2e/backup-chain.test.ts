@@ -8,7 +8,7 @@ import { configureBackup } from '../../src/cluster/backup/configure.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../src/cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../src/cluster/connections/node-clients.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 

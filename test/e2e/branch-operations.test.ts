@@ -7,7 +7,7 @@ import path from 'node:path';
 import pg from 'pg';
 import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
 import { createBranch, makeFrom } from '../../src/cluster/branches/create/create.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { renameBranch, setExpiration } from '../../src/cluster/branches/delete/delete.js';
 import type { ListedBranch } from '../../src/cluster/branches/list/list.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';

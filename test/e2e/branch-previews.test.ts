@@ -21,7 +21,7 @@ import { defaultServer } from '../../src/cluster/default-server.js';
 import type { BranchDetails, Branches } from '../../src/cluster/manager/branches.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { formatLsn, lsn as lsnOf, parseLsn } from '../../src/engine/lsn.js';
 import type { TlsFiles } from '../../src/net/security/tls.js';

@@ -7,7 +7,7 @@ import type { ChildProcess } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
-import { readersIn } from '../../src/cluster/directory/backup-readers.js';
+import { readersIn } from '../../src/cluster/records/backup-readers.js';
 import { readPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { PASSWORD } from '../hosts/cluster.js';

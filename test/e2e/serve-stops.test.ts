@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { removeLastPrimary } from '../../src/compute/failover/last-primary.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { neon, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { branchLayouts, clusterLayout } from '../../src/cluster/directory/layout.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';

@@ -20,7 +20,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
 import { hasErrno } from '../../src/engine/errors.js';

@@ -3,9 +3,9 @@
  * in branches, also while the servers sleep; and the nodes finish what a killed command has left.
  */
 import assert from 'node:assert/strict';
-import { sameMembers } from '../../src/cluster/directory/members-document.js';
-import { changeDocument, readDocument } from '../../src/cluster/hosts/document.js';
-import { withPlacementAccess } from '../../src/cluster/hosts/placement/change-placement.js';
+import { sameMembers } from '../../src/cluster/records/members-document.js';
+import { changeDocument, readDocument } from '../../src/cluster/connections/document.js';
+import { withPlacementAccess } from '../../src/cluster/placement/change-placement.js';
 import { namedGroups, type Placement } from '../../src/engine/placement/placement.js';
 import { votersOf } from '../../src/engine/quorum/index.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
-import type { StorageList } from '../../src/cluster/hosts/members/nodes.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
+import type { StorageList } from '../../src/cluster/members/nodes.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { aurora, tempDirectory } from '../commands/cli.js';

@@ -3,7 +3,7 @@
  * node, after a killed command, and with servers that sleep or are stopped. The balancer is paused, so no pages move.
  */
 import assert from 'node:assert/strict';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';

@@ -9,7 +9,7 @@ import { chmodSync, mkdtempSync } from 'node:fs';
 import path from 'node:path';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { addReplica } from '../../src/cluster/computes/computes.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { promote } from '../../src/cluster/computes/promote.js';

@@ -6,13 +6,13 @@
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, renameSync } from 'node:fs';
 import path from 'node:path';
-import { readDocument } from '../../src/cluster/hosts/document.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { readDocument } from '../../src/cluster/connections/document.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
 import { placeOf } from '../../src/cluster/directory/place.js';
-import { addStorageNode } from '../../src/cluster/hosts/members/change.js';
-import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
-import { NodeClients } from '../../src/cluster/status/node-clients.js';
+import { addStorageNode } from '../../src/cluster/members/change.js';
+import { stopStorageNodes } from '../../src/cluster/members/nodes.js';
+import { NodeClients } from '../../src/cluster/connections/node-clients.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { aurora, type CliResult } from '../commands/cli.js';

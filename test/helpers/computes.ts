@@ -1,6 +1,6 @@
 /** Several computes of one test cluster: replicas, the current primary, and clients of each. */
 import pg from 'pg';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
 import { addReplica, startComputeNamed } from '../../src/cluster/computes/computes.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
 import { formatLsn, parseLsn } from '../../src/engine/lsn.js';

@@ -2,11 +2,11 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import type { DocumentAccess } from '../../src/cluster/hosts/document.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import type { DocumentAccess } from '../../src/cluster/connections/document.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { Manifest } from '../../src/cluster/directory/manifest.js';
-import { NodeClients } from '../../src/cluster/status/node-clients.js';
+import { Manifest } from '../../src/cluster/records/manifest.js';
+import { NodeClients } from '../../src/cluster/connections/node-clients.js';
 import { defaultQuorum } from '../../src/engine/quorum/index.js';
 import { KnownConfiguration } from '../../src/engine/quorum/known-configuration.js';
 import { RegisterAcceptor, type RegisterRecord } from '../../src/engine/register/index.js';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
-import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
+import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { aurora, type CliOptions, type CliResult } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from './bank.js';
 import { PATIENCE_MS, type TestCluster } from './cluster.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { readersIn } from '../../src/cluster/directory/backup-readers.js';
+import { readersIn } from '../../src/cluster/records/backup-readers.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora, processesWith, type CliOptions, type CliResult } from '../commands/cli.js';

@@ -1,6 +1,6 @@
 /** The tests' own description of a database, which is the same on all versions of PostgreSQL and uses none of the follower's code. */
 import pg from 'pg';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import type { TestCluster } from '../helpers/cluster.js';
 import type { Address } from './dumps.js';
 

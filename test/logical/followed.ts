@@ -1,6 +1,6 @@
 /** A source, and a cluster with one storage node that follows it. */
 import { PRIMARY } from '../../lab/servers/cluster-driver.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';

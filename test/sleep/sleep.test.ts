@@ -16,7 +16,7 @@ import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { computeStatus, controlRequest } from '../../src/cluster/daemons/control-client.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { Cluster } from '../../src/cluster/records/cluster.js';
 import { computePid } from '../../src/cluster/directory/running.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { controlSocketPath, type Activity } from '../../src/compute/control/status.js';

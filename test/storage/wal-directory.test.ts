@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
 import { pino } from 'pino';
-import { moveWal } from '../../src/cluster/directory/move-wal.js';
+import { moveWal } from '../../src/cluster/files/move-wal.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, promises as fs, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readersIn } from '../../src/cluster/directory/backup-readers.js';
+import { readersIn } from '../../src/cluster/records/backup-readers.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';

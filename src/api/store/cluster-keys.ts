@@ -1,8 +1,8 @@
 /** The commands on API keys, which act on all hosts of the cluster. Each throws CLUSTER_MISSING. */
 import { existsSync } from 'node:fs';
 import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
-import { knownHosts } from '../../cluster/directory/known-hosts.js';
+import { Cluster } from '../../cluster/records/cluster.js';
+import { knownHosts } from '../../cluster/records/known-hosts.js';
 import { isDbError, reworded, type DbError } from '../../engine/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { apiDatabaseFile, openApiDatabase } from './database.js';

@@ -4,8 +4,8 @@
  */
 import type Database from 'better-sqlite3';
 import { whileNaming } from '../../cluster/directory/lock.js';
-import { sameMembers } from '../../cluster/directory/members-document.js';
-import { changeDocument, listIn, readDocument, withDocument } from '../../cluster/hosts/document.js';
+import { sameMembers } from '../../cluster/records/members-document.js';
+import { changeDocument, listIn, readDocument, withDocument } from '../../cluster/connections/document.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 
 interface SharedKey {

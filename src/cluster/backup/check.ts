@@ -11,7 +11,7 @@ import { brokenText, gapsBetween, shortfall, surveyBackups } from '../../archive
 import { volumeGone } from '../../archive/volumes.js';
 import { formatLsn, parseLsn } from '../../engine/lsn.js';
 import type { BackupReport } from '../status/backup.js';
-import { withNodes } from '../status/node-clients.js';
+import { withNodes } from '../connections/node-clients.js';
 import { clusterStatus } from '../status/status.js';
 import { backupsInUse, startBase } from './configure.js';
 import { checkDestination } from './destination-check.js';

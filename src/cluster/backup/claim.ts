@@ -15,7 +15,7 @@ import { readableFacts, readVolumes, withoutBranches } from '../../archive/volum
 import { DbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 
 export interface ClaimOptions {
   readonly owner: Owner;

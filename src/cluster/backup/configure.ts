@@ -21,9 +21,9 @@ import { recoverVolumeFacts, volumeGone } from '../../archive/volumes.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { assertNotMasked } from '../directory/branch-rules.js';
+import { assertNotMasked } from '../records/branch-rules.js';
 import { clusterLayout } from '../directory/layout.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 import { claimBackups, hasOtherHistory } from './claim.js';
 import { checkDestination } from './destination-check.js';
 

@@ -4,7 +4,7 @@ import { isDbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { pollUntil } from '../../net/time/waiting.js';
 import { backupReport, type BackupReport } from '../status/backup.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { clusterCatalog } from './configure.js';
 
 /** For the first upload, which begins as soon as a node has the settings. */

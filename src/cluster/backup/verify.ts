@@ -18,7 +18,7 @@ import { DbError } from '../../engine/errors.js';
 import { restoreCluster, type RestoredCluster } from '../create/restore.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { freePort } from '../ports.js';
 
 export interface Verified {

@@ -8,7 +8,7 @@ import type { ControlState } from '../../engine/control/index.js';
 import { inheritedNotice, type Copy } from '../../engine/copies/inherited.js';
 import { errorMessage } from '../../engine/errors.js';
 import { lsn as lsnOf, type Lsn } from '../../engine/lsn.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 import { storedUnlogged } from '../../engine/copies/unlogged-file.js';
 import { emptiedNames, emptiedNotice } from '../../engine/copies/unlogged.js';
 import { ForkCursor } from '../../engine/pages/rows/packed-forks.js';

@@ -4,7 +4,7 @@ import { unlessAborted } from '../../net/time/waiting.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 
 /**
  * Nothing but the command works on the data. An automatic ANALYZE could otherwise store a sample of rows after

@@ -1,6 +1,6 @@
 /** The start of a branch's computes, on its first use. */
 import { isDbError } from '../../engine/errors.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';

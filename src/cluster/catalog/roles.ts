@@ -17,7 +17,7 @@ import {
 } from '../branches/registry/registry.js';
 import { hasPassword, IS_PRIVILEGED, passwordClause } from '../branches/passwords/set-password.js';
 import { sql } from '../computes/wire-sql.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { inCatalog } from './session.js';
 
 export interface Role {

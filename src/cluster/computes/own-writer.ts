@@ -22,7 +22,7 @@ import { untilStopped } from '../../net/time/waiting.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { TlsCredentials } from '../../net/security/tls.js';
 import { whileAwake } from './sleep.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { memberTls } from '../tls/access.js';
 

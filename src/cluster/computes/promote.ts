@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { wakeComputes } from './sleep.js';
-import type { Manifest } from '../directory/manifest.js';
+import type { Manifest } from '../records/manifest.js';
 import { computeNamed, withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 
 const ASK_MS = 3000;
 const POLL_MS = 50;

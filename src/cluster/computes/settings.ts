@@ -10,7 +10,7 @@ import { giveTo, postgresOf } from '../../compute/postgres/install.js';
 import { settingAtStart } from '../../compute/settings/check.js';
 import { recordResets } from '../../compute/settings/pending-resets.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { withWriter, type Writer } from '../status/writer.js';

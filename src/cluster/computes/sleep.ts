@@ -11,8 +11,8 @@ import { replaceFileNow } from '../../engine/replace-file.js';
 import { gone } from '../../net/daemon/pid-file.js';
 import { pollUntil } from '../../net/time/waiting.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
-import { Cluster } from '../directory/cluster.js';
-import type { VolumeInfo } from '../directory/manifest.js';
+import { Cluster } from '../records/cluster.js';
+import type { VolumeInfo } from '../records/manifest.js';
 import { computeDaemonName, configFile } from '../directory/running.js';
 import {
   assertHere,

@@ -32,12 +32,12 @@ import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/secur
 import { majorOfDirectory } from '../../storage/import/import-source.js';
 import { createNodes, openSourceCluster } from '../../storage/import/import.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
-import { withBindir } from '../directory/cluster-record.js';
-import { makeComputeDirectories, outsideNotice } from '../directory/compute-directories.js';
+import { withBindir } from '../records/cluster-record.js';
+import { makeComputeDirectories, outsideNotice } from '../files/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
-import { Manifest, type ClusterTls, type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js';
-import { checkWalDirectory, moveWal } from '../directory/move-wal.js';
-import { assertEmpty, NewClusterDirectory } from '../directory/new-directory.js';
+import { Manifest, type ClusterTls, type StorageNodeInfo, type VolumeInfo } from '../records/manifest.js';
+import { checkWalDirectory, moveWal } from '../files/move-wal.js';
+import { assertEmpty, NewClusterDirectory } from '../files/new-directory.js';
 import { nodeAddress, type Network } from '../network.js';
 import { checkGivenTls } from '../tls/access.js';
 import { CertificateAuthority, hostNames } from '../tls/certificates.js';

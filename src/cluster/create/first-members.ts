@@ -3,7 +3,7 @@ import { DbError } from '../../engine/errors.js';
 import { firstPlacement, namedGroups, type Placement } from '../../engine/placement/placement.js';
 import type { Striping } from '../../engine/placement/striping.js';
 import { defaultQuorum, QuorumConfig } from '../../engine/quorum/config.js';
-import type { MembershipInfo } from '../directory/manifest.js';
+import type { MembershipInfo } from '../records/manifest.js';
 
 interface WantedMembers {
   readonly storageNodes: number;

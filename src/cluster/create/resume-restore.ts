@@ -6,7 +6,7 @@ import { storePlace } from '../../archive/stores/open.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { openSource } from '../../storage/fetch/source-store.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 
 export interface ResumedRestore {
   /** The backup destination that is read from now on. */

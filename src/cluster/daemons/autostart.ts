@@ -6,8 +6,8 @@
 import { controlSocketPath } from '../../compute/control/status.js';
 import { isDbError, withHint } from '../../engine/errors.js';
 import { inParallel } from '../../net/time/in-parallel.js';
-import { Cluster } from '../directory/cluster.js';
-import type { Autostart, Manifest } from '../directory/manifest.js';
+import { Cluster } from '../records/cluster.js';
+import type { Autostart, Manifest } from '../records/manifest.js';
 import { computePid } from '../directory/running.js';
 import { computeStatus, controlRequest } from './control-client.js';
 

@@ -6,7 +6,7 @@ import { errorMessage } from '../../engine/errors.js';
 import { formatLsn, lsn } from '../../engine/lsn.js';
 import { BRANCHES_DIRECTORY } from '../../storage/directories.js';
 import { loadLastUpload, type LastUpload } from '../../storage/volume/archive/last-upload.js';
-import type { Cluster } from '../directory/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 
 type Uploads = readonly (LastUpload | 'none')[];

@@ -25,7 +25,7 @@ import { DIRECTORY_VARIABLE } from '../../net/daemon/held-directory.js';
 import { INSTALLATION_VARIABLE } from '../../net/daemon/installation.js';
 import { recordUnwanted, recordWanted } from '../../net/daemon/wanted-file.js';
 import { answerStarts, askService } from './service-link.js';
-import { unwritableIn } from '../directory/file-trouble.js';
+import { unwritableIn } from '../files/file-trouble.js';
 import { clusterLayout, daemonLogFile, homeLayout, type ClusterLayout } from '../directory/layout.js';
 import {
   computeDaemonName,

@@ -8,7 +8,7 @@ import { clusterLayout } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
 import { startCluster, type Started, type StartOptions } from './start.js';
 import { computeDaemonName, storageDaemonName, runningPid } from '../directory/running.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const ROUND_MS = 50;

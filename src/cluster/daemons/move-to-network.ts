@@ -5,7 +5,7 @@
 import { DbError, isDbError } from '../../engine/errors.js';
 import { isLoopback } from '../../net/security/tls.js';
 import type { ClusterLayout } from '../directory/layout.js';
-import type { ClusterTls, Manifest } from '../directory/manifest.js';
+import type { ClusterTls, Manifest } from '../records/manifest.js';
 import { computePid, isStorageActive } from '../directory/running.js';
 import { nodeAddress, type Network } from '../network.js';
 import { portIsFree } from '../ports.js';

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { errorMessage } from '../../engine/errors.js';
 import { loadPageSource, PAGE_SOURCE_FILE } from '../../storage/fetch/source-file.js';
-import type { Manifest } from '../directory/manifest.js';
+import type { Manifest } from '../records/manifest.js';
 
 const CHECK_MS = 5000;
 

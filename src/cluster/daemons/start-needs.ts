@@ -2,9 +2,9 @@
 import path from 'node:path';
 import { findPostgres, hasPostgres, postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import type { DbError } from '../../engine/errors.js';
-import { unwritableIn } from '../directory/file-trouble.js';
+import { unwritableIn } from '../files/file-trouble.js';
 import type { ClusterLayout } from '../directory/layout.js';
-import type { Manifest, VolumeInfo } from '../directory/manifest.js';
+import type { Manifest, VolumeInfo } from '../records/manifest.js';
 import { assertOwner } from '../directory/owner.js';
 
 /** From a node's directory down to the files of a branch's stores. */

@@ -15,17 +15,17 @@ import { recordAutostart } from './autostart.js';
 import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon } from './daemon-process.js';
-import { forgetReader, readersIn } from '../directory/backup-readers.js';
+import { forgetReader, readersIn } from '../records/backup-readers.js';
 import {
   ENDED_MOVED,
   endFormerDaemons,
   findDaemons,
   restorePidFiles,
   type FoundDaemon,
-} from '../directory/find-daemons.js';
+} from '../files/find-daemons.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../directory/layout.js';
-import type { VolumeInfo } from '../directory/manifest.js';
-import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
+import type { VolumeInfo } from '../records/manifest.js';
+import { forgetPointInTime, pointInTimeComputes } from '../records/point-in-time-records.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { gone, signalTo } from '../../net/daemon/pid-file.js';
 import { recordUnwanted, wantedIn } from '../../net/daemon/wanted-file.js';
@@ -36,7 +36,7 @@ import {
   computePid,
   isStorageActive,
 } from '../directory/running.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { stopUnlisted } from './unlisted.js';
 import { FULL_BYTES, hasLessFree, useSpareSpace } from '../directory/spare-space.js';
 import { untilComputeGone } from './stop-progress.js';

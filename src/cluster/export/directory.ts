@@ -17,7 +17,7 @@ import path from 'node:path';
 import type { RunAs } from '../../compute/postgres/account.js';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { syncPath } from '../../engine/sync-path.js';
-import { makeDirectories, removeEmpty } from '../directory/new-directory.js';
+import { makeDirectories, removeEmpty } from '../files/new-directory.js';
 import { DbError, errnoWords } from '../../engine/errors.js';
 import { isAlive, writePid } from '../../net/daemon/pid-file.js';
 

@@ -22,7 +22,7 @@ import { BLCKSZ } from '../../engine/page/constants.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { databaseDir } from '../../engine/wal/relation-path.js';
 import { shortBytes } from '../../terminal/units.js';
-import { assertNotMasked } from '../directory/branch-rules.js';
+import { assertNotMasked } from '../records/branch-rules.js';
 import { ExportDirectory, sync } from './directory.js';
 import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';

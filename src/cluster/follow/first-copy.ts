@@ -12,7 +12,7 @@ import { createNodes } from '../../storage/import/import.js';
 import type { Progress } from '../../terminal/progress.js';
 import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from '../create/create.js';
 import { clusterLayout } from '../directory/layout.js';
-import { assertEmpty } from '../directory/new-directory.js';
+import { assertEmpty } from '../files/new-directory.js';
 import { assertPortFree } from '../ports.js';
 import { adaptSettings } from './backup-settings.js';
 import { takeBaseBackup } from './base-backup.js';

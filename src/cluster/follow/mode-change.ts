@@ -7,12 +7,12 @@ import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { copyNotice } from '../branches/copy-notice.js';
 import { newestCommit } from '../branches/create/create.js';
 import { wakeComputes } from '../computes/sleep.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
 import { volumeMode } from '../status/mode.js';
-import { withNodes } from '../status/node-clients.js';
+import { withNodes } from '../connections/node-clients.js';
 import { awaitWriter, dropAdvice, notFollowing, releaseSlot } from './follower.js';
 import { resolveSource, type SourceOptions } from './source-url.js';
 

@@ -9,12 +9,12 @@ import { readCopy } from '../branches/copy-notice.js';
 import { makeBranch } from '../branches/create/create.js';
 import { MAIN } from '../branches/registry/registry.js';
 import { openEmptyWriter } from '../computes/own-writer.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { changeMain } from '../restore/change-main.js';
 import { freeName } from '../restore/in-place.js';
 import { finishReplacements, replaceVolume } from '../restore/replace-volume.js';
 import { volumeMode } from '../status/mode.js';
-import { withNodes } from '../status/node-clients.js';
+import { withNodes } from '../connections/node-clients.js';
 
 export interface Rewound {
   /** The last point in common. */

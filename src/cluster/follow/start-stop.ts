@@ -15,7 +15,7 @@ import type { Timeline } from '../../engine/copies/timeline.js';
 import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { startCluster } from '../daemons/start.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { withStorage } from '../restore/change-main.js';

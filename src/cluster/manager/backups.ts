@@ -70,7 +70,7 @@ export class Backups {
   async startAndWait(options: OperationOptions = {}): Promise<NonNullable<BackupReport['base']>> {
     const { root, timeoutMs, meter } = begin(this.scope, options);
     const { backupReport, mayBeTakenOver } = await import('../status/backup.js');
-    const { ASK_TIMEOUT_MS, withNodes } = await import('../status/node-clients.js');
+    const { ASK_TIMEOUT_MS, withNodes } = await import('../connections/node-clients.js');
     const { answers } = await import('../../archive/settings.js');
     const settings = await this.start();
     const begunMs = performance.now();

@@ -5,7 +5,7 @@
 import { isDbError } from '../../engine/errors.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
-import type { ComputeInfo, ComputeOptions } from '../directory/manifest.js';
+import type { ComputeInfo, ComputeOptions } from '../records/manifest.js';
 import type { StartedPointInTime } from '../point-in-time/start.js';
 import type { AnyCompute } from '../status/all-computes.js';
 import type { ClusterReport, ComputeReport } from '../status/status.js';
@@ -77,7 +77,7 @@ export class Computes {
     const { root, timeoutMs, progress, cancellation } = operation;
     const { addReplica } = await import('../computes/computes.js');
     const { endingNewDaemons } = await import('../daemons/interrupt.js');
-    const { DEFAULT_COMPUTE } = await import('../directory/manifest.js');
+    const { DEFAULT_COMPUTE } = await import('../records/manifest.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');
     const { port, cacheBytes, settings = {}, start = true } = options;
     const { failover = DEFAULT_COMPUTE.failover, priority = DEFAULT_COMPUTE.priority } = options;

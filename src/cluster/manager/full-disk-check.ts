@@ -1,7 +1,7 @@
 /** A primary cannot start while its storage nodes refuse WAL, whereas one that runs still answers queries. */
 import { DbError } from '../../engine/errors.js';
 import { UNCHANGED } from '../daemons/restart-check.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { FULL_BYTES, hasLessFree } from '../directory/spare-space.js';
 

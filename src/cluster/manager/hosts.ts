@@ -71,7 +71,7 @@ export class Hosts {
 
   /** Lets a host of `aurora serve` join. False: it is a member. Throws USAGE_ADDRESS, CLUSTER_NO_NETWORK, DOCUMENT_*. */
   async invite(advertise: string): Promise<boolean> {
-    const { addressOfHost } = await import('../directory/known-hosts.js');
+    const { addressOfHost } = await import('../records/known-hosts.js');
     const { networkOf } = await import('../network.js');
     const { changeHost } = await import('../hosts/record/host-list.js');
     const { listHosts } = await import('../hosts/retire/list.js');

@@ -22,7 +22,7 @@ import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from
 import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
 import type { ResumedRestore } from '../create/resume-restore.js';
 import type { Started, StartOptions } from '../daemons/start.js';
-import type { VolumeInfo } from '../directory/manifest.js';
+import type { VolumeInfo } from '../records/manifest.js';
 import type { KeptState, RestoredInPlace, ShownPeriod } from '../restore/in-place.js';
 import type { ClusterReport } from '../status/status.js';
 import type { UndoOptions, Upgraded, UpgradeOptions } from '../upgrade/upgrade.js';
@@ -456,7 +456,7 @@ export class ClusterManager {
   private async volume(): Promise<VolumeInfo | null> {
     const { clusterLayout } = await import('../directory/layout.js');
     if (!existsSync(clusterLayout(this.root).manifest)) return null;
-    const { Cluster } = await import('../directory/cluster.js');
+    const { Cluster } = await import('../records/cluster.js');
     try {
       return Cluster.use(this.root, ({ manifest }) => manifest.volume);
     } catch {

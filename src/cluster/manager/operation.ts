@@ -67,7 +67,7 @@ export async function announceBranch(root: string, warn: OperationOptions['warn'
 /** Restores the pid files that running daemons have lost. Returns the pids of daemons from before a move. */
 export async function findRunning(root: string): Promise<number[]> {
   const { clusterLayout } = await import('../directory/layout.js');
-  const { findDaemons, restorePidFiles } = await import('../directory/find-daemons.js');
+  const { findDaemons, restorePidFiles } = await import('../files/find-daemons.js');
   const found = findDaemons(clusterLayout(root));
   restorePidFiles(found);
   return found.filter(({ standing }) => standing === 'moved').map(({ pid }) => pid);

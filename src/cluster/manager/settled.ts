@@ -1,5 +1,5 @@
 /** A check for commands that save the time of loading a ClusterManager where they can. */
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { isChangingMain, isInterrupted } from '../restore/journal.js';
 
 /** True only if ClusterManager.finishReplacements() would find nothing to do. */

@@ -5,15 +5,15 @@
 import path from 'node:path';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { PoolSettings } from '../../storage/config.js';
-import type { WantedPool } from '../directory/pool-settings.js';
-import type { LoneNode } from '../hosts/members/standalone-node.js';
+import type { WantedPool } from '../records/pool-settings.js';
+import type { LoneNode } from '../members/standalone-node.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 import type { NodeStartOptions } from './storage.js';
 
 /** A member that can be reached answers at once. */
 const JOIN_MS = 5000;
 
-const implementation = () => import('../hosts/members/standalone-node.js');
+const implementation = () => import('../members/standalone-node.js');
 
 export interface StandaloneReport extends Pick<LoneNode, 'nodeId' | 'advertise'> {
   /** Null if the node is not running. */
@@ -65,7 +65,7 @@ export class StandaloneNode {
 
   /** Sets the page pool for the next start. Throws USAGE_CONFIG. */
   async configurePool(wanted: WantedPool = {}): Promise<PoolSettings> {
-    return (await import('../directory/pool-settings.js')).changePoolSettings(this.scope.root, wanted);
+    return (await import('../records/pool-settings.js')).changePoolSettings(this.scope.root, wanted);
   }
 
   async status(): Promise<StandaloneReport> {

@@ -4,10 +4,10 @@
  */
 import { DbError } from '../../engine/errors.js';
 import type { PoolSettings } from '../../storage/config.js';
-import type { WantedPool } from '../directory/pool-settings.js';
-import type { AddOptions, ChangeOptions, ChangeResult } from '../hosts/members/change.js';
-import type { HistorySetting, WantedHistory } from '../hosts/members/history-window.js';
-import type { StorageList } from '../hosts/members/nodes.js';
+import type { WantedPool } from '../records/pool-settings.js';
+import type { AddOptions, ChangeOptions, ChangeResult } from '../members/change.js';
+import type { HistorySetting, WantedHistory } from '../members/history-window.js';
+import type { StorageList } from '../members/nodes.js';
 import type { PlacementSetting, WantedPlacement } from '../spread/configure.js';
 import type { StorageNodeReport } from '../status/status.js';
 import { begin, findRunning, type OperationOptions, type Scope } from './operation.js';
@@ -40,7 +40,7 @@ export class Storage {
 
   /** Lists the members as this host has recorded them, without contacting any. */
   async list(): Promise<StorageList> {
-    return (await import('../hosts/members/nodes.js')).listStorageNodes(this.scope.root);
+    return (await import('../members/nodes.js')).listStorageNodes(this.scope.root);
   }
 
   /** Reports on one node, or on all. Throws USAGE_NO_NODE. */
@@ -57,7 +57,7 @@ export class Storage {
   async start(id?: string, options: NodeStartOptions = {}): Promise<string[]> {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { endingNewDaemons } = await import('../daemons/interrupt.js');
-    const { startStorageNodes } = await import('../hosts/members/nodes.js');
+    const { startStorageNodes } = await import('../members/nodes.js');
     return endingNewDaemons(
       root,
       (hooks) => startStorageNodes(root, id, timeoutMs, progress, hooks, options.walDir),
@@ -69,13 +69,13 @@ export class Storage {
   async stop(id?: string, options: OperationOptions = {}): Promise<string[]> {
     const { root, timeoutMs, progress, warn } = begin(this.scope, options);
     await findRunning(root);
-    return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress, warn);
+    return (await import('../members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress, warn);
   }
 
   /** Sets the page pool for the next start of this host's nodes. Throws USAGE_CONFIG. */
   async configurePool(wanted: WantedPool = {}): Promise<PoolSettings> {
     const { homeOf } = await import('../branches/registry/branch-directory.js');
-    const { changePoolSettings } = await import('../directory/pool-settings.js');
+    const { changePoolSettings } = await import('../records/pool-settings.js');
     return changePoolSettings(homeOf(this.scope.root), wanted);
   }
 
@@ -131,7 +131,7 @@ export class Storage {
    * Sets how much history all nodes keep, and returns the result. Limits that are not given stay unchanged.
    */
   async configureHistory(wanted: WantedHistory = {}): Promise<HistorySetting> {
-    return (await import('../hosts/members/history-window.js')).configureHistory(this.scope.root, wanted);
+    return (await import('../members/history-window.js')).configureHistory(this.scope.root, wanted);
   }
 
   private common(options: MemberOptions): ChangeOptions {

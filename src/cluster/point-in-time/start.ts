@@ -7,7 +7,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { PointInTimeConfig } from '../../compute/config.js';
 import { controlSocketPath, fitsSocketPaths, type PointInTimeStatus } from '../../compute/control/status.js';
-import { momentText } from '../../compute/point-in-time/moment.js';
+import { momentText } from '../../compute/run/moment.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatMicros, microsOfIso, parseMoment, type Moment } from '../../engine/moment.js';
 import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
@@ -15,18 +15,18 @@ import { parseCommandLine } from '../../psql/options.js';
 import { creationAsLsn, assertNoFormer, inHistory, withFormerHint } from '../branches/create/former.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
 import { computeConfig } from '../daemons/start.js';
-import { Cluster } from '../directory/cluster.js';
-import { computesDirectory } from '../directory/compute-directories.js';
+import { Cluster } from '../records/cluster.js';
+import { computesDirectory } from '../files/compute-directories.js';
 import { clusterLayout, daemonLogFile } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
-import { whileStartingHere } from '../directory/new-place.js';
+import { whileStartingHere } from '../files/new-place.js';
 import { assertOwner } from '../directory/owner.js';
 import {
   clearUpPointInTime,
   clearUpSessionDirectories,
   forgetPointInTime,
   pointInTimeComputes,
-} from '../directory/point-in-time-records.js';
+} from '../records/point-in-time-records.js';
 import { computeDaemonName, storagePid } from '../directory/running.js';
 import { assertPortFree, freePort } from '../ports.js';
 import { shellWord } from '../shell-word.js';

@@ -17,10 +17,10 @@ import { putAside, takeOver } from '../branches/restore/take-over.js';
 import { applySettings } from '../branches/settings.js';
 import { withSpares } from '../daemons/daemon-process.js';
 import { runningDaemons, startOrUndo, type Cancellation } from '../daemons/interrupt.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
-import { adoptNodeSettings, nodeSettingsOf } from '../hosts/members/node-settings.js';
+import { adoptNodeSettings, nodeSettingsOf } from '../branches/backups/node-settings.js';
 import type { Journal, Replacement } from './journal.js';
 
 export interface BranchChangeOptions {

@@ -20,17 +20,17 @@ import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
-import type { Cluster } from '../directory/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
-import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../hosts/members/node-settings.js';
+import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../branches/backups/node-settings.js';
 import { shellWord } from '../shell-word.js';
 import { assertNotFollowing } from '../status/mode.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import type { Journal, Replacement } from './journal.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/restore/take-over.js';
-import type { ComputeInfo } from '../directory/manifest.js';
+import type { ComputeInfo } from '../records/manifest.js';
 
 const STOP_MS = 30_000;
 /** The server runs meanwhile. Backups that take longer continue until the previous state is given up. */

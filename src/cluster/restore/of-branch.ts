@@ -22,10 +22,10 @@ import {
   type Lasting,
 } from '../branches/registry/registry.js';
 import { shownBranch, type ShownBranch } from '../branches/registry/shown.js';
-import { hasMask, isMasked } from '../directory/branch-rules.js';
-import { Cluster } from '../directory/cluster.js';
+import { hasMask, isMasked } from '../records/branch-rules.js';
+import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
-import { nodeSettingsOf } from '../hosts/members/node-settings.js';
+import { nodeSettingsOf } from '../branches/backups/node-settings.js';
 import { shellWord } from '../shell-word.js';
 import { changeBranch, type BranchChangeOptions } from './change-branch.js';
 import { Journal } from './journal.js';

@@ -8,10 +8,10 @@ import { isDbError } from '../../engine/errors.js';
 import { pollUntil } from '../../net/time/waiting.js';
 import { whileElected } from '../computes/own-writer.js';
 import { promote } from '../computes/promote.js';
-import type { Cluster } from '../directory/cluster.js';
-import type { ComputeInfo } from '../directory/manifest.js';
+import type { Cluster } from '../records/cluster.js';
+import type { ComputeInfo } from '../records/manifest.js';
 import { Computes, withComputes, type AnyCompute } from '../status/all-computes.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 
 const POLL_MS = 100;
 

@@ -14,7 +14,7 @@ import { errorMessage } from '../../engine/errors.js';
 import { removeTemporary } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, identityOf, MAIN, type Branch } from '../branches/registry/registry.js';
-import type { Cluster } from '../directory/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { completeBranchChange, resumeBranch } from './change-branch.js';
 import { finishMainChange, finishMainSettings, resumeMain, type Patience } from './change-main.js';

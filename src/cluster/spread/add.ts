@@ -5,19 +5,19 @@
 import { DbError } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
-import { sameMembers } from '../directory/members-document.js';
-import { changeDocument } from '../hosts/document.js';
-import type { AddOptions } from '../hosts/members/change.js';
+import { sameMembers } from '../records/members-document.js';
+import { changeDocument } from '../connections/document.js';
+import type { AddOptions } from '../members/change.js';
 import {
   assertNoneUnfinished,
   chooseId,
   enter,
   startAndRebuild,
   type NewNode,
-} from '../hosts/members/entry-and-exit.js';
-import type { ChangeResult, Steps } from '../hosts/members/steps.js';
-import { changePlacementWith, readPlacement } from '../hosts/placement/change-placement.js';
-import { ASK_TIMEOUT_MS } from '../status/node-clients.js';
+} from '../members/entry-and-exit.js';
+import type { ChangeResult, Steps } from '../members/steps.js';
+import { changePlacementWith, readPlacement } from '../placement/change-placement.js';
+import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
 import { syncBranchMembers } from './branch-members.js';
 import { assertPagesFit, assertVoteFits, lacksVoters, rosterOf, zoneOfNewNode } from './rules.js';
 import { Session, type SpreadState } from './session.js';

@@ -8,12 +8,12 @@ import { computeOfWriter } from '../../engine/computes/types.js';
 import { isDbError } from '../../engine/errors.js';
 import { openStandIn, type OwnWriter } from '../computes/own-writer.js';
 import { wakeComputes } from '../computes/sleep.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { whileStarting } from '../directory/lock.js';
-import { statusesOf } from '../hosts/members/steps.js';
+import { statusesOf } from '../members/steps.js';
 import { nameOfHost } from '../network.js';
 import { withComputes } from '../status/all-computes.js';
-import { withNodes } from '../status/node-clients.js';
+import { withNodes } from '../connections/node-clients.js';
 
 const LOOK_MS = 2000;
 /** A start of the volume's computes waits for the election. */

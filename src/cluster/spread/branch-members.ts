@@ -4,9 +4,9 @@ import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
 import { removeRemains } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
-import { Cluster } from '../directory/cluster.js';
-import { enter, retire, takeOut } from '../hosts/members/entry-and-exit.js';
-import { statusesOf, type Steps } from '../hosts/members/steps.js';
+import { Cluster } from '../records/cluster.js';
+import { enter, retire, takeOut } from '../members/entry-and-exit.js';
+import { statusesOf, type Steps } from '../members/steps.js';
 import type { Session, SpreadState, VolumeAt } from './session.js';
 
 export interface SyncOptions {

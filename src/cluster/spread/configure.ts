@@ -11,18 +11,18 @@ import {
 import type { Striping } from '../../engine/placement/striping.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { whileChanging } from '../directory/lock.js';
-import type { VolumeRecord } from '../directory/volume-record.js';
-import type { DocumentAccess } from '../hosts/document.js';
-import { assertNoneUnfinished } from '../hosts/members/entry-and-exit.js';
-import { statusesOf } from '../hosts/members/steps.js';
+import type { VolumeRecord } from '../records/volume-record.js';
+import type { DocumentAccess } from '../connections/document.js';
+import { assertNoneUnfinished } from '../members/entry-and-exit.js';
+import { statusesOf } from '../members/steps.js';
 import {
   announcedPlacement,
   changePlacementWith,
   readPlacement,
   withPlacementAccess,
-} from '../hosts/placement/change-placement.js';
+} from '../placement/change-placement.js';
 import { haveBranchesOtherMembers, syncBranchMembers } from './branch-members.js';
 import { assertCopiesFit, rosterOf } from './rules.js';
 import { notSpread, Session } from './session.js';

@@ -3,14 +3,14 @@ import { DbError } from '../../engine/errors.js';
 import { allGroups, groupsIn, hasGroup } from '../../engine/placement/group-mask.js';
 import { namedGroups, namedNodes, type Placement } from '../../engine/placement/placement.js';
 import { shortBytes } from '../../terminal/units.js';
-import { statusesOf, type Statuses } from '../hosts/members/steps.js';
+import { statusesOf, type Statuses } from '../members/steps.js';
 import {
   announcedPlacement,
   changePlacementWith,
   withPlacementAccess,
-} from '../hosts/placement/change-placement.js';
+} from '../placement/change-placement.js';
 import { syncMembers } from '../status/sync-members.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { memberTroubles, moveObstacles } from './obstacles.js';
 import { rosterOf, staying, type Roster } from './rules.js';
 import type { Session, SpreadState } from './session.js';

@@ -1,7 +1,7 @@
 /** Why the moves of a spread cluster make no progress, in words, for the commands that wait for them. */
 import { nodeHealth, nodeProblems } from '../../net/node-problems.js';
 import { BranchRegistry } from '../branches/registry/registry.js';
-import type { AskedMember } from '../status/lost-nodes.js';
+import type { AskedMember } from '../connections/lost-nodes.js';
 
 type Asked = Pick<AskedMember, 'id' | 'status'>;
 

@@ -7,15 +7,9 @@ import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { HistoryLoss } from '../branches/members/history-loss.js';
 import { assertAllKnown } from '../branches/members/members.js';
-import type { RemoveOptions, ReplaceOptions } from '../hosts/members/change.js';
-import {
-  assertReplaces,
-  chooseId,
-  retire,
-  takeOut,
-  warnOfTheNextLoss,
-} from '../hosts/members/entry-and-exit.js';
-import type { ChangeResult } from '../hosts/members/steps.js';
+import type { RemoveOptions, ReplaceOptions } from '../members/change.js';
+import { assertReplaces, chooseId, retire, takeOut, warnOfTheNextLoss } from '../members/entry-and-exit.js';
+import type { ChangeResult } from '../members/steps.js';
 import { bringIn } from './add.js';
 import { assertMayDrain, awaitDrained, markDraining, staysDead, takenBack } from './drain.js';
 import { syncBranchMembers, removeUnfinishedBranches } from './branch-members.js';

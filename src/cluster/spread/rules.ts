@@ -2,7 +2,7 @@
 import { DbError } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import type { Member } from '../../engine/quorum/index.js';
-import { assertEven, emptiestZone, isEven, zoneCounts, type Zoned } from '../hosts/members/zones.js';
+import { assertEven, emptiestZone, isEven, zoneCounts, type Zoned } from '../members/zones.js';
 
 /** The members of a spread cluster, and what is under way among them. */
 export interface Roster {

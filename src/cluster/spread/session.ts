@@ -14,14 +14,14 @@ import {
   type PassingVote,
 } from '../../engine/register/index.js';
 import { homeOf } from '../branches/registry/branch-directory.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
-import { readDocument } from '../hosts/document.js';
-import type { ChangeOptions } from '../hosts/members/change.js';
-import { statusesOf, Steps, type Statuses, type StepWaiter } from '../hosts/members/steps.js';
-import { Waiter } from '../hosts/members/waiter.js';
-import { announce, announcedPlacement } from '../hosts/placement/change-placement.js';
+import { readDocument } from '../connections/document.js';
+import type { ChangeOptions } from '../members/change.js';
+import { statusesOf, Steps, type Statuses, type StepWaiter } from '../members/steps.js';
+import { Waiter } from '../members/waiter.js';
+import { announce, announcedPlacement } from '../placement/change-placement.js';
 import { AnyWriter } from './any-writer.js';
 
 const TURN_MS = 20_000;

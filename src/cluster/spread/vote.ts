@@ -7,11 +7,11 @@
 import { DbError } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement, type MembersDocument, type PassingVote } from '../../engine/register/index.js';
-import { sameMembers } from '../directory/members-document.js';
-import { changeDocument } from '../hosts/document.js';
-import type { ChangeOptions } from '../hosts/members/change.js';
-import { assertNoneUnfinished } from '../hosts/members/entry-and-exit.js';
-import type { ChangeResult, Steps } from '../hosts/members/steps.js';
+import { sameMembers } from '../records/members-document.js';
+import { changeDocument } from '../connections/document.js';
+import type { ChangeOptions } from '../members/change.js';
+import { assertNoneUnfinished } from '../members/entry-and-exit.js';
+import type { ChangeResult, Steps } from '../members/steps.js';
 import { syncBranchMembers } from './branch-members.js';
 import { assertVoteMayPass } from './rules.js';
 import { Session, type SpreadState } from './session.js';

@@ -11,9 +11,9 @@ import { pollUntil } from '../../net/time/waiting.js';
 import { ASLEEP, ping } from '../../pgwire/ping.js';
 import { answerOf } from '../../net/control-socket.js';
 import { controlRequest } from '../daemons/control-client.js';
-import type { Cluster } from '../directory/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 
 /** A compute that has been silent for longer than this is considered lost. */
 const SILENT_MS = 4000;

@@ -6,8 +6,8 @@ import path from 'node:path';
 import { readIfThere } from '../../engine/absent-files.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { wantedIn } from '../../net/daemon/wanted-file.js';
-import { Cluster } from '../directory/cluster.js';
-import { removedPeers } from '../directory/known-hosts.js';
+import { Cluster } from '../records/cluster.js';
+import { removedPeers } from '../records/known-hosts.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import { isActive } from '../directory/running.js';
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import type { NodeStatus, WalHolder } from '../../net/node-status.js';
 import { BRANCHES_DIRECTORY, LOG_DIRECTORY, WAL_LINK } from '../../storage/directories.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout, homeOfBranch } from '../directory/layout.js';
 import { shellWord } from '../shell-word.js';
 import { statDisk } from '../../net/disk-space.js';

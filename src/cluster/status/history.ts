@@ -2,7 +2,7 @@
 import { formatLsn, lsn } from '../../engine/lsn.js';
 import { historyStart } from '../../engine/placement/history-start.js';
 import type { HistoryKept, NodeStatus } from '../../net/node-status.js';
-import { ASK_TIMEOUT_MS, type NodeClients } from './node-clients.js';
+import { ASK_TIMEOUT_MS, type NodeClients } from '../connections/node-clients.js';
 
 export interface HistoryReport {
   /** ISO 8601; null when no time is known. */

@@ -11,8 +11,8 @@ import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { daemonLogFile } from '../directory/layout.js';
 import { computeDaemonName, storageDaemonName } from '../directory/running.js';
-import { pointInTimeComputes } from '../directory/point-in-time-records.js';
-import { Cluster } from '../directory/cluster.js';
+import { pointInTimeComputes } from '../records/point-in-time-records.js';
+import { Cluster } from '../records/cluster.js';
 
 /**
  * The polling interval. No lines are lost in a rotation between two polls, as long as the old file is only

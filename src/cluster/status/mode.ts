@@ -5,9 +5,9 @@ import type { ControlState } from '../../engine/control/index.js';
 import { isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { hasModes, modeSince, newestMode, type VolumeMode } from '../../engine/quorum/index.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
-import { ASK_TIMEOUT_MS, withNodes } from './node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { withWriter } from './writer.js';
 
 const APPLIED_MS = 60_000;

@@ -4,7 +4,7 @@
  */
 import type { MemberView } from '../../engine/gossip/types.js';
 import { formatLsn } from '../../engine/lsn.js';
-import { ASK_TIMEOUT_MS, type NodeClients } from './node-clients.js';
+import { ASK_TIMEOUT_MS, type NodeClients } from '../connections/node-clients.js';
 
 interface NodeReport {
   readonly id: string;

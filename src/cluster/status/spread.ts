@@ -3,8 +3,14 @@ import { coverageOf, type Coverage } from '../../engine/placement/coverage.js';
 import { namedGroups, type Placement } from '../../engine/placement/placement.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { shellWord } from '../shell-word.js';
-import { askedMembers, nodesText, outageHint, quorumHint, type AskedMember } from './lost-nodes.js';
-import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
+import {
+  askedMembers,
+  nodesText,
+  outageHint,
+  quorumHint,
+  type AskedMember,
+} from '../connections/lost-nodes.js';
+import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../connections/node-clients.js';
 
 /** The pages of a spread cluster. The numbers of groups cover all branches. */
 export interface PlacementSummary {

@@ -6,11 +6,11 @@ import { DbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../engine/sqlite.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import type { Cluster } from '../directory/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import type { ClusterLayout } from '../directory/layout.js';
-import { adoptDocument } from '../directory/members-document.js';
-import type { VolumeRecord } from '../directory/volume-record.js';
-import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
+import { adoptDocument } from '../records/members-document.js';
+import type { VolumeRecord } from '../records/volume-record.js';
+import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../connections/node-clients.js';
 
 /**
  * Updates the record from the nodes' statuses. Returns true if it has changed, and so may list nodes that

@@ -6,7 +6,7 @@ import { isDbError } from '../../engine/errors.js';
 import type { NodeHealth } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { shellWord } from '../shell-word.js';
-import { wayOutWithoutQuorum } from './lost-nodes.js';
+import { wayOutWithoutQuorum } from '../connections/lost-nodes.js';
 
 /** The fields of StorageNodeReport that matter here. */
 interface Node {

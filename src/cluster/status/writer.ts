@@ -1,9 +1,9 @@
 /** Finds the compute that writes a volume, on whichever host. */
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../engine/errors.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { withComputes, type AnyCompute } from './all-computes.js';
-import { ASK_TIMEOUT_MS } from './node-clients.js';
+import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
 
 /** The compute that is the primary, or the follower. */
 export interface Writer {

@@ -1,10 +1,10 @@
 /** Certificates for daemons and tools of a cluster, from its own CA or from given files. */
 import { DbError } from '../../engine/errors.js';
-import { secretOf } from '../directory/file-trouble.js';
+import { secretOf } from '../files/file-trouble.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { ensureMember, memberFiles } from './certificates.js';
 import type { ClusterLayout } from '../directory/layout.js';
-import type { VolumeInfo } from '../directory/manifest.js';
+import type { VolumeInfo } from '../records/manifest.js';
 
 /**
  * Returns the "tls" entry of a daemon's configuration; null when the cluster uses plain text. With the

@@ -6,7 +6,7 @@ import path from 'node:path';
 import type * as X509 from '@peculiar/x509';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
-import { makeDirectories } from '../directory/new-directory.js';
+import { makeDirectories } from '../files/new-directory.js';
 import { certificateLifetimeMs, isDue } from '../../net/security/renewal.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { readUserFile } from '../../engine/user-file.js';

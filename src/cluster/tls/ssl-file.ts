@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { homeOfBranch, type ClusterLayout } from '../directory/layout.js';
-import type { VolumeInfo } from '../directory/manifest.js';
+import type { VolumeInfo } from '../records/manifest.js';
 
 /** It is outside tls/, which PostgreSQL's account may be unable to enter. */
 export function sslFile(home: string): string {

@@ -6,8 +6,8 @@ import { isDue } from '../../net/security/renewal.js';
 import { daysUntil, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { CertificateAuthority, describeCertificate, type MemberCertificate } from './certificates.js';
 import { type ClusterLayout } from '../directory/layout.js';
-import { type VolumeInfo } from '../directory/manifest.js';
-import { Cluster } from '../directory/cluster.js';
+import { type VolumeInfo } from '../records/manifest.js';
+import { Cluster } from '../records/cluster.js';
 import { certificateEnd } from '../../net/node-problems.js';
 
 /** Lists this host's certificates. Throws CLUSTER_NO_TLS. */

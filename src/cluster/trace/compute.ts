@@ -2,10 +2,10 @@
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError } from '../../engine/errors.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
-import { Cluster } from '../directory/cluster.js';
-import { pointInTimeComputes } from '../directory/point-in-time-records.js';
+import { Cluster } from '../records/cluster.js';
+import { pointInTimeComputes } from '../records/point-in-time-records.js';
 import { computeNamed, withComputes } from '../status/all-computes.js';
-import { ASK_TIMEOUT_MS } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
 import { recordTrace } from './record.js';
 
 /** Throws as recordTrace(), CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING. */

@@ -2,7 +2,7 @@
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { refusalOf } from '../../compute/settings/refusal.js';
 import { lastStartOf } from '../daemons/last-start.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 
 /** By the compute's name, for those of main that have any. */

@@ -1,7 +1,7 @@
 /** Finishes the replacements of volumes that commands have left unfinished, and reports an upgrade among them. */
 import { isDbError } from '../../engine/errors.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { whileChanging } from '../directory/lock.js';
 import { computePid, storagePid } from '../directory/running.js';
 import { rebuildParagraphs } from './rebuilds.js';

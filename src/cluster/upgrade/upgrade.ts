@@ -15,7 +15,7 @@ import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry
 import { createAndSetUp } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { stopInOrder } from '../daemons/stop.js';
-import { Cluster } from '../directory/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
 import { changeMain, withStorage } from '../restore/change-main.js';
@@ -23,7 +23,7 @@ import { freeName } from '../restore/in-place.js';
 import type { Journal } from '../restore/journal.js';
 import { finishReplacements, replaceVolume } from '../restore/replace-volume.js';
 import { assertNotFollowing } from '../status/mode.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { cautionText, type UpgradeCaution } from './cautions.js';
 import { optionObstacles } from './compute-settings.js';
 import { whileDisksHaveRoom } from './disk-watch.js';

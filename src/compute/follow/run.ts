@@ -7,7 +7,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
-import { findMoment } from '../point-in-time/moment.js';
+import { findMoment } from '../run/moment.js';
 import type { StopMode } from '../postgres/process.js';
 import { beginEmptyEpoch, type EmptyEpoch } from '../primary/epoch.js';
 import { ReplicaRun } from '../replica/run.js';

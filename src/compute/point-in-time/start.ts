@@ -37,7 +37,7 @@ import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js
 import { startPostgres } from '../run/start-postgres.js';
 import { readContents, synthesizeDataDir, type VolumeContents } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
-import { findMoment, momentOf, pointInTimeLease } from './moment.js';
+import { findMoment, momentOf, pointInTimeLease } from '../run/moment.js';
 
 const ASK_MS = 30_000;
 

@@ -14,7 +14,7 @@ import { LeaseKeeper } from '../nodes/lease.js';
 import { answeredWith } from '../nodes/read-errors.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { highestLimits, type Limits } from '../postgres/standby-limits.js';
-import { findMoment } from '../point-in-time/moment.js';
+import { findMoment } from '../run/moment.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
 import { askVoters } from '../nodes/voters.js';
 import { untilStopped } from '../../net/time/waiting.js';

@@ -2,7 +2,7 @@
 import { formatLsn } from '../../engine/lsn.js';
 import type { GossipView } from '../../engine/gossip/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/connections/node-clients.js';
 
 export interface NodeGossip {
   readonly id: string;

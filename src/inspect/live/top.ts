@@ -1,6 +1,6 @@
 /** The report of `aurora top`: a cluster's state, and its rates since the previous sample. */
-import type { VolumeInfo } from '../../cluster/directory/manifest.js';
-import { pointInTimeComputes } from '../../cluster/directory/point-in-time-records.js';
+import type { VolumeInfo } from '../../cluster/records/manifest.js';
+import { pointInTimeComputes } from '../../cluster/records/point-in-time-records.js';
 import { withComputes, type AnyCompute, type Computes } from '../../cluster/status/all-computes.js';
 import {
   askSpread,
@@ -21,9 +21,9 @@ import {
   type NodeHealth,
 } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { ASK_TIMEOUT_MS, NodeClients, type NodeAnswer } from '../../cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, NodeClients, type NodeAnswer } from '../../cluster/connections/node-clients.js';
 import { ServerSampler, type ServerSample } from '../../cluster/status/server-counters.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 
 /** One storage node. Rates are per second since the previous sample, and null in the first sample. */
 export interface TopNode {

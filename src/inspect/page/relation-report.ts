@@ -6,7 +6,7 @@ import type { HeldGroups } from '../../engine/placement/held-groups.js';
 import { isStriped, stripesOf } from '../../engine/placement/striping.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer } from '../../cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer } from '../../cluster/connections/node-clients.js';
 import type { InspectedRelation } from './relation.js';
 import { paintLines, piece, tableLines, type ToneLine } from '../../terminal/table.js';
 import { shortBytes } from '../../terminal/units.js';

@@ -1,8 +1,8 @@
 /** `aurora inspect placement`: asks the storage nodes once, or with --wait until all pages are in place. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { memberTroubles, moveObstacles } from '../../cluster/spread/obstacles.js';
-import { withNodes } from '../../cluster/status/node-clients.js';
+import { withNodes } from '../../cluster/connections/node-clients.js';
 import { DbError } from '../../engine/errors.js';
 import {
   placementReport,

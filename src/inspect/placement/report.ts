@@ -1,8 +1,8 @@
 /** The report of `aurora inspect placement`: which storage nodes hold which pages, and the moves in progress. */
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { branchNamer } from '../../cluster/spread/obstacles.js';
 import { takeOverMembers } from '../../cluster/status/sync-members.js';
-import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../../cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../../cluster/connections/node-clients.js';
 import { askSpread, type PlacementSummary, type Spread } from '../../cluster/status/spread.js';
 import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';

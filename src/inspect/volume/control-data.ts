@@ -1,7 +1,7 @@
 /** The report of `aurora controldata`: a volume's identity and positions, and the lines of pg_controldata. */
 import { existsSync } from 'node:fs';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { Manifest } from '../../cluster/directory/manifest.js';
+import { Manifest } from '../../cluster/records/manifest.js';
 import { parseControlFile, type CheckPoint, type ControlState } from '../../engine/control/index.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, readLsn, type Lsn } from '../../engine/lsn.js';

@@ -10,7 +10,7 @@ import { groupsIn } from '../../engine/placement/group-mask.js';
 import { isPageNode } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { logDirectory } from '../../storage/directories.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/connections/node-clients.js';
 import { unlessAbsent } from '../../engine/absent-files.js';
 
 export interface LeaseReport {

@@ -1,5 +1,5 @@
 /** A cluster's volume as a tool sees it: the storage nodes that answer, and how far the WAL is committed. */
-import { type VolumeInfo } from '../../cluster/directory/manifest.js';
+import { type VolumeInfo } from '../../cluster/records/manifest.js';
 import { computeStatus } from '../../cluster/daemons/control-client.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
@@ -7,8 +7,8 @@ import { holdsGroup } from '../../engine/placement/held-groups.js';
 import { groupOf, isStriped, type Striping } from '../../engine/placement/striping.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/status/node-clients.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/connections/node-clients.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { currentStatus } from '../../net/current-status.js';
 
 interface LiveNode {

@@ -1,8 +1,8 @@
 /** Remembers that the directory is a copy, which may be an older one, until the host has been allowed to start. */
 import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../../cluster/directory/cluster.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';
+import { Cluster } from '../../cluster/records/cluster.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/connections/node-clients.js';
 import { storagePid } from '../../cluster/directory/running.js';
 import { DEFAULT_FAILOVER_TIMES, isHeard, primaryOf } from '../../engine/computes/policy.js';
 import { replaceFileNow } from '../../engine/replace-file.js';

@@ -1,9 +1,9 @@
 /** Gives this host a cluster's directory that may be started: it makes a cluster, joins one, or waits until it can. */
 import { createCluster } from '../../cluster/create/create.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
-import { storeKnownHosts } from '../../cluster/directory/known-hosts.js';
+import { Cluster } from '../../cluster/records/cluster.js';
+import { storeKnownHosts } from '../../cluster/records/known-hosts.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { adoptDocument } from '../../cluster/directory/members-document.js';
+import { adoptDocument } from '../../cluster/records/members-document.js';
 import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
 import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';

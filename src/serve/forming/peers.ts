@@ -1,8 +1,8 @@
 /** This host among its peers: it tells them what it holds, asks them the same, and admits them to its cluster. */
 import { randomUUID } from 'node:crypto';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import type { Network } from '../../cluster/network.js';
-import { addressOfHost, knownHosts, removedPeers } from '../../cluster/directory/known-hosts.js';
+import { addressOfHost, knownHosts, removedPeers } from '../../cluster/records/known-hosts.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { makeInvitation } from '../../cluster/hosts/join/invite.js';
 import { HOST_PARTS, type Invitation } from '../../cluster/hosts/join/token.js';

@@ -9,7 +9,7 @@ import {
   assertEmpty,
   isUnfinishedCluster,
   removeUnfinishedCluster,
-} from '../../cluster/directory/new-directory.js';
+} from '../../cluster/files/new-directory.js';
 import type { HostPart } from '../../cluster/hosts/join/token.js';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';

@@ -1,6 +1,6 @@
 /** Copies the logs of this host's daemons and servers to the output of `aurora serve`, those of branches too. */
 import { existsSync } from 'node:fs';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { LogFileTail, logFiles, type LogFile } from '../../cluster/status/log-files.js';
 import { isDbError, withHint } from '../../engine/errors.js';
 import { withoutRepeats, type Output } from '../output.js';

@@ -1,9 +1,9 @@
 /** Starts this host's daemons, with the addresses and the identity that a service needs. */
 import { mkdirSync } from 'node:fs';
 import { startCluster } from '../../cluster/daemons/start.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { settleAsSameMember } from '../../cluster/directory/new-place.js';
+import { settleAsSameMember } from '../../cluster/files/new-place.js';
 import { computePid, isStorageActive } from '../../cluster/directory/running.js';
 import type { Network } from '../../cluster/network.js';
 import { isDbError } from '../../engine/errors.js';

@@ -5,9 +5,9 @@
 import { setImmediate } from 'node:timers/promises';
 import { endDaemon } from '../../cluster/daemons/daemon-process.js';
 import { startCompute, startStorageNode } from '../../cluster/daemons/start.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
-import { whileStartingHere } from '../../cluster/directory/new-place.js';
+import { whileStartingHere } from '../../cluster/files/new-place.js';
 import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
 import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { pause } from '../../engine/timers.js';

@@ -3,10 +3,10 @@ import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, promises as fs, statSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { makeDirectories } from '../../cluster/directory/new-directory.js';
+import { makeDirectories } from '../../cluster/files/new-directory.js';
 import { realPath } from '../../cluster/directory/place.js';
 import { computePid } from '../../cluster/directory/running.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import type { Say } from '../output.js';
 

@@ -3,7 +3,7 @@ import { openStore, storePlace } from '../../archive/stores/open.js';
 import { volumesIn } from '../../archive/volumes.js';
 import { shellWord } from '../../cluster/shell-word.js';
 import { withComputes } from '../../cluster/status/all-computes.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { DbError, isDbError, withHint } from '../../engine/errors.js';
 import { type Say } from '../output.js';

@@ -6,11 +6,11 @@ import { X509Certificate } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { sameMembers } from '../../cluster/directory/members-document.js';
-import { changeDocument } from '../../cluster/hosts/document.js';
-import { withNodes } from '../../cluster/status/node-clients.js';
+import { sameMembers } from '../../cluster/records/members-document.js';
+import { changeDocument } from '../../cluster/connections/document.js';
+import { withNodes } from '../../cluster/connections/node-clients.js';
 import {
   CertificateAuthority,
   describeCertificate,

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { wakeComputes } from '../../cluster/computes/sleep.js';
-import { Cluster } from '../../cluster/directory/cluster.js';
+import { Cluster } from '../../cluster/records/cluster.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { leavingStep } from '../../engine/computes/leaving.js';
 import { primaryOf } from '../../engine/computes/policy.js';

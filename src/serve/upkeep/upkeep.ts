@@ -1,6 +1,6 @@
 /** The work of `aurora serve` beside its daemons: the cluster's record, certificates, backups, and a primary that needs a successor. */
-import { Cluster } from '../../cluster/directory/cluster.js';
-import { keepHostSettings } from '../../cluster/directory/host-settings.js';
+import { Cluster } from '../../cluster/records/cluster.js';
+import { keepHostSettings } from '../../cluster/records/host-settings.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';

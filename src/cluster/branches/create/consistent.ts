@@ -8,9 +8,9 @@ import {
 } from '../../../engine/copies/logical-state.js';
 import { DbError, isDbError, reworded } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
-import type { NodeClients } from '../../status/node-clients.js';
+import type { NodeClients } from '../../connections/node-clients.js';
 import { readCopy } from '../copy-notice.js';
 import type { ParentPrimary } from './parent-primary.js';
 

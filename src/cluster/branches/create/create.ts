@@ -9,14 +9,14 @@ import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { isoOfMicros, type Moment } from '../../../engine/moment.js';
 import { votersOf } from '../../../engine/quorum/index.js';
-import { Cluster } from '../../directory/cluster.js';
-import { assertUnassigned } from '../../directory/cluster-ports.js';
+import { Cluster } from '../../records/cluster.js';
+import { assertUnassigned } from '../../records/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { whileChanging } from '../../directory/lock.js';
 import { assertPortFree } from '../../ports.js';
 import { shellWord } from '../../shell-word.js';
 import { takeOverMembers } from '../../status/sync-members.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
 import {
   homeOf,
   makeDirectory,

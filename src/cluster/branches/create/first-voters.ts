@@ -10,8 +10,8 @@ import type { Lsn } from '../../../engine/lsn.js';
 import { defaultQuorum, quorumOf, votersOf, type Configuration } from '../../../engine/quorum/index.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { whileElected } from '../../computes/own-writer.js';
-import { Cluster } from '../../directory/cluster.js';
-import { Steps, type StepWaiter } from '../../hosts/members/steps.js';
+import { Cluster } from '../../records/cluster.js';
+import { Steps, type StepWaiter } from '../../members/steps.js';
 
 const ROUND_MS = 200;
 /** The time limit for an election, and for a wait during which nothing changes. */

@@ -8,8 +8,13 @@ import { allGroups } from '../../../engine/placement/group-mask.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import { namedNodes } from '../../../engine/placement/placement.js';
 import type { NodeStatus } from '../../../net/node-status.js';
-import { announcedPlacement } from '../../hosts/placement/change-placement.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../../status/node-clients.js';
+import { announcedPlacement } from '../../placement/change-placement.js';
+import {
+  ASK_TIMEOUT_MS,
+  withNodes,
+  type NodeAnswer,
+  type NodeClients,
+} from '../../connections/node-clients.js';
 
 /** With fewer, the loss of one node would lose the branch. */
 const HOLDERS = 2;

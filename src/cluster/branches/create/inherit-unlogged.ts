@@ -9,7 +9,7 @@ import { DbError } from '../../../engine/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
 import { whileWritten } from '../../computes/own-writer.js';
-import { withNodes } from '../../status/node-clients.js';
+import { withNodes } from '../../connections/node-clients.js';
 import { readCopy } from '../copy-notice.js';
 import type { CreatedBranch } from './create.js';
 

@@ -1,9 +1,9 @@
 /** What a new branch wants from its parent's primary: the exact values of its sequences, and its dirty buffers in its files. */
 import { errorMessage, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { Computes } from '../../status/all-computes.js';
-import type { NodeClients } from '../../status/node-clients.js';
+import type { NodeClients } from '../../connections/node-clients.js';
 
 /** The primary gives up after these times. */
 const LOG_MS = 3000;

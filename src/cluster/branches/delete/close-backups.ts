@@ -11,8 +11,8 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { whileElected } from '../../computes/own-writer.js';
 import { clusterLayout } from '../../directory/layout.js';
-import { readNodeSettings, untilAnswered, writeNodeSettings } from '../../hosts/members/node-settings.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { readNodeSettings, untilAnswered, writeNodeSettings } from '../backups/node-settings.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
 import { BranchRegistry } from '../registry/registry.js';
 
 const POLL_MS = 100;

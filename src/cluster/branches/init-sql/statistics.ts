@@ -11,7 +11,7 @@ import type { DefaultServer } from '../../../pgwire/client/options.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { inEachDatabase } from '../../computes/each-database.js';
 import { serverMajor, sql } from '../../computes/wire-sql.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 
 /** A sample of 3,000 rows, as in the second stage of `vacuumdb --analyze-in-stages`. Storage must send its pages. */
 const QUICK_TARGET = 10;

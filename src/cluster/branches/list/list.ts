@@ -1,10 +1,10 @@
 /** The list of branches, with their servers and sizes. */
 import type { BranchStatus } from '../../../net/node-status.js';
 import { asleepSince } from '../../computes/sleep.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { computePid } from '../../directory/running.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { accessAt, addressElsewhere, addressHere, type AccessOptions } from '../access.js';
 import { deleteExpired } from '../delete/delete.js';
 import { syncBranches } from '../registry/hosts.js';

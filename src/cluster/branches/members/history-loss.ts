@@ -8,7 +8,7 @@ import { formatMicros } from '../../../engine/moment.js';
 import { historyStart } from '../../../engine/placement/history-start.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { commitTimeAt } from '../../status/history.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { BranchRegistry, MAIN } from '../registry/registry.js';
 
 /** A branch, and the statuses of the nodes that have its pages. */

@@ -5,11 +5,11 @@
 import { DbError } from '../../../engine/errors.js';
 import type { Configuration } from '../../../engine/quorum/index.js';
 import { whileAwake } from '../../computes/sleep.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { branchDirectory } from '../../directory/layout.js';
-import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../hosts/members/change.js';
+import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../members/change.js';
 import { withComputes } from '../../status/all-computes.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { syncMembers } from '../../status/sync-members.js';
 import { HistoryLoss } from './history-loss.js';
 import { syncBranches } from '../registry/hosts.js';

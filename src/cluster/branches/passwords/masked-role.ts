@@ -3,7 +3,7 @@ import pg from 'pg';
 import { DbError } from '../../../engine/errors.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { sql } from '../../computes/wire-sql.js';
-import { lineageOf } from '../../directory/branch-rules.js';
+import { lineageOf } from '../../records/branch-rules.js';
 import type { Branch, OwnPassword } from '../registry/registry.js';
 import { DEFAULT_DATABASE } from '../url.js';
 import { IS_PRIVILEGED } from './set-password.js';

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { DbError } from '../../../engine/errors.js';
 import { openSealed, sealContent } from '../../../engine/pages/effects/files.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import type { OwnPassword } from '../registry/registry.js';
 

@@ -4,9 +4,9 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { moveGatewayRecords } from '../../../gateway/record.js';
-import { Cluster } from '../../directory/cluster.js';
-import { unassignedPort } from '../../directory/cluster-ports.js';
-import { computesDirectory } from '../../directory/compute-directories.js';
+import { Cluster } from '../../records/cluster.js';
+import { unassignedPort } from '../../records/cluster-ports.js';
+import { computesDirectory } from '../../files/compute-directories.js';
 import { clusterLayout } from '../../directory/layout.js';
 
 /**

@@ -14,12 +14,12 @@ import {
   readDocument,
   withDocument,
   type DocumentAccess,
-} from '../../hosts/document.js';
-import { Cluster } from '../../directory/cluster.js';
+} from '../../connections/document.js';
+import { Cluster } from '../../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../../directory/layout.js';
 import { whileNaming } from '../../directory/lock.js';
-import { sameMembers } from '../../directory/members-document.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { sameMembers } from '../../records/members-document.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { applyDestinations, ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { recordNextExpiry } from './expiry.js';

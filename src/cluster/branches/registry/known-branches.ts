@@ -4,7 +4,7 @@ import { errorMessage } from '../../../engine/errors.js';
 import type { KnownBranch } from '../../../gateway/branch-choice.js';
 import type { Freshness } from '../../../gateway/branch-routes.js';
 import { within } from '../../../net/time/waiting.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { syncBranches } from './hosts.js';
 import { BranchRegistry, labelOf, MAIN } from './registry.js';

@@ -4,7 +4,7 @@ import { formatLsn, lsn, parseLsn } from '../../../engine/lsn.js';
 import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { Moment } from '../../../engine/moment.js';
 import { withClock } from '../../status/clocks.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
 import { currentStatus } from '../../../net/current-status.js';
 
 const CLIENT = 'restore';

@@ -1,6 +1,6 @@
 /** A branch as callers see it: without its encrypted password, and without the init volume behind it. Pure. */
 import { UNRECORDED_MAJOR } from '../../../engine/majors.js';
-import { isMasked } from '../../directory/branch-rules.js';
+import { isMasked } from '../../records/branch-rules.js';
 import { labelOf, withoutInitVolume, type Branch } from './registry.js';
 
 export interface ShownBranch extends Omit<

@@ -1,5 +1,5 @@
 /** Finds a branch again after renames, resets and restores, for a process that outlives them. */
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { homeOf } from './branch-directory.js';
 import { syncBranches } from './hosts.js';
 import { BranchRegistry, identityOf, type Branch } from './registry.js';

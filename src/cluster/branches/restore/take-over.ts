@@ -25,12 +25,12 @@ import { majorOf, type Major } from '../../../engine/majors.js';
 import type { DataDirFrame } from '../../../engine/pages/types.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
 import { whileWritten } from '../../computes/own-writer.js';
-import { readNodeSettings, untilAnswered } from '../../hosts/members/node-settings.js';
+import { readNodeSettings, untilAnswered } from '../backups/node-settings.js';
 import { formerStates } from './former-states.js';
 import { changeBranches } from '../registry/hosts.js';
 import { BranchRegistry, type Branch } from '../registry/registry.js';
 import { newest, readCopy } from '../copy-notice.js';
-import { withNodes, type NodeClients } from '../../status/node-clients.js';
+import { withNodes, type NodeClients } from '../../connections/node-clients.js';
 
 const CLIENT = 'restore';
 /** How long a volume that is put aside has to apply its last WAL. */

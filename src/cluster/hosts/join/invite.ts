@@ -6,10 +6,10 @@ import path from 'node:path';
 import { DbError } from '../../../engine/errors.js';
 import { HOLDERS_SUFFIX, holdersText } from '../../../storage/node/invitations.js';
 import { announceBranches } from '../../branches/registry/hosts.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { shellWord } from '../../shell-word.js';
 import { syncMembers } from '../../status/sync-members.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { pendingRestore } from './restore-share.js';
 import { newToken, seal, tokenText, type HostPart, type Invitation } from './token.js';
 

@@ -13,19 +13,14 @@ import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { replaceFile } from '../../../engine/replace-file.js';
 import { addReplica } from '../../computes/computes.js';
 import { startCluster } from '../../daemons/start.js';
-import { makeComputeDirectories } from '../../directory/compute-directories.js';
-import { Cluster } from '../../directory/cluster.js';
+import { makeComputeDirectories } from '../../files/compute-directories.js';
+import { Cluster } from '../../records/cluster.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../../directory/layout.js';
-import { Manifest, type VolumeInfo } from '../../directory/manifest.js';
-import {
-  assertEmpty,
-  makeDirectories,
-  NewClusterDirectory,
-  removeEmpty,
-} from '../../directory/new-directory.js';
+import { Manifest, type VolumeInfo } from '../../records/manifest.js';
+import { assertEmpty, makeDirectories, NewClusterDirectory, removeEmpty } from '../../files/new-directory.js';
 import { syncBranches } from '../../branches/registry/hosts.js';
 import { addMember } from '../../change-members.js';
-import { withBindir } from '../../directory/cluster-record.js';
+import { withBindir } from '../../records/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
 import { withComputes } from '../../status/all-computes.js';
 import { CertificateAuthority } from '../../tls/certificates.js';

@@ -25,14 +25,14 @@ import { fillNodes, type FillOptions } from '../../create/fill-nodes.js';
 import { spaceWarning } from '../../create/restore-space.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { startStorageNode } from '../../daemons/start.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { storageDir, type ClusterLayout } from '../../directory/layout.js';
-import { checkWalDirectory, moveWal } from '../../directory/move-wal.js';
+import { checkWalDirectory, moveWal } from '../../files/move-wal.js';
 import type { Network } from '../../network.js';
 import { portIsFree } from '../../ports.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
-import { awaitedHosts, awaitedText } from '../awaited-hosts.js';
-import { changePlacement } from '../placement/change-placement.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
+import { awaitedHosts, awaitedText } from '../../daemons/awaited-hosts.js';
+import { changePlacement } from '../../placement/change-placement.js';
 import type { Invitation } from './token.js';
 
 export interface ShareOptions extends Pick<FillOptions, 'onImport'> {

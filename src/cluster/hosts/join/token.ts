@@ -10,7 +10,7 @@ import { addressText } from '../../../net/routes.js';
 import type { Endpoint } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
 import type { PendingRestore } from '../../../storage/import/pending-restore.js';
-import type { VolumeInfo } from '../../directory/manifest.js';
+import type { VolumeInfo } from '../../records/manifest.js';
 
 /** The daemons that a new host can get. */
 export const HOST_PARTS = ['storage', 'compute'] as const;

@@ -2,10 +2,10 @@
 import { quorumOf } from '../../../engine/quorum/index.js';
 import { parseDocument, type MembersDocument } from '../../../engine/register/index.js';
 import { enoughAnswers } from '../../../net/time/waiting.js';
-import { Cluster } from '../../directory/cluster.js';
-import { adoptDocument } from '../../directory/members-document.js';
-import { ASK_TIMEOUT_MS, NodeClients } from '../../status/node-clients.js';
-import { readDocument, withDocument } from '../document.js';
+import { Cluster } from '../../records/cluster.js';
+import { adoptDocument } from '../../records/members-document.js';
+import { ASK_TIMEOUT_MS, NodeClients } from '../../connections/node-clients.js';
+import { readDocument, withDocument } from '../../connections/document.js';
 
 export class DocumentWatch {
   private nodes: NodeClients | null = null;

@@ -1,16 +1,11 @@
 /** The cluster's list of hosts, in the document that the storage nodes keep. */
 import { DbError } from '../../../engine/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
-import { Cluster } from '../../directory/cluster.js';
-import {
-  addressOfHost,
-  knownHosts,
-  storeKnownHosts,
-  type RecordedHost,
-} from '../../directory/known-hosts.js';
+import { Cluster } from '../../records/cluster.js';
+import { addressOfHost, knownHosts, storeKnownHosts, type RecordedHost } from '../../records/known-hosts.js';
 import { clusterLayout } from '../../directory/layout.js';
-import { sameMembers } from '../../directory/members-document.js';
-import { changeDocument, listIn, readDocument, withDocument } from '../document.js';
+import { sameMembers } from '../../records/members-document.js';
+import { changeDocument, listIn, readDocument, withDocument } from '../../connections/document.js';
 
 export const hostsIn = (document: MembersDocument | null): readonly RecordedHost[] =>
   listIn<RecordedHost>(document, 'hostList', 'address');

@@ -10,9 +10,9 @@ import { BranchRegistry, type BranchOnHost } from '../../branches/registry/regis
 import { removeMember } from '../../change-members.js';
 import { removeReplica, stopComputeNamed } from '../../computes/computes.js';
 import { promote } from '../../computes/promote.js';
-import { Cluster } from '../../directory/cluster.js';
+import { Cluster } from '../../records/cluster.js';
 import { withComputes } from '../../status/all-computes.js';
-import type { ChangeOptions } from '../members/change.js';
+import type { ChangeOptions } from '../../members/change.js';
 import { changeHost } from '../record/host-list.js';
 import { listHosts, type ListedHost } from './list.js';
 

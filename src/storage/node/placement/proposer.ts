@@ -1,6 +1,6 @@
 /**
  * A storage node as a proposer in the home volume's register (engine/register), for the placement in the members'
- * document. Unlike a command (cluster/hosts/document.ts), it makes one attempt at a time, and need not learn what became
+ * document. Unlike a command (cluster/connections/document.ts), it makes one attempt at a time, and need not learn what became
  * of one that failed: the balancer plans again from whatever was chosen. It never decides without a quorum, so it does
  * not count among the document's `hosts`.
  */

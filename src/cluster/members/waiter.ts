@@ -1,0 +1,72 @@
+/** The time limit, cancellation and progress lines of a command that changes members. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DbError } from '../../engine/errors.js';
+import { Interrupt, type Cancellation } from '../daemons/interrupt.js';
+
+const ROUND_MS = 300;
+/**
+ * The pause before a progress line is repeated, and the pause before one that differs only in its numbers.
+ */
+const REPEAT_MS = 10_000;
+const PROGRESS_MS = 2000;
+const GO_ON = 'Finished steps are kept: run the same command again to continue.';
+
+export interface WaitOptions {
+  /** For the whole command; finished steps stay done. */
+  timeoutMs: number;
+  progress?: ((line: string) => void) | undefined;
+  /** Default: the signals of this process. */
+  cancellation?: Cancellation;
+}
+
+export class Waiter {
+  private readonly deadline: number;
+  private saidLast = '';
+  private saidAt = 0;
+
+  private constructor(
+    private readonly options: WaitOptions,
+    private readonly interrupt: Interrupt,
+  ) {
+    this.deadline = Date.now() + options.timeoutMs;
+  }
+
+  static async use<T>(options: WaitOptions, work: (waiter: Waiter) => Promise<T>): Promise<T> {
+    const interrupt = new Interrupt(undefined, options.cancellation);
+    try {
+      return await work(new Waiter(options, interrupt));
+    } finally {
+      interrupt.release();
+    }
+  }
+
+  get remainingMs(): number {
+    return Math.max(1000, this.deadline - Date.now());
+  }
+
+  /** Throws INTERRUPTED. */
+  check(): void {
+    this.interrupt.check(GO_ON);
+  }
+
+  /**
+   * Pauses for one round, and reports `what` if it has changed or has not been reported for a while. Throws
+   * CLUSTER_TIMEOUT, INTERRUPTED.
+   */
+  async wait(what: string): Promise<void> {
+    if (Date.now() > this.deadline)
+      throw new DbError('CLUSTER_TIMEOUT', `not done in time: ${what}`, { hint: GO_ON });
+    this.check();
+    const form = (line: string): string => line.replaceAll(/\d+/g, '#');
+    const isSame = what === this.saidLast;
+    const pauseMs = isSame ? REPEAT_MS : form(what) === form(this.saidLast) ? PROGRESS_MS : 0;
+    if (Date.now() - this.saidAt >= pauseMs) this.say(what);
+    await sleep(ROUND_MS);
+  }
+
+  say(line: string): void {
+    this.saidLast = line;
+    this.saidAt = Date.now();
+    this.options.progress?.(line);
+  }
+}
