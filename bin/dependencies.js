@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 const ROOT = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 /** Whether SQLite's binary comes from an install script with this Node.js. */
 export const SQLITE_NEEDS_SCRIPT = Number(process.versions.napi) < 10;
-/** The package that src/engine/sqlite.ts uses with this Node.js. */
+/** The package that src/base/sqlite.ts uses with this Node.js. */
 const SQLITE = SQLITE_NEEDS_SCRIPT ? 'better-sqlite3' : 'better-sqlite3-13';
 
 /** npm's arguments. Every package contains its binaries, except for the one that BUILD_SQLITE is for. */

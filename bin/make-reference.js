@@ -79,7 +79,7 @@ function gatewayMetrics() {
 }
 
 function errors() {
-  const { initializer } = declared('ERROR_CODES', treeOf('src/engine/error-codes.ts'));
+  const { initializer } = declared('ERROR_CODES', treeOf('src/base/error-codes.ts'));
   const kinds = initializer.properties.map((kind) => {
     const rows = Object.entries(valueOf(kind.initializer)).map(([name, text]) => [code(name), prose(text)]);
     return `### Kind ${code(kind.name.text)}\n\n${prose(docOf(kind))}\n\n${table(['Code', 'Meaning'], rows)}`;

@@ -2,7 +2,7 @@ import { Flags } from '@oclif/core';
 import { serveApi } from '../src/api/server/serve.js';
 import { addressFlag } from '../src/cli/flags/address-flag.js';
 import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
-import { daemonLogger, logCrashes, LogOutput } from '../src/net/daemon/daemon-log.js';
+import { daemonLogger, logCrashes, LogOutput } from '../src/base/daemon/daemon-log.js';
 
 export default class Api extends AuroraCommand {
   static override summary = 'Serve the HTTP API, with which other hosts manage branches.';

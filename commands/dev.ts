@@ -6,7 +6,7 @@ import { choiceNotes, describe, readyDatabase, type DevDatabase } from '../src/d
 import { couldBeCommitted, writeVariables } from '../src/dev/env-file.js';
 import { chosenVariables } from '../src/dev/environment.js';
 import { findCheckout } from '../src/dev/git.js';
-import { DbError } from '../src/engine/errors.js';
+import { DbError } from '../src/base/errors.js';
 
 export default class Dev extends AuroraCommand {
   static override usage = ['dev [OPTION]... [-- COMMAND [ARGUMENT]...]'];

@@ -4,8 +4,8 @@ import pg from 'pg';
 import { clientFlags, connectForDatabase } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
 import { runSql } from '../src/cluster/computes/run-sql.js';
-import { DbError } from '../src/engine/errors.js';
-import { printable } from '../src/engine/printable.js';
+import { DbError } from '../src/base/errors.js';
+import { printable } from '../src/base/printable.js';
 
 export default class Dropdb extends AuroraCommand {
   static override summary = 'Remove a database.';

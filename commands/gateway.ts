@@ -18,7 +18,7 @@ import { guardedBalance } from '../src/gateway/routing.js';
 import { runGateway } from '../src/gateway/run.js';
 import { GatewayRecord } from '../src/gateway/record.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
-import { isRestartOn } from '../src/net/daemon/restart-policy.js';
+import { isRestartOn } from '../src/base/daemon/restart-policy.js';
 import { TrackedBranch } from '../src/cluster/branches/registry/tracked-branch.js';
 import { clusterLayout } from '../src/cluster/directory/layout.js';
 

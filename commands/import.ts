@@ -12,12 +12,12 @@ import {
   type ImportSurvey,
 } from '../src/cluster/create/import-survey.js';
 import { findPostgres, type PgInstall } from '../src/compute/postgres/install.js';
-import { printable } from '../src/engine/printable.js';
+import { printable } from '../src/base/printable.js';
 import { isConnectionString } from '../src/pgwire/client/connection-string.js';
 import { resolveConnection } from '../src/pgwire/client/options.js';
 import { promptPassword } from '../src/terminal/progress.js';
 import { importNotice } from '../src/cluster/create/import-notice.js';
-import { shellWord } from '../src/cluster/shell-word.js';
+import { shellWord } from '../src/base/shell-word.js';
 import { clusterOptions, newClusterFlags } from '../src/cli/flags/new-cluster-flags.js';
 import { MAJORS_TEXT } from '../src/engine/majors.js';
 

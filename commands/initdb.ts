@@ -6,8 +6,8 @@ import type { CreatedCluster, CreateOptions } from '../src/cluster/create/create
 import { passwordIn } from '../src/cli/flags/input-files.js';
 import { clusterOptions, newClusterFlags } from '../src/cli/flags/new-cluster-flags.js';
 import { promptPasswords } from '../src/terminal/progress.js';
-import { shellWord } from '../src/cluster/shell-word.js';
-import { DbError } from '../src/engine/errors.js';
+import { shellWord } from '../src/base/shell-word.js';
+import { DbError } from '../src/base/errors.js';
 import { DEFAULT_MAJOR, MAJORS_TEXT } from '../src/engine/majors.js';
 
 /** Flags that PostgreSQL's initdb takes and that go through to it as they are. */

@@ -4,7 +4,7 @@ import { clientFlags } from '../src/cli/flags/client-flags.js';
 import { defaultServer } from '../src/cluster/default-server.js';
 import { resolveConnection, type ServerAddress } from '../src/pgwire/client/options.js';
 import { ASLEEP, PING, PING_WORDS, ping, type PingResult } from '../src/pgwire/ping.js';
-import { timerMs } from '../src/engine/timers.js';
+import { timerMs } from '../src/base/timers.js';
 
 const { host, port, username } = clientFlags;
 

@@ -6,9 +6,9 @@ import { silentFlag, timeoutFlag } from '../src/cli/flags/flags.js';
 import { fillProgress, newClusterFlags } from '../src/cli/flags/new-cluster-flags.js';
 import { networkFlags, walDirFlag } from '../src/cli/flags/storage-flags.js';
 import type { Joined } from '../src/cluster/hosts/join/join.js';
-import { shellWord } from '../src/cluster/shell-word.js';
+import { shellWord } from '../src/base/shell-word.js';
 import { tokenIn } from '../src/cli/flags/input-files.js';
-import { DbError } from '../src/engine/errors.js';
+import { DbError } from '../src/base/errors.js';
 
 export default class Join extends ClusterCommand {
   static override summary = 'Make this host a member of a cluster that runs on others.';

@@ -10,9 +10,9 @@ import { backedUpHistoryText, historyText } from '../src/cli/output/history-text
 import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/flags/new-cluster-flags.js';
 import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
 import type { ResumedRestore } from '../src/cluster/create/resume-restore.js';
-import { shellWord } from '../src/cluster/shell-word.js';
+import { shellWord } from '../src/base/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
-import { DbError } from '../src/engine/errors.js';
+import { DbError } from '../src/base/errors.js';
 import { parseLsn } from '../src/engine/lsn.js';
 import { periodAt, type MainPeriod } from '../src/engine/main-periods.js';
 import { majorOf } from '../src/engine/majors.js';

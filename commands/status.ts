@@ -3,9 +3,9 @@ import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
 import { statusText } from '../src/cli/output/status-text.js';
 import type { ClusterReport } from '../src/cluster/status/status.js';
-import { isDbError } from '../src/engine/errors.js';
+import { isDbError } from '../src/base/errors.js';
 import { defaultServer } from '../src/cluster/default-server.js';
-import { shellWord } from '../src/cluster/shell-word.js';
+import { shellWord } from '../src/base/shell-word.js';
 import type { DefaultServer } from '../src/pgwire/client/options.js';
 
 /** pg_ctl status: 0 running, 3 not running, 4 no accessible data directory. */

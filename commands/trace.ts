@@ -5,7 +5,7 @@ import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { clusterFlag } from '../src/cli/command.js';
 import { positiveNumber, slowestFlag } from '../src/cli/flags/trace-flags.js';
 import { Interrupt } from '../src/cluster/daemons/interrupt.js';
-import { DbError, errnoWords } from '../src/engine/errors.js';
+import { DbError, errnoWords } from '../src/base/errors.js';
 import { Trace } from '../src/engine/trace/trace.js';
 import { LIMIT_DEFAULT, LIMIT_MAX } from '../src/engine/trace/types.js';
 import { traceReport, traceText, traceWarnings, type TraceReport } from '../src/inspect/trace/report.js';

@@ -3,10 +3,10 @@ import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
 import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags/flags.js';
 import { MAIN } from '../src/storage/branch-row.js';
-import { shellWord } from '../src/cluster/shell-word.js';
+import { shellWord } from '../src/base/shell-word.js';
 import { rebuildParagraphs } from '../src/cluster/upgrade/rebuilds.js';
 import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';
-import { DbError } from '../src/engine/errors.js';
+import { DbError } from '../src/base/errors.js';
 
 export default class Upgrade extends ClusterCommand {
   static override usage = ['upgrade --to MAJOR [OPTION]...', 'upgrade --undo [OPTION]...'];

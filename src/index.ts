@@ -19,7 +19,7 @@ export type {
 
 /** Positions in the WAL, and the one type of error. */
 export { formatLsn, lsn, parseLsn, readPageLsn, type Lsn } from './engine/lsn.js';
-export { isDbError, type Reaction } from './engine/errors.js';
+export { isDbError, type Reaction } from './base/errors.js';
 export { DbError } from './library/error.js';
 
 /** WAL: decoding records from a directory or from a stream of bytes. */

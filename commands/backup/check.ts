@@ -3,7 +3,7 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import { backupLine } from '../../src/cli/output/backup-line.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 
 export default class BackupCheck extends ClusterCommand {
   static override summary = 'Check that backups are being made, and that their destination works.';

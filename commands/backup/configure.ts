@@ -9,7 +9,7 @@ import {
   retentionFlag,
 } from '../../src/cli/flags/backup-flags.js';
 import { promptPasswords } from '../../src/terminal/progress.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export default class BackupConfigure extends ClusterCommand {
   static override usage = ['backup configure [OPTION]...', 'backup configure --off'];

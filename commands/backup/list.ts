@@ -2,7 +2,7 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import { archiveOf, placeArg } from '../../src/cli/flags/backup-flags.js';
 import { basesJson, basesText, type BasesJson } from '../../src/cli/output/bases-text.js';
-import { shellWord } from '../../src/cluster/shell-word.js';
+import { shellWord } from '../../src/base/shell-word.js';
 
 interface ListJson extends BasesJson {
   /** The URLs of the backups of main's earlier volumes, which can be listed in the same way. */

@@ -1,7 +1,7 @@
 import { Args, Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { branchArg } from '../../src/cli/flags/branch-flags.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export default class BranchAllow extends BranchCommand {
   static override usage = ['branch allow NAME [DESTINATION]... [OPTION]...'];

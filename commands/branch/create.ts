@@ -15,9 +15,9 @@ import type { ShownBranch } from '../../src/cluster/branches/registry/shown.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { ownSession } from '../../src/cluster/computes/own-session.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
-import { shellWord } from '../../src/cluster/shell-word.js';
+import { shellWord } from '../../src/base/shell-word.js';
 
 interface CreatedBranchReport extends ShownBranch, Access {
   readonly directory: string;

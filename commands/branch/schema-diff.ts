@@ -2,7 +2,7 @@ import { Args, Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { MAIN } from '../../src/cluster/branches/registry/registry.js';
 import type { DiffedDatabase } from '../../src/cluster/schema/schema-diff.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export default class BranchSchemaDiff extends BranchCommand {
   static override summary = 'Show how the schemas of two branches differ.';

@@ -12,7 +12,7 @@ import {
 } from '../../src/cli/flags/flags.js';
 import { aboutMoment, localTime, warningsOf } from '../../src/cluster/point-in-time/start.js';
 import { parseServerOptions } from '../../src/cli/flags/server-options.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 
 export default class ComputeStart extends ClusterCommand {

@@ -3,7 +3,7 @@ import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg } from '../../src/cli/flags/flags.js';
 import { computeTable, pointInTimeTable } from '../../src/cli/output/compute-table.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 
 /** As pg_ctl status: the server does not run. */
 const EXIT_NOT_RUNNING = 3;

@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { ConfigCommand, configFlags } from '../../src/cli/config-command.js';
 import type { Setting } from '../../src/cluster/computes/settings.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 
 export default class ConfigGet extends ConfigCommand {
   static override summary = 'Print settings of PostgreSQL.';

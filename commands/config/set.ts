@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { ConfigCommand, configFlags } from '../../src/cli/config-command.js';
 import type { SettingChange } from '../../src/cluster/computes/settings.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export default class ConfigSet extends ConfigCommand {
   static override summary = 'Change settings of PostgreSQL permanently.';

@@ -4,7 +4,7 @@ import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { repositoryOf } from '../../src/dev/project.js';
 import { destroyProject, projectToDestroy } from '../../src/dev/upkeep.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export default class DevDestroy extends AuroraCommand {
   static override summary = "Delete a project's cluster, with the databases of all its Git branches.";

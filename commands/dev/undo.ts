@@ -2,7 +2,7 @@ import { AuroraCommand } from '../../src/cli/command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { undo, withStates } from '../../src/dev/undo.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import { shortAge } from '../../src/terminal/units.js';
 
 export default class DevUndo extends AuroraCommand {

@@ -3,7 +3,7 @@ import { directoryFlag } from '../../src/cli/command.js';
 import { timeoutFlag } from '../../src/cli/flags/flags.js';
 import type { Verified } from '../../src/cluster/manager/follow.js';
 import { remedyOf } from '../../src/compute/logical/verify.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 
 export default class FollowVerify extends ClusterCommand {
   static override summary = 'Compare main with the database that it follows, table by table.';

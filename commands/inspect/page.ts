@@ -2,7 +2,7 @@ import { Args, Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { promptPassword } from '../../src/terminal/progress.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { lsnFlag } from '../../src/cli/flags/inspect-flags.js';
 import { diffPages, diffText, type PageDiff } from '../../src/inspect/page/diff.js';

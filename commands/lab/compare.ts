@@ -1,7 +1,7 @@
 import { promises as fs } from 'node:fs';
 import { Args, Flags } from '@oclif/core';
 import { AuroraCommand } from '../../src/cli/command.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import { differencesText } from '../../lab/run/text.js';
 import {
   caveats,

@@ -4,7 +4,7 @@ import { AuroraCommand } from '../../src/cli/command.js';
 import { checkCharts } from '../../lab/run/checks.js';
 import { labWatcher, measuredText } from '../../lab/run/text.js';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { dropInheritedSettings } from '../../lab/servers/daemon-settings.js';
 import { removeLeftovers } from '../../lab/servers/leftovers.js';
 import { UserModules } from '../../lab/servers/user-modules.js';

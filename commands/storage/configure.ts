@@ -3,7 +3,7 @@ import { clusterFlag } from '../../src/cli/command.js';
 import { historyFlags, placementFlags } from '../../src/cli/flags/storage-flags.js';
 import type { HistorySetting } from '../../src/cluster/members/history-window.js';
 import type { PlacementSetting } from '../../src/cluster/spread/configure.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import { longAge, shortBytes } from '../../src/terminal/units.js';
 
 export default class StorageConfigure extends ClusterCommand {

@@ -5,7 +5,7 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { bytesOf } from '../../src/cli/flags/flags.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import { POOL_BYTES_MIN, poolOverrides, type PoolSettings } from '../../src/storage/config.js';
 import { roomIn, SHARED_MEMORY, whyNoPool } from '../../src/storage/pool-files.js';
 import { shortBytes } from '../../src/terminal/units.js';

@@ -5,7 +5,7 @@ import { directoryFlag } from '../../src/cli/command.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { givenTls } from '../../src/cli/flags/new-cluster-flags.js';
 import { addressOf, volumeFlags, walDirFlag } from '../../src/cli/flags/storage-flags.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 import { addressText } from '../../src/net/routes.js';
 

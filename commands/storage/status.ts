@@ -4,11 +4,11 @@ import { clusterFlag } from '../../src/cli/command.js';
 import { StandaloneNode, type StandaloneReport } from '../../src/cluster/manager/standalone-node.js';
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import { formatLsn } from '../../src/engine/lsn.js';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import { groupsLine } from '../../src/inspect/placement/summary-text.js';
 import { isPageNode, problemText } from '../../src/net/node-problems.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
-import { restartsText } from '../../src/net/daemon/restart-policy.js';
+import { restartsText } from '../../src/base/daemon/restart-policy.js';
 
 /** As pg_ctl status: 3 = not running. */
 const EXIT_NOT_RUNNING = 3;

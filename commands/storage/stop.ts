@@ -2,7 +2,7 @@ import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 
 export default class StorageStop extends ClusterCommand {

@@ -4,7 +4,7 @@ import { clusterFlag } from '../../src/cli/command.js';
 import { asOfFlag, silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export default class TableRestore extends ClusterCommand {
   static override summary = 'Restore a table as it was at a point in time, next to the current one.';

@@ -9,7 +9,7 @@ import path from 'node:path';
 import { pipeline } from 'node:stream';
 import { AwsClient } from 'aws4fetch';
 import { freePort } from '../../src/cluster/ports.js';
-import { isAbsent } from '../../src/engine/errors.js';
+import { isAbsent } from '../../src/base/errors.js';
 import { until } from '../servers/waiting.js';
 
 const HOST = '127.0.0.1';

@@ -12,7 +12,7 @@ import type { LabBench } from '../servers/bench.js';
 import { ClusterDriver, PRIMARY } from '../servers/cluster-driver.js';
 import type { PlainPostgres } from '../servers/plain-postgres.js';
 import { sql } from '../servers/sessions.js';
-import { pollUntil } from '../../src/net/time/waiting.js';
+import { pollUntil } from '../../src/base/time/waiting.js';
 import { median } from '../statistics.js';
 import {
   describeMachine,

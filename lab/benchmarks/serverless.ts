@@ -12,7 +12,7 @@ import { Client, neon, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
 import { WebSocket } from 'ws';
 import { freePort } from '../../src/cluster/ports.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
 import { quantile } from '../statistics.js';
 import { describeMachine, judge, numberSetting, onBench, print, table, timed } from './benchmark.js';

@@ -6,7 +6,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import type { AuroraServer } from '../../src/experiment/index.js';
 import type { LabBench } from '../servers/bench.js';
 import { median } from '../statistics.js';

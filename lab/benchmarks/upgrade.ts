@@ -8,7 +8,7 @@ import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { DEFAULT_MAJOR, MAJORS } from '../../src/engine/majors.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { DEFAULT_SETTINGS, diskBytes } from '../servers/postgres-instance.js';

@@ -1,6 +1,6 @@
 /** The laboratory's own experiments, in the order of `aurora lab list`, and the loading of a user's. */
 import path from 'node:path';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { loadModule } from '../../src/engine/lab/own-policy.js';
 import type { Experiment } from '../../src/experiment/index.js';
 import { bufferSize } from './buffer-size.js';

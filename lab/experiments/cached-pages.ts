@@ -12,7 +12,7 @@ import type { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { ForkNumber, type RelFileLocator } from '../../src/engine/wal/types.js';
 import type { AuroraServer, Bench, Replica, Session } from '../../src/experiment/index.js';
-import { daemonLogger } from '../../src/net/daemon/daemon-log.js';
+import { daemonLogger } from '../../src/base/daemon/daemon-log.js';
 import { until } from '../servers/waiting.js';
 import { quantile } from '../statistics.js';
 

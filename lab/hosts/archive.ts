@@ -6,7 +6,7 @@ import path from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
-import { errorMessage } from '../../src/engine/errors.js';
+import { errorMessage } from '../../src/base/errors.js';
 import { hostError } from './calls.js';
 
 async function tar(args: readonly string[], input: Buffer | string): Promise<Buffer> {

@@ -3,7 +3,7 @@
  * the standard input of `sh`, so the user's login shell need not understand it.
  */
 import os from 'node:os';
-import { shellWord } from '../../src/cluster/shell-word.js';
+import { shellWord } from '../../src/base/shell-word.js';
 import type { HostEntry } from './hosts-file.js';
 import { BOOT_ID, FILES, RUN_OWNER, RUN_PREFIX } from './run-directory.js';
 

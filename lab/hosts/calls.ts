@@ -1,5 +1,5 @@
 /** Calls of methods on other hosts. They all travel through the command, which has a connection to each host. */
-import { DbError, errorMessage, isDbError, type ErrorCode } from '../../src/engine/errors.js';
+import { DbError, errorMessage, isDbError, type ErrorCode } from '../../src/base/errors.js';
 
 /** The name by which hosts call the command. No host has it. */
 export const COMMAND = '';

@@ -1,7 +1,7 @@
 /** Messages over an ssh connection's standard input and output, with heartbeats that show when it has broken. */
 import type { Readable, Writable } from 'node:stream';
 import { deserialize, serialize } from 'node:v8';
-import { errorMessage } from '../../src/engine/errors.js';
+import { errorMessage } from '../../src/base/errors.js';
 import type { Answer, Call } from './calls.js';
 
 const LENGTH_BYTES = 4;

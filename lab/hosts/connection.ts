@@ -1,7 +1,7 @@
 /** The ssh connection to one host, from its set-up to its clean-up. */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { orAfter } from '../../src/net/time/waiting.js';
+import { orAfter } from '../../src/base/time/waiting.js';
 import { bootstrapScript, COPY_SECONDS } from './bootstrap.js';
 import { Channel, type Message } from './channel.js';
 import type { HostEntry, HostsFile } from './hosts-file.js';

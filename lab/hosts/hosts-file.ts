@@ -1,7 +1,7 @@
 /** The file of `aurora lab run --hosts`: which machine has which role, and how each is reached. */
 import path from 'node:path';
-import { DbError, errorMessage } from '../../src/engine/errors.js';
-import { readUserText } from '../../src/engine/user-file.js';
+import { DbError, errorMessage } from '../../src/base/errors.js';
+import { readUserText } from '../../src/base/user-file.js';
 import type { HostRole } from '../results/machine.js';
 import { isObject } from '../servers/options.js';
 

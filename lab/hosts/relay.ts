@@ -5,7 +5,7 @@
 import { fork, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { Channel, type Greeting, type Message } from './channel.js';
 import { makeTemporaryDirectory, RUN_VARIABLE } from './run-directory.js';
 

@@ -2,9 +2,9 @@
 import { promises as fs, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { readIfThere, unlessAbsent, unlessAbsentNow } from '../../src/engine/absent-files.js';
-import { isAlive, signalTo } from '../../src/net/daemon/pid-file.js';
-import { pollUntil } from '../../src/net/time/waiting.js';
+import { readIfThere, unlessAbsent, unlessAbsentNow } from '../../src/base/absent-files.js';
+import { isAlive, signalTo } from '../../src/base/daemon/pid-file.js';
+import { pollUntil } from '../../src/base/time/waiting.js';
 import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
 import { hostError } from './calls.js';
 

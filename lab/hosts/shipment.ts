@@ -1,7 +1,7 @@
 /** Collects the files that hosts need: this package, a user's modules, and the packages that either imports. */
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { referencesOf } from '../servers/user-modules.js';
 import { filesBelow, pack } from './archive.js';
 

@@ -1,9 +1,9 @@
 /** The command's side of `aurora lab run --hosts`: it checks the hosts, connects them, and fetches what they leave. */
 import { promises as fs, realpathSync } from 'node:fs';
 import path from 'node:path';
-import { errorMessage, type DbError } from '../../src/engine/errors.js';
+import { errorMessage, type DbError } from '../../src/base/errors.js';
 import type { Experiment } from '../../src/experiment/index.js';
-import { orAfter, unlessAborted } from '../../src/net/time/waiting.js';
+import { orAfter, unlessAborted } from '../../src/base/time/waiting.js';
 import { installedPostgres, type Host, type Provenance } from '../results/machine.js';
 import type { Measured } from '../results/results.js';
 import type { LabOptions, Site } from '../run/lab.js';

@@ -12,8 +12,8 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
 import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
-import { DbError, errorMessage, isAbsent } from '../../src/engine/errors.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { DbError, errorMessage, isAbsent } from '../../src/base/errors.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import type { DiskCounts, RemoteDiskOptions, Settings } from '../../src/experiment/index.js';
 
 const run = promisify(execFile);

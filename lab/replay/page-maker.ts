@@ -2,7 +2,7 @@
  * Turns recorded WAL into pages as a storage node does, but in this process, without a cluster or network.
  */
 import { setImmediate } from 'node:timers/promises';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { PageStore } from '../../src/engine/pages/store.js';

@@ -1,5 +1,5 @@
 /** Elements and text of SVG. Nothing can measure text here, so its width is estimated, for a wide font. */
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import { Html, html } from './html.js';
 
 export type Attributes = Readonly<Record<string, string | number>>;

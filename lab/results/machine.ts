@@ -3,8 +3,8 @@ import { closeSync, fsyncSync, mkdtempSync, openSync, rmSync, statfsSync, writeS
 import os from 'node:os';
 import path from 'node:path';
 import { findPostgres, type PgInstall } from '../../src/compute/postgres/install.js';
-import { readIfThere } from '../../src/engine/absent-files.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { readIfThere } from '../../src/base/absent-files.js';
+import { isDbError } from '../../src/base/errors.js';
 import { TMPFS } from '../servers/postgres-instance.js';
 import { median } from '../statistics.js';
 

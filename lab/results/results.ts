@@ -1,7 +1,7 @@
 /** results.json: every single measurement of a run, with all that is needed to read it without this program. */
 import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, errnoWords } from '../../src/engine/errors.js';
+import { DbError, errorMessage, errnoWords } from '../../src/base/errors.js';
 import type { Setup } from '../servers/bench.js';
 import type { Axis, Chart, Experiment, Plan, Round } from '../../src/experiment/index.js';
 import type { Provenance } from './machine.js';

@@ -1,5 +1,5 @@
 /** Checks an experiment, which may be a user's, and what it has measured. */
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { Chart, Experiment, Point, Round } from '../../src/experiment/index.js';
 import { outcomeOf } from '../report/picture.js';
 import type { Measured } from '../results/results.js';

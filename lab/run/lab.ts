@@ -1,10 +1,10 @@
 /** A run of the laboratory: some experiments one after the other, and the files of their results. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../src/engine/absent-files.js';
-import { DbError, errnoWords, errorMessage } from '../../src/engine/errors.js';
-import { jsonText } from '../../src/engine/printable.js';
-import { replaceFile } from '../../src/engine/replace-file.js';
+import { unlessAbsent } from '../../src/base/absent-files.js';
+import { DbError, errnoWords, errorMessage } from '../../src/base/errors.js';
+import { jsonText } from '../../src/base/printable.js';
+import { replaceFile } from '../../src/base/replace-file.js';
 import type { Experiment, Plan } from '../../src/experiment/index.js';
 import { chartFiles, runFiles } from '../report/report.js';
 import { installedPostgres, machine, type Provenance } from '../results/machine.js';

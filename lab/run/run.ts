@@ -1,5 +1,5 @@
 /** Runs an experiment: sets its points up, measures them in turn, and leaves nothing behind. */
-import { DbError, errorMessage, isDbError } from '../../src/engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../src/base/errors.js';
 import { LabBench, type BaseBench, type Setup } from '../servers/bench.js';
 import { UserModules } from '../servers/user-modules.js';
 import type { Experiment, Plan, Point, Round, Trial } from '../../src/experiment/index.js';

@@ -1,6 +1,6 @@
 /** Text output of `aurora lab`: the progress of a run, its results, and a comparison of two runs. */
 import chalk from 'chalk';
-import { printable } from '../../src/engine/printable.js';
+import { printable } from '../../src/base/printable.js';
 import type { LabOptions } from './lab.js';
 import { alike, figuresOf, figureText } from '../report/figures.js';
 import { outcomeOf } from '../report/picture.js';

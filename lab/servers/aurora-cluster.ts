@@ -4,7 +4,7 @@ import type { CreateOptions } from '../../src/cluster/create/create.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { toolAccess } from '../../src/cluster/tls/access.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { Trace } from '../../src/engine/trace/trace.js';
 import type { TraceData, TraceOptions } from '../../src/engine/trace/types.js';
 import type {

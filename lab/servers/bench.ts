@@ -5,7 +5,7 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { writePid } from '../../src/net/daemon/pid-file.js';
+import { writePid } from '../../src/base/daemon/pid-file.js';
 import { AuroraCluster, type ClusterContext } from './aurora-cluster.js';
 import { BuildCluster, type BuildOptions } from './build-cluster.js';
 import { clusterPlan, daemonPlan, type ClusterPlan } from './cluster-plan.js';

@@ -15,10 +15,10 @@ import { dataDirs } from '../../src/compute/dirs.js';
 import { freeSharedMemory, postmasterOf } from '../../src/compute/postgres/former.js';
 import { postgresOf } from '../../src/compute/postgres/install.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
-import { unlessAbsent } from '../../src/engine/absent-files.js';
-import { DbError, errorMessage } from '../../src/engine/errors.js';
+import { unlessAbsent } from '../../src/base/absent-files.js';
+import { DbError, errorMessage } from '../../src/base/errors.js';
 import type { Settings } from '../../src/experiment/index.js';
-import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
+import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
 import { removePoolOf } from '../../src/storage/pool-files.js';
 import { Sessions } from './sessions.js';
 

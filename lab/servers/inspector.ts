@@ -1,8 +1,8 @@
 /** Finds out which settings a server really runs with, and whether its policies have behaved. */
 import { isDeepStrictEqual } from 'node:util';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { DaemonSettings, Server, Settings } from '../../src/experiment/index.js';
-import { orAfter, unlessAborted } from '../../src/net/time/waiting.js';
+import { orAfter, unlessAborted } from '../../src/base/time/waiting.js';
 import { badSetting } from './options.js';
 
 const TIMEOUT_MS = 60_000;

@@ -1,7 +1,7 @@
 /** The lag of a reader: the time from a commit's return on the primary until the reader shows its row. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../src/engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../src/base/errors.js';
 import type { Endpoint, LagOptions, Latencies, Session } from '../../src/experiment/index.js';
 import { Histogram } from '../workloads/latencies.js';
 import { checkCount, checkNames } from './options.js';

@@ -7,9 +7,9 @@ import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { storagePid } from '../../src/cluster/directory/running.js';
 import { postmasterOf } from '../../src/compute/postgres/former.js';
-import { readIfThere } from '../../src/engine/absent-files.js';
-import { errorMessage, isDbError } from '../../src/engine/errors.js';
-import { gone, isAlive, signalTo } from '../../src/net/daemon/pid-file.js';
+import { readIfThere } from '../../src/base/absent-files.js';
+import { errorMessage, isDbError } from '../../src/base/errors.js';
+import { gone, isAlive, signalTo } from '../../src/base/daemon/pid-file.js';
 import { OWNER, PREFIX } from './bench.js';
 
 const TIMEOUT_MS = 30_000;

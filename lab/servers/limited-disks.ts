@@ -1,7 +1,7 @@
 /** Disks of a fixed size for directories: file systems in memory, which only root may mount. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, rmSync, statfsSync } from 'node:fs';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 export class LimitedDisks {
   private readonly mounted: string[] = [];

@@ -1,7 +1,7 @@
 /** Finds the servers' logs among their files. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../src/engine/absent-files.js';
+import { unlessAbsent } from '../../src/base/absent-files.js';
 
 /** A storage node's WAL files and RocksDB's also end in .log, but are named by a number. */
 const isLog = (name: string): boolean => name.endsWith('.log') && !/^[\da-f-]+\.log$/i.test(name);

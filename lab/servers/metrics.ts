@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import http from 'node:http';
 import https from 'node:https';
 import { text } from 'node:stream/consumers';
-import { DbError, errorMessage } from '../../src/engine/errors.js';
+import { DbError, errorMessage } from '../../src/base/errors.js';
 import type { Figures } from '../../src/experiment/index.js';
 
 const TIMEOUT_MS = 30_000;

@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
 import { storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { DaemonSettings, Stalls } from '../../src/experiment/index.js';
-import { signalTo } from '../../src/net/daemon/pid-file.js';
+import { signalTo } from '../../src/base/daemon/pid-file.js';
 import { runningSettings, withDaemonSettings } from './daemon-settings.js';
 import { processorMs } from './processor-time.js';
 

@@ -2,7 +2,7 @@
 import { unknownComputeSettings } from '../../src/compute/config.js';
 import { FIXED_VALUES } from '../../src/compute/postgres/settings.js';
 import { withoutEffect } from '../../src/compute/settings/without-effect.js';
-import { DbError, errorMessage } from '../../src/engine/errors.js';
+import { DbError, errorMessage } from '../../src/base/errors.js';
 import { COMPUTE_SWITCHES, STORAGE_SWITCHES } from '../../src/engine/lab/switches.js';
 import { COPIES_MAX, COPIES_MIN } from '../../src/engine/placement/placement.js';
 import type {
@@ -13,7 +13,7 @@ import type {
   Settings,
   Stalls,
 } from '../../src/experiment/index.js';
-import { unknownSettings } from '../../src/net/daemon/environment.js';
+import { unknownSettings } from '../../src/base/daemon/environment.js';
 import { unknownStorageSettings } from '../../src/storage/config.js';
 
 const SERVERS_MAX = 64;

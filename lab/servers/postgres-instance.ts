@@ -5,8 +5,8 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
-import { DbError } from '../../src/engine/errors.js';
-import { serverEnvironment } from '../../src/net/daemon/environment.js';
+import { DbError } from '../../src/base/errors.js';
+import { serverEnvironment } from '../../src/base/daemon/environment.js';
 import type { Settings } from '../../src/experiment/index.js';
 import { clientOf } from '../workloads/target.js';
 

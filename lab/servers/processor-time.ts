@@ -1,6 +1,6 @@
 /** Processor time of processes, as Linux counts it. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { isAbsent } from '../../src/engine/errors.js';
+import { isAbsent } from '../../src/base/errors.js';
 
 /** The length of the kernel's tick. */
 const TICK_MS = 10;

@@ -3,7 +3,7 @@ import { readFileSync, realpathSync, statSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { unlessAbsentNow } from '../../src/engine/absent-files.js';
+import { unlessAbsentNow } from '../../src/base/absent-files.js';
 import type { DaemonSettings } from '../../src/experiment/index.js';
 import { badSetting, isObject } from './options.js';
 

@@ -1,6 +1,6 @@
 /** Waits for states of servers that no event announces. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 const POLL_MS = 50;
 const REST_SAMPLE_MS = 250;

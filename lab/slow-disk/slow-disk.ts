@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { closeSync, openSync, promises as fs, readSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 
 const SOURCE = path.join(packageRoot(), 'lab', 'slow-disk', 'slow-disk.c');
 /** The words of the control file. */

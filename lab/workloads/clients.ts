@@ -2,10 +2,10 @@
 import { setMaxListeners } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type pg from 'pg';
-import { DbError, errorMessage } from '../../src/engine/errors.js';
-import { pause } from '../../src/engine/timers.js';
+import { DbError, errorMessage } from '../../src/base/errors.js';
+import { pause } from '../../src/base/timers.js';
 import type { LoadResult } from '../../src/experiment/index.js';
-import { orAfter } from '../../src/net/time/waiting.js';
+import { orAfter } from '../../src/base/time/waiting.js';
 import { Faults } from './faults.js';
 import { Histogram, Timeline } from './latencies.js';
 import type { Load } from './options.js';

@@ -1,7 +1,7 @@
 /** Causes a load's faults at their times, and records what its clients see of them. */
 import type pg from 'pg';
-import { DbError } from '../../src/engine/errors.js';
-import { pause } from '../../src/engine/timers.js';
+import { DbError } from '../../src/base/errors.js';
+import { pause } from '../../src/base/timers.js';
 import type { Fault, Recovery } from '../../src/experiment/index.js';
 import { Timeline } from './latencies.js';
 

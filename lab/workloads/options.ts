@@ -1,7 +1,7 @@
 /** Checks the options of fills and loads, which may come from a user's JavaScript, and adds their defaults. */
 import { randomInt } from 'node:crypto';
 import { inspect } from 'node:util';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type {
   Fault,
   FillOptions,

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { isProgram, onPath } from '../../src/compute/postgres/machine.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { LoadResult } from '../../src/experiment/index.js';
 import type { Load } from './options.js';
 import { PgbenchLog } from './pgbench-log.js';

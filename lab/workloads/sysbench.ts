@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { onPath } from '../../src/compute/postgres/machine.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { LoadResult } from '../../src/experiment/index.js';
 import { recordedFill, recordFill } from './filled.js';
 import { latenciesOf, Timeline } from './latencies.js';

@@ -4,10 +4,10 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import pg from 'pg';
-import { DbError } from '../../src/engine/errors.js';
-import { serverEnvironment } from '../../src/net/daemon/environment.js';
-import { signalTo } from '../../src/net/daemon/pid-file.js';
-import { orAfter, unlessAborted } from '../../src/net/time/waiting.js';
+import { DbError } from '../../src/base/errors.js';
+import { serverEnvironment } from '../../src/base/daemon/environment.js';
+import { signalTo } from '../../src/base/daemon/pid-file.js';
+import { orAfter, unlessAborted } from '../../src/base/time/waiting.js';
 
 export interface Target {
   readonly host: string;

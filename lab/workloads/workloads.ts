@@ -1,7 +1,7 @@
 /** Fills a server's tables, and runs a workload on it. */
-import { DbError, errorMessage, isDbError } from '../../src/engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../src/base/errors.js';
 import type { FillOptions, LoadOptions, LoadResult, Plan } from '../../src/experiment/index.js';
-import { within } from '../../src/net/time/waiting.js';
+import { within } from '../../src/base/time/waiting.js';
 import { runClients } from './clients.js';
 import { checkedFill, checkedLoad, driverOf, type Load } from './options.js';
 import { functionClients } from './own-function.js';

@@ -1,7 +1,7 @@
 /**
  * The catalog of a backup destination: opens a volume's backups, and chooses the base backup for a restore.
  */
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../engine/lsn.js';
 import { newestHistory, overlapWarning, periodAt, type MainPeriod } from '../engine/main-periods.js';
 import { majorOf } from '../engine/majors.js';

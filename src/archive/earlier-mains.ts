@@ -1,5 +1,5 @@
 /** The backups of the volumes that were main before the present one. A restore to an earlier time uses them. */
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { isEmptied } from './base/completeness.js';
 import { historyOf, type Catalog } from './catalog.js';
 import { BASES, VOLUME_OBJECT } from './format/names.js';

@@ -3,7 +3,7 @@
  * parent's WAL and pages up to the branch point, and its own archive begins with the segment of that point. So its
  * commits can be restored from a base backup of the parent, before it has one of its own.
  */
-import { reworded } from '../engine/errors.js';
+import { reworded } from '../base/errors.js';
 import type { Lsn } from '../engine/lsn.js';
 import {
   baseLsn,

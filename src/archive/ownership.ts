@@ -5,7 +5,7 @@
  */
 import { createHmac } from 'node:crypto';
 import path from 'node:path';
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import type { MainPeriod } from '../engine/main-periods.js';
 import { loadSecret } from '../net/security/secret.js';
 import {

@@ -1,5 +1,5 @@
 /** Schedules in cron's format, `minute hour day month weekday`, in this machine's time zone. */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 
 const FIELDS: readonly (readonly [name: string, first: number, last: number])[] = [
   ['minute', 0, 59],

@@ -1,5 +1,5 @@
 /** The backup settings of a volume. Storage nodes store them and pass them on to each other. */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import type { MainPeriod } from '../engine/main-periods.js';
 import { BLCKSZ } from '../engine/page/constants.js';
 import type { SegmentForm } from './format/names.js';

@@ -3,7 +3,7 @@
  * destination. A manifest only shows that a base backup was once complete; lifecycle rules, cron jobs and
  * people remove objects later.
  */
-import { DbError, reworded } from '../engine/errors.js';
+import { DbError, reworded } from '../base/errors.js';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../engine/lsn.js';
 import { assertComplete } from './base/completeness.js';
 import { LogListing } from './log/log-listing.js';

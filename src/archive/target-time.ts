@@ -1,5 +1,5 @@
 /** The LSN of a restore to a time, also when clocks of primaries may have been wrong (engine/log-clock.ts). */
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { clockWarning, LogClock, newestTime, readTime, type Micros } from '../engine/log-clock.js';
 import type { Lsn } from '../engine/lsn.js';
 import { formatMicros } from '../engine/moment.js';

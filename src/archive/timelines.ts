@@ -3,7 +3,7 @@
  * leaves an empty object there, as PostgreSQL's recovery leaves a history file in its archive.
  */
 import { randomBytes, randomInt } from 'node:crypto';
-import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../base/errors.js';
 import { claimedTimeline, claimName, CLAIMS } from './format/names.js';
 import { readVolumeFacts, type VolumeFacts } from './format/volume.js';
 import { awaitedLater } from './stores/ahead.js';

@@ -2,7 +2,7 @@
  * The volumes in a backup destination. Each is identified by its volume.json, which also shows that the
  * destination is the right one.
  */
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { newestHistory, type MainPeriod } from '../engine/main-periods.js';
 import type { OfMajorVersion } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';

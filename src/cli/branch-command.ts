@@ -1,7 +1,7 @@
 /** The base class of the commands for branches, which work on a cluster's directory or through an API server. */
 import { Flags } from '@oclif/core';
 import type { BranchService, RemoteBranches } from '../api/client/branches.js';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { ClusterCommand } from './cluster-command.js';
 import { directoryFlag } from './command.js';
 import { apiKey } from './flags/input-files.js';

@@ -11,7 +11,7 @@ import { branchDirectory, clusterLayout } from '../cluster/directory/layout.js';
 import { isLoneNode, readLoneNode } from '../cluster/members/standalone-node.js';
 import { toolAccess } from '../cluster/tls/access.js';
 import { activatorSocketPath, certificateCopyPath } from '../compute/dirs.js';
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import type { KnownBranch } from '../gateway/branch-choice.js';
 import type { BranchSource } from '../gateway/branch-routes.js';
 import type { VolumeAccess } from '../gateway/nodes.js';

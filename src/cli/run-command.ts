@@ -3,9 +3,9 @@
  * write errors on output, and hints for unknown commands.
  */
 import type { Hook, Interfaces } from '@oclif/core';
-import { errnoWords } from '../engine/errors.js';
-import { ownRelease } from '../engine/package-root.js';
-import { printable } from '../engine/printable.js';
+import { errnoWords } from '../base/errors.js';
+import { ownRelease } from '../base/package-root.js';
+import { printable } from '../base/printable.js';
 import { proposal } from './hints/proposal.js';
 import { checkDaemonSettings, checkEnvironment } from './inputs/environment.js';
 import { exitOn, printWarning } from './output/messages.js';

@@ -4,9 +4,9 @@ import { choiceNotes, describe, isTemporary, readyDatabase, type Ready } from '.
 import { environmentFor, keepAwake } from '../dev/environment.js';
 import { findCheckout, type Checkout } from '../dev/git.js';
 import { beginStep, stepsDirectory, titleOf } from '../dev/steps.js';
-import { readIfThere } from '../engine/absent-files.js';
-import { errnoWords, hasErrno } from '../engine/errors.js';
-import { printable } from '../engine/printable.js';
+import { readIfThere } from '../base/absent-files.js';
+import { errnoWords, hasErrno } from '../base/errors.js';
+import { printable } from '../base/printable.js';
 import { runToItsEnd } from './run-program.js';
 
 const TESTS = /\b(test|rspec|pytest|jest|vitest|mocha|phpunit)\b/;

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { defaultServer } from '../cluster/default-server.js';
 import { isSettled } from '../cluster/manager/settled.js';
-import { DbError, failureMessage, hasErrno, type ErrorCode } from '../engine/errors.js';
+import { DbError, failureMessage, hasErrno, type ErrorCode } from '../base/errors.js';
 import type { ClusterState } from '../psql/cluster-state.js';
 import { processIo } from '../psql/io.js';
 import { runPsql } from '../psql/main.js';

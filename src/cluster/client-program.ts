@@ -3,7 +3,7 @@ import path from 'node:path';
 import { findPostgres, postgresOf } from '../compute/postgres/install.js';
 import { installAdvice, isProgram } from '../compute/postgres/machine.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { Cluster } from './records/cluster.js';
 
 /**

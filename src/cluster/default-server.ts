@@ -1,5 +1,5 @@
 /** Finds the server in a cluster's directory, which clients use unless they name another. */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import type { DefaultServer } from '../pgwire/client/options.js';
 import { Cluster } from './records/cluster.js';
 import { offerInstallation } from './directory/installation.js';

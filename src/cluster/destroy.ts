@@ -1,7 +1,7 @@
 /** Deletes a whole cluster. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { defaultServer } from './default-server.js';
 import { Cluster } from './records/cluster.js';
 import { ClusterManager } from './manager/manager.js';

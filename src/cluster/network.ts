@@ -2,7 +2,7 @@
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import os from 'node:os';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { isLoopback } from '../net/security/tls.js';
 import { endpointOf } from '../storage/config.js';
 import { freePort, portIsFree } from './ports.js';

@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage } from '../base/errors.js';
 
 /**
  * Ports are chosen below the range for outgoing connections, which begins at 32768 or 49152. In that range,

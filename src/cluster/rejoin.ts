@@ -4,7 +4,7 @@
  * one after the other would leave such a volume with no voter.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { quorumOf } from '../engine/quorum/index.js';
 import { rebuildText } from '../net/node-problems.js';
 import type { NodeStatus } from '../net/node-status.js';

@@ -4,7 +4,7 @@
  */
 import { collationLocales, databaseLocales, type Query, type UsedLocale } from '../compute/postgres/needs.js';
 import type { Role } from '../engine/copies/superuser.js';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { majorWith, type Major } from '../engine/majors.js';
 
 export interface Database {

@@ -3,10 +3,10 @@ import path from 'node:path';
 import { DEFAULT_FAILOVER_TIMES } from '../engine/computes/policy.js';
 import { computeSwitches, COMPUTE_SWITCHES, type ComputeSwitches } from '../engine/lab/switches.js';
 import { COMPUTE_ROLES, type ComputeRole } from '../engine/computes/types.js';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage } from '../base/errors.js';
 import { majorOf, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { POLICY_SETTINGS, policySettings, type PolicySettings } from '../engine/policies/settings.js';
-import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
+import { environmentSettings, overlaid, unknownSettings } from '../base/daemon/environment.js';
 import { isRoutes, routed, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
 import { requireTls, tlsFilesOf, type TlsFiles } from '../net/security/tls.js';
@@ -14,8 +14,8 @@ import { CACHE_BYTES_MIN, isCacheSize } from './cache-size.js';
 import { MAX_SOCKET_DIR } from './dirs.js';
 import type { StorageNodeEndpoint } from './nodes/links.js';
 import type { Configuration } from '../engine/quorum/types.js';
-import { timerMs } from '../engine/timers.js';
-import { readUserText } from '../engine/user-file.js';
+import { timerMs } from '../base/timers.js';
+import { readUserText } from '../base/user-file.js';
 
 /** Limits of back-pressure; see shipping/back-pressure.ts. */
 export interface BackPressureOptions {

@@ -16,7 +16,7 @@ import type {
   Step,
 } from '../engine/computes/lifecycle/types.js';
 import { bestSuccessor } from '../engine/computes/policy.js';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage } from '../base/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { requestedMajor, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { RefusalLog } from '../net/security/refusal-log.js';
@@ -46,7 +46,7 @@ import { heartbeatOf, statusReport, type Present } from './control/report.js';
 import type { StopMode } from './postgres/process.js';
 import type { MainBranchStatus } from '../net/node-status.js';
 import type { PrimaryRun } from './primary/run.js';
-import { untilStopped } from '../net/time/waiting.js';
+import { untilStopped } from '../base/time/waiting.js';
 import { postgresOf } from './postgres/install.js';
 import { inventoryOf } from './postgres/inventory.js';
 import { refusalOf } from './settings/refusal.js';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, mkdirSync, promises as fs, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { makeSubdirectory } from '../engine/absent-files.js';
+import { makeSubdirectory } from '../base/absent-files.js';
 import { execFile, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';

@@ -8,13 +8,13 @@
  */
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { DbError, errorMessage } from '../engine/errors.js';
-import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
-import { writeOwnPid } from '../net/daemon/pid-file.js';
-import { mayBegin } from '../net/daemon/spare.js';
-import { cleanOwnEnvironment } from '../net/daemon/environment.js';
-import { exitWithoutWriting, holdOwnDirectory } from '../net/daemon/held-directory.js';
-import { recordUnwanted } from '../net/daemon/wanted-file.js';
+import { DbError, errorMessage } from '../base/errors.js';
+import { daemonLogger, logCrashes, LogOutput } from '../base/daemon/daemon-log.js';
+import { writeOwnPid } from '../base/daemon/pid-file.js';
+import { mayBegin } from '../base/daemon/spare.js';
+import { cleanOwnEnvironment } from '../base/daemon/environment.js';
+import { exitWithoutWriting, holdOwnDirectory } from '../base/daemon/held-directory.js';
+import { recordUnwanted } from '../base/daemon/wanted-file.js';
 import { loadComputeConfig, unknownComputeSettings, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
 import { endRemovals } from './dirs.js';

@@ -4,8 +4,8 @@
  */
 import { isIPv6 } from 'node:net';
 import path from 'node:path';
-import { DbError } from '../engine/errors.js';
-import { replaceFile } from '../engine/replace-file.js';
+import { DbError } from '../base/errors.js';
+import { replaceFile } from '../base/replace-file.js';
 import type { ComputeConfig } from './config.js';
 
 const ALL = 'all';

@@ -1,7 +1,7 @@
 /** The daemon of a point-in-time compute. It does not affect the volume, and leaves nothing behind. */
 import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../base/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { RefusalLog } from '../net/security/refusal-log.js';
 import type { ComputeConfig, PointInTimeConfig } from './config.js';

@@ -1,6 +1,6 @@
 /** Makes a directory usable again, without creating anything above it. */
 import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
-import { hasErrno } from '../engine/errors.js';
+import { hasErrno } from '../base/errors.js';
 
 /** Creates one directory, or gives it back the permissions of `mode`. Throws the file system's error. */
 export function restoreDirectory(

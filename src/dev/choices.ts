@@ -1,10 +1,10 @@
 /** Reads aurora-dev.json, the optional file in which a team commits its choices. */
 import path from 'node:path';
 import { checkedDestinations } from '../compute/outbound.js';
-import { unlessAbsentNow } from '../engine/absent-files.js';
-import { DbError, errnoWords, isDbError } from '../engine/errors.js';
+import { unlessAbsentNow } from '../base/absent-files.js';
+import { DbError, errnoWords, isDbError } from '../base/errors.js';
 import { MAJORS } from '../engine/majors.js';
-import { readUserText } from '../engine/user-file.js';
+import { readUserText } from '../base/user-file.js';
 
 export const CHOICES_FILE = 'aurora-dev.json';
 /** The variables that name a database to a command. */

@@ -7,7 +7,7 @@ import { offerInstallation } from '../cluster/directory/installation.js';
 import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
 import { isBeingSetUp } from '../cluster/directory/lock.js';
 import { computePid, storagePid } from '../cluster/directory/running.js';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { majorOf } from '../engine/majors.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
 import type { Checkout } from './git.js';

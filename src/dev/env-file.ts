@@ -2,9 +2,9 @@
 import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { realPath } from '../cluster/directory/place.js';
-import { unlessAbsentNow } from '../engine/absent-files.js';
-import { DbError, errnoWords, isDbError } from '../engine/errors.js';
-import { replaceFileNow } from '../engine/replace-file.js';
+import { unlessAbsentNow } from '../base/absent-files.js';
+import { DbError, errnoWords, isDbError } from '../base/errors.js';
+import { replaceFileNow } from '../base/replace-file.js';
 import { withVariable } from './env-text.js';
 import { git, outsideHook } from './git.js';
 

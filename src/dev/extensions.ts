@@ -9,7 +9,7 @@ import { lastingDir } from '../compute/postgres/caches.js';
 import { isFetched, makeEnvironment } from '../compute/postgres/conda.js';
 import { postgresOf } from '../compute/postgres/install.js';
 import { condaTool } from '../compute/postgres/machine.js';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { majorOf } from '../engine/majors.js';
 import { CHOICES_FILE } from './choices.js';
 import { extensionMark } from './programs.js';

@@ -2,8 +2,8 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere, unlessAbsentNow } from '../engine/absent-files.js';
-import { DbError, errnoWords } from '../engine/errors.js';
+import { readIfThere, unlessAbsentNow } from '../base/absent-files.js';
+import { DbError, errnoWords } from '../base/errors.js';
 import { detachedHead, gitBranchOf, type Head } from './names.js';
 
 const HEADS = 'refs/heads/';

@@ -1,7 +1,7 @@
 /** The names of the branches that `aurora dev` creates. Pure. */
 import { createHash } from 'node:crypto';
 import { assertBranchName } from '../cluster/branches/registry/names.js';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 
 /**
  * What a work tree has checked out: the name of a Git branch, or detachedHead(). The two cannot collide, because no

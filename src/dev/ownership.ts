@@ -2,8 +2,8 @@
 import { renameBranch } from '../cluster/branches/delete/delete.js';
 import { withSuffix } from '../cluster/branches/registry/names.js';
 import { BranchRegistry, MAIN, parentOf } from '../cluster/branches/registry/registry.js';
-import { shellWord } from '../cluster/shell-word.js';
-import { DbError } from '../engine/errors.js';
+import { shellWord } from '../base/shell-word.js';
+import { DbError } from '../base/errors.js';
 import { branchesOf, lookUp, type Found } from './database.js';
 import { allHeads, committedBranches, gitIn, reflogLines, usualDefault, workTrees } from './git.js';
 import { branchNameOf, gitBranchOf, type Head } from './names.js';

@@ -12,8 +12,8 @@ import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/files/n
 import type { NewBranch, NewBranchOptions } from '../cluster/manager/branches.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
-import { shellWord } from '../cluster/shell-word.js';
-import { DbError, isDbError, reworded } from '../engine/errors.js';
+import { shellWord } from '../base/shell-word.js';
+import { DbError, isDbError, reworded } from '../base/errors.js';
 import type { Choices } from './choices.js';
 import {
   abandonedCopies,

@@ -10,9 +10,9 @@ import { clusterLayout } from '../cluster/directory/layout.js';
 import { developmentLock, isHeld, whileDeveloping } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/files/new-directory.js';
 import { userData } from '../compute/postgres/machine.js';
-import { jsonOrNull, readIfThere, unlessAbsentNow } from '../engine/absent-files.js';
-import { DbError } from '../engine/errors.js';
-import { replaceFileNow } from '../engine/replace-file.js';
+import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
+import { DbError } from '../base/errors.js';
+import { replaceFileNow } from '../base/replace-file.js';
 import { gitBranches, usualDefault } from './git.js';
 
 const ID_FILE = 'aurora-dev-id';

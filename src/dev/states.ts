@@ -1,9 +1,9 @@
 /** Finds the earlier states of a database, and the step that `undo` takes back. */
 import { BranchRegistry, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { branchDirectory } from '../cluster/directory/layout.js';
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { parseLsn, type Lsn } from '../engine/lsn.js';
-import { isAlive } from '../net/daemon/pid-file.js';
+import { isAlive } from '../base/daemon/pid-file.js';
 import { timeAt, VolumeHistory } from './changes.js';
 import type { Found } from './database.js';
 import { isHelper } from './names.js';

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { appendFileSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, readIfThere, unlessAbsentNow } from '../engine/absent-files.js';
+import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
 import type { Project } from './project.js';
 
 export const KEPT_MS = 7 * 86_400_000;

@@ -4,7 +4,7 @@ import { deleteBranch } from '../cluster/branches/delete/delete.js';
 import { identityOf } from '../cluster/branches/registry/registry.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { lockSetUp } from '../cluster/directory/lock.js';
-import { errorMessage } from '../engine/errors.js';
+import { errorMessage } from '../base/errors.js';
 import { lookUp, type Ready } from './database.js';
 import { helperPrefix } from './names.js';
 import { createCopy } from './prepare.js';

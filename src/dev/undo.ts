@@ -9,7 +9,7 @@ import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { readChoices } from './choices.js';
 import { branchesOf, describe, isTemporary, lookUp, type Found, type Ready } from './database.js';
 import type { Checkout } from './git.js';

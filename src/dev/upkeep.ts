@@ -8,8 +8,8 @@ import { homeOf, stopComputes } from '../cluster/branches/registry/branch-direct
 import { MAIN } from '../cluster/branches/registry/registry.js';
 import { destroyCluster } from '../cluster/destroy.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
-import { unlessAbsent } from '../engine/absent-files.js';
-import { DbError, isDbError } from '../engine/errors.js';
+import { unlessAbsent } from '../base/absent-files.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { branchesOf, hasStorage, isTemporary, isUp, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
 import { gitBranchOf, isHelper } from './names.js';

@@ -2,7 +2,7 @@
  * LSNs, the positions in the write-ahead log (WAL): their type, their text form, and how WAL, pages and
  * messages encode them.
  */
-import { DbError } from './errors.js';
+import { DbError } from '../base/errors.js';
 
 /**
  * A byte position in the WAL. A branded JS number: exact up to 2^53, which is 8 PiB of WAL (104 days at 1

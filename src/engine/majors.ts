@@ -5,7 +5,7 @@
  * A volume's major version is part of its control state, so branches, repairs and base backups inherit it. One storage
  * node serves volumes of several.
  */
-import { DbError } from './errors.js';
+import { DbError } from '../base/errors.js';
 
 export interface OfMajorVersion {
   /** The major version of PostgreSQL. Absent: 18. */

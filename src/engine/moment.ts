@@ -2,7 +2,7 @@
  * A point in time as users specify it: an LSN, a time, or an age. Storage nodes translate a time into an LSN
  * (storage/volume/history/moments.ts).
  */
-import { DbError } from './errors.js';
+import { DbError } from '../base/errors.js';
 import { parseLsn, type Lsn } from './lsn.js';
 
 /** `micros` is in microseconds since 1970 UTC, the resolution of PostgreSQL's commit times. */

@@ -1,7 +1,7 @@
 /** CRC-32C with the processor's instruction. Its binary is in an optional package, which may be missing. */
 import { createRequire } from 'node:module';
 import type * as Crc32 from '@node-rs/crc32';
-import { DbError } from './errors.js';
+import { DbError } from '../base/errors.js';
 
 function load(): typeof Crc32 {
   try {

@@ -1,6 +1,6 @@
 /** Recognizes persistent memory, as Linux describes its block devices. */
 import { promises as fs } from 'node:fs';
-import { unlessAbsent } from './absent-files.js';
+import { unlessAbsent } from '../base/absent-files.js';
 
 /**
  * Whether the file's device allows direct access (DAX). Such a device writes no sector atomically, however its file

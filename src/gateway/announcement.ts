@@ -4,9 +4,9 @@
  */
 import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, makeSubdirectory, readIfThere } from '../engine/absent-files.js';
-import { replaceFileNow } from '../engine/replace-file.js';
-import { runsWith } from '../net/daemon/pid-file.js';
+import { jsonOrNull, makeSubdirectory, readIfThere } from '../base/absent-files.js';
+import { replaceFileNow } from '../base/replace-file.js';
+import { runsWith } from '../base/daemon/pid-file.js';
 
 export interface Announcement {
   /** The address that it listens on, and its port for writers. */

@@ -3,7 +3,7 @@
  * be used, and how. With a domain there is no default branch. A client that names one by its host name sends that
  * name only over TLS, so with a default it would reach main whenever it does not encrypt. Pure.
  */
-import { printable } from '../engine/printable.js';
+import { printable } from '../base/printable.js';
 import type { Refusal } from '../pgwire/startup.js';
 import type { Routing, Target } from './routing.js';
 import { unmet } from './unmet-rules.js';

@@ -2,7 +2,7 @@
  * The routes of a gateway to branches other than main. A route keeps its volume open on the storage nodes, so
  * it exists only while clients use it. It belongs to one volume: after a reset, the name leads to a new route.
  */
-import { errorMessage } from '../engine/errors.js';
+import { errorMessage } from '../base/errors.js';
 import { chooseBranch, isOwnServer, type KnownBranch, type Naming } from './branch-choice.js';
 import type { VolumeAccess } from './nodes.js';
 import { Route, type RouteOptions } from './route.js';

@@ -7,8 +7,8 @@ import {
   type SecureContext,
   type SecureContextOptions,
 } from 'node:tls';
-import { DbError, errorMessage } from '../engine/errors.js';
-import { readUserFile } from '../engine/user-file.js';
+import { DbError, errorMessage } from '../base/errors.js';
+import { readUserFile } from '../base/user-file.js';
 
 export interface LoadedCertificate {
   readonly context: SecureContext;

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import tls from 'node:tls';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage } from '../base/errors.js';
 import { serverLeg } from './branch-choice.js';
 import type { CertificateSource, LoadedCertificate } from './certificate.js';
 import { Client } from './client.js';

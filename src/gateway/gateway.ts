@@ -5,9 +5,9 @@
 import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage } from '../base/errors.js';
 import { listenOn } from '../net/listen.js';
-import { within } from '../net/time/waiting.js';
+import { within } from '../base/time/waiting.js';
 import { announce, type Announcement } from './announcement.js';
 import { namingsInHost, namingsInStartup, type KnownBranch, type Startup } from './branch-choice.js';
 import { BranchRoutes, type BranchSource } from './branch-routes.js';

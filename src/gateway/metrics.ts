@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
-import { errorMessage } from '../engine/errors.js';
+import { errorMessage } from '../base/errors.js';
 import { addClientTlsMetric, addTlsMetrics, metricsPage } from '../net/metrics.js';
 import { notAfterOf } from '../net/security/tls.js';
 import type { Gateway, GatewayOptions } from './gateway.js';

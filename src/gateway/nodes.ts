@@ -11,7 +11,7 @@ import {
   type NodeReport,
 } from '../engine/computes/policy.js';
 import type { ComputesView } from '../engine/computes/types.js';
-import { isDbError, type DbError } from '../engine/errors.js';
+import { isDbError, type DbError } from '../base/errors.js';
 import { quorumOf } from '../engine/quorum/membership.js';
 import type { Configuration } from '../engine/quorum/types.js';
 import { ConnectionKeeper } from '../net/connection-keeper.js';

@@ -1,8 +1,8 @@
 /** Connects to a server on behalf of a client, so that the server applies its rules to that client. */
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { DbError, isDbError } from '../engine/errors.js';
-import { within } from '../net/time/waiting.js';
+import { DbError, isDbError } from '../base/errors.js';
+import { within } from '../base/time/waiting.js';
 import { forwardingRequest, NONCE_BYTES, originMessage, readChallenge } from '../pgwire/forwarding.js';
 import { errorFields, frameAt, message, type Frame } from '../pgwire/frames.js';
 import { PACKET_BYTES_MAX, type Refusal } from '../pgwire/startup.js';

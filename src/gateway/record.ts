@@ -1,11 +1,11 @@
 /** The file that a running gateway keeps in the cluster's run/ directory, for `aurora status`. */
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, readIfThere } from '../engine/absent-files.js';
-import { errorMessage } from '../engine/errors.js';
-import { replaceFileNow } from '../engine/replace-file.js';
-import { runsWith } from '../net/daemon/pid-file.js';
-import { NO_RESTARTS, restartAfter, type Restarts } from '../net/daemon/restart-policy.js';
+import { jsonOrNull, readIfThere } from '../base/absent-files.js';
+import { errorMessage } from '../base/errors.js';
+import { replaceFileNow } from '../base/replace-file.js';
+import { runsWith } from '../base/daemon/pid-file.js';
+import { NO_RESTARTS, restartAfter, type Restarts } from '../base/daemon/restart-policy.js';
 import type { GatewayRefusal } from './unmet-rules.js';
 
 const REFUSALS_SHOWN_MS = 3_600_000;

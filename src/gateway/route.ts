@@ -1,7 +1,7 @@
 /** A gateway's route to one volume: where its computes are, and the sessions on them. */
 import { EventEmitter, setMaxListeners } from 'node:events';
 import { DEFAULT_FAILOVER_TIMES } from '../engine/computes/policy.js';
-import { errorMessage } from '../engine/errors.js';
+import { errorMessage } from '../base/errors.js';
 import { StorageNodes, type VolumeAccess } from './nodes.js';
 import {
   endOf,

@@ -1,7 +1,7 @@
 /** A gateway as a process: runs it until a signal ends it, and serves its health over HTTP. */
 import http from 'node:http';
-import { isDbError } from '../engine/errors.js';
-import { NO_RESTARTS } from '../net/daemon/restart-policy.js';
+import { isDbError } from '../base/errors.js';
+import { NO_RESTARTS } from '../base/daemon/restart-policy.js';
 import { Gateway, listen, type GatewayOptions } from './gateway.js';
 import { withServedOptions } from './served.js';
 import { STOP_SIGNALS, workerRestarts, type WorkerMessage } from './supervisor.js';

@@ -3,7 +3,7 @@
  * (compute/pagein/library/clients/certificate.h). So it offers TLS whenever main does.
  */
 import { lstatSync } from 'node:fs';
-import { errorMessage } from '../engine/errors.js';
+import { errorMessage } from '../base/errors.js';
 import { GatewayCertificate, type CertificateSource, type LoadedCertificate } from './certificate.js';
 
 export class ServerCertificate implements CertificateSource {

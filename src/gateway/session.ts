@@ -4,7 +4,7 @@
  */
 import net from 'node:net';
 import type { Socket } from 'node:net';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import type { Purpose, Target } from './routing.js';
 
 /** Idle time after which TCP probes whether a connection is alive; Node.js gives up 10 s later. */

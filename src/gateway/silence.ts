@@ -3,7 +3,7 @@
  * connection: with unacknowledged bytes TCP retries for a quarter of an hour, and Node.js cannot set
  * TCP_USER_TIMEOUT. Routing does not help if the storage nodes still hear the server, or are unreachable too.
  */
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import type { Target } from './routing.js';
 import { connectTo, type Session } from './session.js';
 

@@ -12,7 +12,7 @@ import {
   RECOVERED_MS,
   restartAfter,
   type Restarts,
-} from '../net/daemon/restart-policy.js';
+} from '../base/daemon/restart-policy.js';
 import type { GatewayRecord } from './record.js';
 import type { GatewayRefusal } from './unmet-rules.js';
 

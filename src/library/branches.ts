@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Access } from '../cluster/branches/access.js';
 import type { Urls } from '../cluster/branches/url.js';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { MAIN } from '../storage/branch-row.js';
 import { removeOnFailure, type Whereabouts } from './leftovers.js';
 import type { LibraryBranches } from './operations.js';

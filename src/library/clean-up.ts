@@ -2,8 +2,8 @@
 import { json } from 'node:stream/consumers';
 import { RemoteBranches } from '../api/client/branches.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
-import { errorMessage, isDbError } from '../engine/errors.js';
-import { gone } from '../net/daemon/pid-file.js';
+import { errorMessage, isDbError } from '../base/errors.js';
+import { gone } from '../base/daemon/pid-file.js';
 import type { Leftover, Leftovers } from './leftovers.js';
 import { removeTemporary } from './temporary.js';
 

@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import path from 'node:path';
-import { packageRoot } from '../engine/package-root.js';
+import { packageRoot } from '../base/package-root.js';
 import type { ApiOptions } from './types.js';
 
 /** Where a cluster is: its directory, or its API server. */

@@ -6,7 +6,7 @@ import type { Access } from '../cluster/branches/access.js';
 import { DEFAULT_DATABASE, throughGateway, urlsOf, type Urls } from '../cluster/branches/url.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/records/cluster.js';
-import { DbError, isDbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../base/errors.js';
 import { MAIN } from '../storage/branch-row.js';
 import { ClusterBranches } from './branches.js';
 import { ChildGateway } from './gateway.js';

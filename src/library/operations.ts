@@ -8,7 +8,7 @@ import { clusterLayout } from '../cluster/directory/layout.js';
 import { isUnfinishedCluster, removeAbandonedCluster } from '../cluster/files/new-directory.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { removeTemporary } from './temporary.js';
 import type { ClusterOptions } from './types.js';
 

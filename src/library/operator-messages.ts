@@ -1,5 +1,5 @@
 /** The messages between a program and the process that runs its operations (operator.ts). */
-import { DbError, errorMessage, isDbError, type ErrorCode } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError, type ErrorCode } from '../base/errors.js';
 
 export interface Call {
   readonly type: 'call';

@@ -4,8 +4,8 @@
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
-import { DbError } from '../engine/errors.js';
-import { packageRoot } from '../engine/package-root.js';
+import { DbError } from '../base/errors.js';
+import { packageRoot } from '../base/package-root.js';
 import { cleanUpAfter } from './leftovers.js';
 import type { LibraryBranches, Operations } from './operations.js';
 import { unpackError, type FromOperator, type ToOperator } from './operator-messages.js';

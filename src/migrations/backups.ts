@@ -2,9 +2,9 @@
  * The decoders of backups and of their settings, which return today's shapes. A destination may be read-only, so nothing
  * in it is migrated.
  */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../engine/majors.js';
-import { BYTE_ORDER_MARK } from '../engine/user-file.js';
+import { BYTE_ORDER_MARK } from '../base/user-file.js';
 
 /** Of volume.json and of the manifests of base backups. */
 export const BACKUP_FORMAT = 1;

@@ -1,5 +1,5 @@
 /** The rule for all stores: each has one rising number, and a release reads every format up to its own. */
-import { DbError, type ErrorCode } from '../engine/errors.js';
+import { DbError, type ErrorCode } from '../base/errors.js';
 
 /** Throws `code` for a later format, or an invalid one. `what` names the store. */
 export function assertReadable(code: ErrorCode, what: string, found: unknown, present: number): void {

@@ -10,7 +10,7 @@
  *
  * Imported forks are in every listing. The two maps are not checked: they are valid with any page zeroed.
  */
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { lsn, type Lsn } from '../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../engine/page/constants.js';
 import type { DatedFork } from '../engine/pages/upkeep/base-contents.js';

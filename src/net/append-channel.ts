@@ -14,9 +14,9 @@
  */
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { readLsn, writeLsn, type Lsn } from '../engine/lsn.js';
-import type { DelayLine } from './time/delay-line.js';
+import type { DelayLine } from '../base/time/delay-line.js';
 import { writeNow } from './write-now.js';
 
 /** No HTTP request and no TLS handshake begins with its first byte. */

@@ -2,7 +2,7 @@
  * Codecs for the bodies that consist of more than one flat struct: base rows, manifests, gossip, and a
  * learner's reason.
  */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import type { GossipMessage, MemberUpdate, VectorDetails } from '../engine/gossip/types.js';
 import { INVALID_LSN } from '../engine/lsn.js';
 import type { SlruName } from '../engine/page/slru.js';

@@ -1,7 +1,7 @@
 /** Connections to storage nodes that reconnect when they break. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { backoffMs } from '../engine/backoff.js';
-import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { backoffMs } from '../base/backoff.js';
+import { DbError, errorMessage, isDbError } from '../base/errors.js';
 import { StorageClient, type Endpoint, type StorageClientOptions } from './storage-client.js';
 
 export interface KeeperOptions {

@@ -3,12 +3,12 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket, type RawData } from 'ws';
-import { DbError, errorMessage, isDbError, type ErrorCode } from '../engine/errors.js';
-import { withDirectoryNames } from '../engine/held-paths.js';
-import { everyTick, type Cancel } from './time/clock.js';
+import { DbError, errorMessage, isDbError, type ErrorCode } from '../base/errors.js';
+import { withDirectoryNames } from '../base/held-paths.js';
+import { everyTick, type Cancel } from '../base/time/clock.js';
 import { Failure, Pages, decodeFrame, encodeFrame, isFrameOf, type Frame, type Message } from './messages.js';
 import { writePagesFrame } from './pages-frame.js';
-import type { Pace } from './time/pace.js';
+import type { Pace } from '../base/time/pace.js';
 import type { Of, Shape } from './wire.js';
 
 interface ConnectionEvents {

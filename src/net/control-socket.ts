@@ -1,6 +1,6 @@
 /** One request to a compute's daemon: HTTP on a unix socket. */
 import http from 'node:http';
-import { DbError, errorMessage, type ErrorCode } from '../engine/errors.js';
+import { DbError, errorMessage, type ErrorCode } from '../base/errors.js';
 
 /** Throws NET_CONTROL, NET_TIMEOUT, and the daemon's error. */
 export async function askDaemon<T>(

@@ -1,5 +1,5 @@
 /** A node lets WAL gather before it ingests it. So whoever reads "as of the applied LSN" must first have it catch up. */
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { lsn } from '../engine/lsn.js';
 import type { NodeStatus } from './node-status.js';
 import type { StorageClient } from './storage-client.js';

@@ -2,10 +2,10 @@
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
 import { WebSocket } from 'ws';
-import { DbError, errorMessage, isDbError, reworded } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../base/errors.js';
 import { NONCE_BYTES, handshakeMac, newNonce, sameMac, type Handshake } from './security/auth.js';
 import type { Connection, KeepAlive } from './connection.js';
-import type { DelayLine } from './time/delay-line.js';
+import type { DelayLine } from '../base/time/delay-line.js';
 import { DialedConnection } from './dialed-connection.js';
 import { DistantConnection } from './distant-connection.js';
 import { FrameReader } from './frame-reader.js';

@@ -1,7 +1,7 @@
-/** statfs(), with `bsize` set to the unit of the counts of blocks (engine/block-units.ts). */
+/** statfs(), with `bsize` set to the unit of the counts of blocks (base/block-units.ts). */
 import { spawnSync } from 'node:child_process';
 import { promises as fs, statfsSync, type StatsFs } from 'node:fs';
-import { knownUnit, recordUnit } from '../engine/block-units.js';
+import { knownUnit, recordUnit } from '../base/block-units.js';
 
 const ASK_MS = 5000;
 

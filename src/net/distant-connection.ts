@@ -1,8 +1,8 @@
 /** A connection that adds a delay to messages in both directions. */
 import type { RawData, WebSocket } from 'ws';
-import type { DbError } from '../engine/errors.js';
+import type { DbError } from '../base/errors.js';
 import { Connection, type KeepAlive } from './connection.js';
-import type { DelayLine } from './time/delay-line.js';
+import type { DelayLine } from '../base/time/delay-line.js';
 
 /** For experiments. The other end does not need to know about it. */
 export class DistantConnection extends Connection {

@@ -12,7 +12,7 @@
  * Failure and closes. The header and Failure are the same in all versions, so that any peer can read why it is refused.
  * Any other change that a running daemon would misunderstand needs a new version: nothing is negotiated.
  */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import {
   bool,
   bytes,

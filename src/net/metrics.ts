@@ -3,7 +3,7 @@
  * TLS metrics.
  */
 import { Gauge, type Registry } from 'prom-client';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import type { TlsCredentials } from './security/tls.js';
 
 /**

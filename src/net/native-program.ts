@@ -4,8 +4,8 @@ import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { isThere } from '../engine/absent-files.js';
-import { packageRoot } from '../engine/package-root.js';
+import { isThere } from '../base/absent-files.js';
+import { packageRoot } from '../base/package-root.js';
 
 export interface NativeProgram {
   /** Also its directory in dist/. */

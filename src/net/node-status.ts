@@ -1,11 +1,11 @@
 /** The status that a storage node reports, and the validation of a status received from another node. */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import type { Lsn } from '../engine/lsn.js';
 import type { GroupMask } from '../engine/placement/group-mask.js';
 import { parseHeldGroups, type HeldGroups } from '../engine/placement/held-groups.js';
 import type { CopiedGroups } from '../engine/placement/history-start.js';
 import type { EpochHistory, LearnerReason, Configuration } from '../engine/quorum/types.js';
-import type { Restarts } from './daemon/restart-policy.js';
+import type { Restarts } from '../base/daemon/restart-policy.js';
 
 export type Role = 'compute' | 'peer' | 'tool';
 

@@ -3,7 +3,7 @@
  * messages as events.
  */
 import { EventEmitter } from 'node:events';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import type { GossipMessage } from '../engine/gossip/types.js';
 import type { Lsn } from '../engine/lsn.js';
 import type { AppendAnswer, EpochHistory } from '../engine/quorum/types.js';
@@ -12,8 +12,8 @@ import type { Endpoint } from './dial.js';
 import { gossipIn, learnerOf } from './codecs.js';
 import * as m from './messages.js';
 import type { NodeStatus } from './node-status.js';
-import { Deadline } from './time/deadline.js';
-import type { Pace } from './time/pace.js';
+import { Deadline } from '../base/time/deadline.js';
+import type { Pace } from '../base/time/pace.js';
 import type { Of, Shape } from './wire.js';
 
 interface Waiting {

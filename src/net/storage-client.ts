@@ -1,5 +1,5 @@
 /** The client of a storage node, with a method for each request of the protocol. */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { formatMicros, type Moment } from '../engine/moment.js';
 import type {

@@ -5,8 +5,8 @@
  * overlong buffer throws WIRE_SHORT or WIRE_TRAILING, a value out of its range WIRE_BAD_VALUE. Decoded byte
  * fields are views into the frame, not copies.
  */
-import { DbError } from '../engine/errors.js';
-import { jsonWithDirectoryNames } from '../engine/held-paths.js';
+import { DbError } from '../base/errors.js';
+import { jsonWithDirectoryNames } from '../base/held-paths.js';
 import {
   readForeignLsn,
   readLsn,

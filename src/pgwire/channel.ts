@@ -1,7 +1,7 @@
 /** The messages of PostgreSQL's protocol on one socket, as bytes. They are read at the pace of their consumer. */
 import { once } from 'node:events';
 import type net from 'node:net';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { dataRow, HEAD_BYTES } from './frames.js';
 import { backend, FrontendReader } from './replication.js';
 

@@ -7,7 +7,7 @@
  *   status     'r': 1 written, 9 flushed, 17 applied, 25 time, 33 reply requested
  *   feedback   'h': 1 time, 9 xmin, 13 its epoch, 17 catalog xmin, 21 its epoch
  */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../engine/lsn.js';
 import {
   cstring,

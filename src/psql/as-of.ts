@@ -2,7 +2,7 @@
  * --as-of: a session with the databases as they were at a point in time, on a server that lives as long as
  * psql does.
  */
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { parseConnectionString } from '../pgwire/client/connection-string.js';
 import type { ConnectionOptions, DefaultServer } from '../pgwire/client/options.js';
 import type { Session } from './session.js';

@@ -1,5 +1,5 @@
 /** Reads a script or a terminal line by line, collects statements, sends them, runs backslash commands. */
-import { errnoWords } from '../engine/errors.js';
+import { errnoWords } from '../base/errors.js';
 import { ConditionalStack } from './conditional.js';
 import { INTERRUPT, type Answer } from './editor/interrupt.js';
 import { canonicalPath } from './io.js';

@@ -14,7 +14,7 @@ import {
 } from './as-of.js';
 import { ConditionalStack } from './conditional.js';
 import { resolveConnection, type DefaultServer } from '../pgwire/client/options.js';
-import { errnoWords, errorMessage, isDbError } from '../engine/errors.js';
+import { errnoWords, errorMessage, isDbError } from '../base/errors.js';
 import { expandTilde, FileSink, type PsqlIo, type Sink } from './io.js';
 import { runFile } from './main-loop.js';
 import { parseCommandLine } from './options.js';

@@ -3,7 +3,7 @@
  * bytes.
  */
 import fs from 'node:fs';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { decodeText } from '../pgwire/text/text.js';
 
 /** Texts that each end in a zero byte. Throws USAGE_ENCODING where there is no such file. */

@@ -1,7 +1,7 @@
 /** Connections of a psql session: opening one, and finding a server again when it is gone. */
 import { localeEncoding } from '../pgwire/text/encoding.js';
 import type { ResolvedConnection } from '../pgwire/client/options.js';
-import { isDbError } from '../engine/errors.js';
+import { isDbError } from '../base/errors.js';
 import { EXIT_LOST, PsqlExit, type Session } from './session.js';
 import { BEFORE_SESSION, formatServerMessage } from '../pgwire/client/server-message.js';
 import { takeOver, Wire } from '../pgwire/client/wire.js';

@@ -1,6 +1,6 @@
 /** The state of one psql: connection, variables, print options, where output goes. */
 import type pg from 'pg';
-import { errnoWords } from '../engine/errors.js';
+import { errnoWords } from '../base/errors.js';
 import { StreamSink, expandTilde, openSink, runShell, type PsqlIo, type Sink } from './io.js';
 import { StreamLines, type LineSource } from './line-source.js';
 import { screenColumns, showText } from './print/pager.js';

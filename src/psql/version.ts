@@ -3,7 +3,7 @@
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { packageRoot } from '../engine/package-root.js';
+import { packageRoot } from '../base/package-root.js';
 
 function verifiedRelease(): string {
   const text = readFileSync(path.join(packageRoot(), 'package.json'), 'utf8');

@@ -1,5 +1,5 @@
 /** The output of `aurora serve`: its own lines and those of its daemons, each with the name of its source. */
-import { printable } from '../engine/printable.js';
+import { printable } from '../base/printable.js';
 
 export type Say = (line: string) => void;
 

@@ -8,7 +8,7 @@ import { makeDirectories } from '../cluster/files/new-directory.js';
 import { isActive } from '../cluster/directory/running.js';
 import { isRemoved } from '../cluster/hosts/record/host-list.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
-import { isRestartOn } from '../net/daemon/restart-policy.js';
+import { isRestartOn } from '../base/daemon/restart-policy.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
 import { Forming } from './forming/form.js';
 import { Peers } from './forming/peers.js';
@@ -22,12 +22,12 @@ import { settleDirectory, startDaemons, wantedNetwork } from './host/start.js';
 import { daemonsOf, Supervisor } from './host/supervise.js';
 import { Systemd } from './host/systemd.js';
 import { restoreModes } from './host/volume.js';
-import { withHint } from '../engine/errors.js';
+import { withHint } from '../base/errors.js';
 import { type Output } from './output.js';
 import type { ServeSettings } from './settings.js';
 import { leave, REMOVED } from './upkeep/follow-record.js';
 import { Upkeep } from './upkeep/upkeep.js';
-import { exitWithCluster } from '../net/daemon/held-directory.js';
+import { exitWithCluster } from '../base/daemon/held-directory.js';
 
 export class Host {
   private readonly stopping = new AbortController();

@@ -1,6 +1,6 @@
 /** The row that a storage node keeps for each branch, and the form in which it sends rows to its peers. */
 import { createHash } from 'node:crypto';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 import { lsn, type Lsn } from '../engine/lsn.js';
 import type { HeldGroups } from '../engine/placement/held-groups.js';
 import { parseConfiguration, type Configuration } from '../engine/quorum/index.js';

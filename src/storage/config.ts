@@ -1,19 +1,19 @@
 /** The storage node's configuration file: its fields, defaults and checks. */
 import { isIP } from 'node:net';
 import path from 'node:path';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage } from '../base/errors.js';
 import { formatLsn, parseLsn } from '../engine/lsn.js';
 import { storageSwitches, STORAGE_SWITCHES, type StorageSwitches } from '../engine/lab/switches.js';
 import type { PageStoreOptions } from '../engine/pages/types.js';
 import { POLICY_SETTINGS, policySettings, type PolicySettings } from '../engine/policies/settings.js';
-import { environmentSettings, overlaid, unknownSettings } from '../net/daemon/environment.js';
+import { environmentSettings, overlaid, unknownSettings } from '../base/daemon/environment.js';
 import { PAGES_MAX } from '../net/messages.js';
 import { isRoutes, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
 import { requireTls, tlsFilesOf, type TlsFiles } from '../net/security/tls.js';
 import type { Configuration } from '../engine/quorum/types.js';
-import { timerMs } from '../engine/timers.js';
-import { readUserText } from '../engine/user-file.js';
+import { timerMs } from '../base/timers.js';
+import { readUserText } from '../base/user-file.js';
 
 export interface PeerConfig {
   id: string;

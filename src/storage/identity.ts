@@ -2,8 +2,8 @@
 import { statSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
-import { DbError, errorMessage } from '../engine/errors.js';
-import { openSqlite } from '../engine/sqlite.js';
+import { DbError, errorMessage } from '../base/errors.js';
+import { openSqlite } from '../base/sqlite.js';
 import { INVALID_LSN, lsn, type Lsn } from '../engine/lsn.js';
 import type { Placement } from '../engine/placement/placement.js';
 import type { IdentityRecord } from '../engine/quorum/index.js';

@@ -16,13 +16,13 @@ import {
   symlinkSync,
 } from 'node:fs';
 import path from 'node:path';
-import { DbError, errnoWords, isAbsent } from '../engine/errors.js';
-import { withDirectoryNames } from '../engine/held-paths.js';
-import { replaceFileNow } from '../engine/replace-file.js';
+import { DbError, errnoWords, isAbsent } from '../base/errors.js';
+import { withDirectoryNames } from '../base/held-paths.js';
+import { replaceFileNow } from '../base/replace-file.js';
 import { LOG_DIRECTORY, WAL_LINK } from './directories.js';
 import { IDENTITY_FILE } from './identity.js';
-import { syncPathNow } from '../engine/sync-path.js';
-import { birthOf, mayBeSameBirth } from '../engine/birth-time.js';
+import { syncPathNow } from '../base/sync-path.js';
+import { birthOf, mayBeSameBirth } from '../base/birth-time.js';
 
 const OWNER_FILE = 'owner.json';
 

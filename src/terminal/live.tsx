@@ -2,7 +2,7 @@
 import './always-draw.js';
 import { useEffect, useState, type ReactNode } from 'react';
 import { Box, Text, render, useApp, useInput, useStdout } from 'ink';
-import { errorMessage } from '../engine/errors.js';
+import { errorMessage } from '../base/errors.js';
 import type { Tone, ToneLine } from './table.js';
 
 const COLOURS: Readonly<Record<Tone, string | undefined>> = {

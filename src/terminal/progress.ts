@@ -4,7 +4,7 @@
  */
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
-import { DbError } from '../engine/errors.js';
+import { DbError } from '../base/errors.js';
 
 /** Work that ends within this time shows no progress. */
 const QUIET_MS = 700;

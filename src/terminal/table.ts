@@ -2,7 +2,7 @@
  * Text for terminals: tables that drop less important columns to fit a width, and the coloured pieces they are made of.
  */
 import chalk from 'chalk';
-import { printable } from '../engine/printable.js';
+import { printable } from '../base/printable.js';
 
 export interface Column<Row> {
   readonly title: string;

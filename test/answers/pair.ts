@@ -5,7 +5,7 @@ import { addReplica, startComputeNamed, stopComputeNamed } from '../../src/clust
 import { promote } from '../../src/cluster/computes/promote.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
+import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
 import { eventually } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { ALL_ROWS } from './trial.js';

@@ -13,7 +13,7 @@ import {
 import { chainOf } from '../../src/archive/log/log-listing.js';
 import { VolumeStore } from '../../src/archive/format/volume.js';
 import { openStore } from '../../src/archive/stores/open.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { S3Server } from '../helpers/s3-server.js';
 

@@ -18,7 +18,7 @@ import { VolumeStore } from '../../src/archive/format/volume.js';
 import { applyRetention } from '../../src/archive/retention.js';
 import { openStore } from '../../src/archive/stores/open.js';
 import { shortfall, surveyBackups } from '../../src/archive/survey.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { BaseImage } from '../../src/engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../src/engine/pages/upkeep/rebuild.js';

@@ -11,7 +11,7 @@ import path from 'node:path';
 import { HostKeys, s3Access } from '../../src/archive/stores/s3/credentials.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import type { ObjectStore } from '../../src/archive/stores/object-store.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { S3Server } from '../helpers/s3-server.js';
 
 const RETRIES = { attempts: 3, firstMs: 5, longestMs: 20 };

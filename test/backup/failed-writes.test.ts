@@ -19,7 +19,7 @@ import { surveyBackups } from '../../src/archive/survey.js';
 import { buildCluster } from '../../src/cluster/create/create.js';
 import { restoreCluster } from '../../src/cluster/create/restore.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../src/engine/pages/effects/files.js';
@@ -27,7 +27,7 @@ import { Ingester } from '../../src/engine/pages/ingest.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import { openWalDirectory } from '../../src/engine/wal/segments.js';
 import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import { Identity } from '../../src/storage/identity.js';
 import {

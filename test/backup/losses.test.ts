@@ -16,7 +16,7 @@ import {
   type RestoreOptions,
 } from '../../src/cluster/create/restore.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import { contentsInSteps } from '../../src/engine/pages/upkeep/base-contents.js';

@@ -12,7 +12,7 @@ import { restoreCluster, type RestoredCluster } from '../../src/cluster/create/r
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { writeFiles } from '../../src/compute/files/file-bundle.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
 import { aurora, tempDirectory } from '../commands/cli.js';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { lastDue } from '../../src/archive/schedule.js';
 import { hasWalGathered, parseBackupSettings, type BaseEvery } from '../../src/archive/settings.js';
 import { decodeBackupSettings } from '../../src/migrations/backups.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 
 describe('backup schedules', () => {
   it('return the last time at which a base backup was due', () => {

@@ -6,7 +6,7 @@ import { idsAmong, type BaseManifest } from '../../src/archive/base/page-index.j
 import { BASES } from '../../src/archive/format/names.js';
 import { VolumeStore } from '../../src/archive/format/volume.js';
 import { openStore } from '../../src/archive/stores/open.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';

@@ -13,7 +13,7 @@ import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import { bucketAddress } from '../../src/archive/stores/s3/s3.js';
 import { below, listAll, type ObjectStore } from '../../src/archive/stores/object-store.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { S3Server } from '../helpers/s3-server.js';
 
 const RETRIES = { attempts: 4, firstMs: 5, longestMs: 20 };

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { prepareVolume } from '../../src/archive/format/volume.js';
 import { DirectoryStore } from '../../src/archive/stores/directory.js';
 import { claimTimeline } from '../../src/archive/timelines.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 describe('the timelines of a backup destination', () => {
   let dir: string;

@@ -8,7 +8,7 @@ import { childrenOf } from '../../lab/servers/processor-time.js';
 import { startDaemon } from '../../src/cluster/daemons/daemon-process.js';
 import { daemonLogFile } from '../../src/cluster/directory/layout.js';
 import { changePlacement } from '../../src/cluster/placement/change-placement.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { Placement } from '../../src/engine/placement/placement.js';
 import { votersOf } from '../../src/engine/quorum/index.js';
 import { loadSecret } from '../../src/net/security/secret.js';

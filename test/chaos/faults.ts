@@ -19,7 +19,7 @@ import { eventually } from '../helpers/cluster.js';
 import { PRIMARY, signalIfThere, type ChaosCluster } from './cluster.js';
 import type { FaultIo } from './fault-io.js';
 import type { Random } from './random.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { storageDaemonName } from '../../src/cluster/directory/running.js';
 
 /** The context of a fault. `tell` writes the round's schedule. */

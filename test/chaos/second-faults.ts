@@ -7,7 +7,7 @@ import { PRIMARY, signalIfThere, type ChaosCluster } from './cluster.js';
 import { FAULTS, type FaultContext } from './faults.js';
 import { conduct, watched, type Hit, type RoundOptions, type RoundResult } from './one-round.js';
 import type { Workload } from './workload.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 
 export interface Combined {
   /** fault/target, as in the matrix. */

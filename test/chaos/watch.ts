@@ -9,7 +9,7 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { GossipTool } from '../../src/inspect/live/gossip.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { PRIMARY, type ChaosCluster } from './cluster.js';
 
 /** A status costs processor time for each node. */

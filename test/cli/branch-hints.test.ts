@@ -6,7 +6,7 @@ import { parseLifetime } from '../../src/cli/flags/branch-flags.js';
 import { withBranch, withHintFields, type KnownCommand } from '../../src/cli/hints/branch-hints.js';
 import { withDirectory } from '../../src/cli/gateway-access.js';
 import { endpoints } from '../../src/cluster/status/status.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 
 /** Commands about all branches at once (nodes, certificates, hosts), about a named one, main or the one that Git chooses, or about no existing cluster. */
 const WITHOUT_BRANCH =

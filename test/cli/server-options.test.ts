@@ -8,7 +8,7 @@ import { FIXED_SETTINGS } from '../../src/compute/postgres/refused-settings.js';
 import { postgresSettings } from '../../src/compute/postgres/settings.js';
 import { computeDirs } from '../../src/compute/dirs.js';
 import type { ComputeConfig } from '../../src/compute/config.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 
 const settings = (text: string | undefined): Record<string, string> => parseServerOptions(text).settings;
 const refused = (text: string): void =>

@@ -142,7 +142,7 @@ describe('containers and shared folders', function () {
   it('a daemon whose descriptors are hidden from its children starts its successor in its directory', () => {
     // A change of the account hides them, as a capability of Node.js does.
     const script = `import { execFileSync } from 'node:child_process';
-      import { HeldDirectory } from '${ROOT}/src/net/daemon/held-directory.ts';
+      import { HeldDirectory } from '${ROOT}/src/base/daemon/held-directory.ts';
       const held = new HeldDirectory('${made('held')}');
       process.setuid(65534);
       execFileSync('/bin/pwd', { ...held.forSuccessor, stdio: 'inherit' });`;

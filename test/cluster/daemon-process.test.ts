@@ -5,13 +5,13 @@ import path from 'node:path';
 import { renameSync, existsSync } from 'node:fs';
 import { once } from 'node:events';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
-import { PID_FILE_VARIABLE, gone } from '../../src/net/daemon/pid-file.js';
+import { PID_FILE_VARIABLE, gone } from '../../src/base/daemon/pid-file.js';
 import { eventually, TestCluster, PATIENCE_MS } from '../helpers/cluster.js';
 import { storageDaemonName, runningPid, watchdogPid } from '../../src/cluster/directory/running.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { freeze } from '../helpers/freeze.js';
 import { aurora, processesWith } from '../commands/cli.js';
-import { pauseSeconds } from '../../src/net/daemon/restart-policy.js';
+import { pauseSeconds } from '../../src/base/daemon/restart-policy.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { stopStorageNodes } from '../../src/cluster/members/nodes.js';
 

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
 import { whileChanging, whileStarting } from '../../src/cluster/directory/lock.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 
 const PATIENCE_MS = 10_000;
 

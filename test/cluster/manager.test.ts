@@ -7,10 +7,10 @@ import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/records/manifest.js';
-import { ERROR_CODES, errorKind, type ErrorKind } from '../../src/engine/error-codes.js';
+import { ERROR_CODES, errorKind, type ErrorKind } from '../../src/base/error-codes.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 
 describe('the errors of a cluster manager', function () {
   this.timeout(60_000);

@@ -5,7 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { startDaemon, withSpares } from '../../src/cluster/daemons/daemon-process.js';
 import { clusterLayout, daemonLogFile } from '../../src/cluster/directory/layout.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { childrenOf } from '../../lab/servers/processor-time.js';
 
 describe('a spare process', () => {

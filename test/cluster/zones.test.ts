@@ -1,7 +1,7 @@
 // Copies over zones: the losses that the quorums tolerate. A change does not make the spread worse unless it is forced.
 import assert from 'node:assert/strict';
 import { assertEven, emptiestZone, zoneTolerance } from '../../src/cluster/members/zones.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import type { Configuration } from '../../src/engine/quorum/types.js';
 

@@ -12,7 +12,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import type { HistorySetting } from '../../src/cluster/members/history-window.js';
 import type { StorageList } from '../../src/cluster/members/nodes.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';

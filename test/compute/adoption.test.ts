@@ -17,7 +17,7 @@ import { Changes } from '../../src/compute/warm/changes.js';
 import { findCache, keepCache, keptFileOf } from '../../src/compute/warm/kept-cache.js';
 import { sampleOf, type KeptCache } from '../../src/compute/warm/rule.js';
 import { programsOf } from '../../src/compute/warm/surroundings.js';
-import { ownRelease } from '../../src/engine/package-root.js';
+import { ownRelease } from '../../src/base/package-root.js';
 import { BTREE_MAGIC } from '../../src/engine/page/btree.js';
 import { setPdSpecial } from '../../src/engine/page/header.js';
 import { lsn } from '../../src/engine/lsn.js';

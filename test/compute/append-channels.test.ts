@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { ROUNDS_BEFORE_CHANNELS } from '../../src/compute/shipping/append-channels.js';
 import { VolumeWriter } from '../../src/compute/shipping/volume-writer.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import { WriterCore } from '../../src/engine/quorum/writer.js';

@@ -5,7 +5,7 @@ import { Beacon } from '../../src/compute/failover/beacon.js';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
 import type { ComputeHeartbeat, ComputesView } from '../../src/engine/computes/types.js';
 import { INVALID_LSN } from '../../src/engine/lsn.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { silent } from './fake-storage.js';
 
 describe('heartbeats', () => {

@@ -13,7 +13,7 @@ import {
 } from '../../src/compute/postgres/custom-rmgr.js';
 import { giveTo } from '../../src/compute/postgres/install.js';
 import { checkServerSettings } from '../../src/compute/settings/check.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { formatLsn, parseLsn } from '../../src/engine/lsn.js';
 import { assertReplayable } from '../../src/engine/redo/index.js';
 import { describeRecord } from '../../src/engine/wal/describe.js';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { elect } from '../../src/compute/primary/election.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import type { Configuration, WriterKind } from '../../src/engine/quorum/types.js';

@@ -1,6 +1,6 @@
 /** A start waits for most storage nodes, and not for one that is cut off. */
 import assert from 'node:assert/strict';
-import { enoughAnswers } from '../../src/net/time/waiting.js';
+import { enoughAnswers } from '../../src/base/time/waiting.js';
 
 const never = new Promise<never>(() => undefined);
 

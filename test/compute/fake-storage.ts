@@ -7,7 +7,7 @@ import { pino } from 'pino';
 import { Holders } from '../../src/compute/nodes/holders.js';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
 import type { ControlState } from '../../src/engine/control/index.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type {
   EpochHistory,
@@ -17,7 +17,7 @@ import type {
   StartEpoch,
   StartEpochAnswer,
 } from '../../src/engine/quorum/types.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { Append, decodeFrame, isFrameOf } from '../../src/net/messages.js';
 import type { AppendRequest, StorageClient } from '../../src/net/storage-client.js';
 

@@ -12,7 +12,7 @@ import { makeEnvironment } from '../../src/compute/postgres/conda.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { condaTool, environmentIn, systemDirectories } from '../../src/compute/postgres/machine.js';
 import { firstPostgres } from '../../src/compute/postgres/search.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { LOADER } from '../helpers/loader.js';
 
 const run = promisify(execFile);

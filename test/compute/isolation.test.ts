@@ -4,7 +4,7 @@ import { EventEmitter } from 'node:events';
 import type { Beacon } from '../../src/compute/failover/beacon.js';
 import { ALONE, IsolationWatch } from '../../src/compute/failover/isolation.js';
 import type { RunContext } from '../../src/compute/run/context.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { knownCompute } from '../helpers/known-compute.js';
 
 const TIMEOUT_MS = 8000;

@@ -1,5 +1,5 @@
 import { strict as assert } from 'node:assert';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { withLeftOut, withPlaces } from '../../src/compute/settings/trial.js';
 
 const VOLUME = `# Do not edit\nshared_buffers = '3000GB'\nwork_mem = '5MB'\nold.name = 'it''s'\n`;

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { encodeAppend } from '../../src/net/storage-client.js';
 import { LogBuffer } from '../../src/compute/shipping/log-source.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { countCollected } from '../helpers/collected.js';
 

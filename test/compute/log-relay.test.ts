@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { LogRelay } from '../../src/compute/replica/log-relay.js';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { EpochHistory } from '../../src/engine/quorum/types.js';
 import { silent } from './fake-storage.js';

@@ -5,7 +5,7 @@ import type { StorageLinks } from '../../src/compute/nodes/links.js';
 import { MainWatch } from '../../src/compute/nodes/watches.js';
 import { MainBranch } from '../../src/storage/node/volumes/main-branch.js';
 import type { MainBranchStatus } from '../../src/net/node-status.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { silent } from './fake-storage.js';
 

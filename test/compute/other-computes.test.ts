@@ -11,7 +11,7 @@ import { DEFAULT_FAILOVER_TIMES } from '../../src/engine/computes/policy.js';
 import type { ComputeHeartbeat, ComputesView, KnownCompute } from '../../src/engine/computes/types.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { knownCompute } from '../helpers/known-compute.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { silent } from './fake-storage.js';
 import type { RunContext } from '../../src/compute/run/context.js';
 

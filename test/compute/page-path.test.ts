@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { parseDataPath, slruSegmentPath } from '../../src/compute/pagein/page-path.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../src/engine/page/slru.js';
 import { databaseDir, relationPath } from '../../src/engine/wal/relation-path.js';
 import { TEST_MAJOR } from '../helpers/major.js';

@@ -16,7 +16,7 @@ import { ReadAhead } from '../../src/compute/pagein/readahead.js';
 import { MapFiles, RemoteFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
 import { VolumeSource } from '../../src/compute/pagein/volume-source.js';
 import { ReadRouter } from '../../src/compute/nodes/read-router.js';
-import { DbError, isDbError, type ErrorCode } from '../../src/engine/errors.js';
+import { DbError, isDbError, type ErrorCode } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { spreadDirectories } from '../../src/compute/dirs.js';

@@ -22,7 +22,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Lsn } from '../../src/engine/lsn.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DiskCache, type CachedVolume } from '../../src/compute/pagein/disk-cache.js';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RecentLatencies } from '../../src/compute/nodes/hedging.js';
 import { ReadRouter } from '../../src/compute/nodes/read-router.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 
 /** As much of a client as the router looks at; `answer` is what a read of it does. */

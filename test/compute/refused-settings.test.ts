@@ -10,7 +10,7 @@ import {
   refusedSetting,
   settingsIn,
 } from '../../src/compute/postgres/refused-settings.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 
 const names = (text: string): string[] => refusedInFile(text).map(({ setting }) => setting.name);
 

@@ -23,7 +23,7 @@ import { ReplicationServer, type CommittedSource } from '../../src/compute/repli
 import { Timelines } from '../../src/compute/replication/timelines.js';
 import { WholeRecords } from '../../src/compute/replication/whole-records.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { RecordToWrite } from '../../src/engine/wal/writer.js';
 import { arbitraryContent, buildLog, IDENTITY, SEGMENT } from '../engine/wal/log-builder.js';
 

@@ -11,7 +11,7 @@ import path from 'node:path';
 import { BACKLOG_BYTES_MAX, VolumeWriter } from '../../src/compute/shipping/volume-writer.js';
 import { Shipper } from '../../src/compute/shipping/shipper.js';
 import { StreamLimit, WalGate } from '../../src/compute/shipping/back-pressure.js';
-import { isDbError, type DbError } from '../../src/engine/errors.js';
+import { isDbError, type DbError } from '../../src/base/errors.js';
 import { formatLsn, lsn, parseLsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import { WriterCore } from '../../src/engine/quorum/writer.js';

@@ -1,7 +1,7 @@
 /** The storage nodes of a spread cluster as a reader sees them, with groups that a test moves by hand. */
 import { Holders } from '../../src/compute/nodes/holders.js';
 import { ReadRouter, type ReadRouterOptions } from '../../src/compute/nodes/read-router.js';
-import { DbError, type ErrorCode } from '../../src/engine/errors.js';
+import { DbError, type ErrorCode } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { allGroups, maskOf } from '../../src/engine/placement/group-mask.js';
 import { groupOf, stripesOf } from '../../src/engine/placement/striping.js';

@@ -6,9 +6,9 @@ import type { StorageLinks } from '../../src/compute/nodes/links.js';
 import { isGone, isLasting } from '../../src/compute/nodes/read-errors.js';
 import { readUnchanged } from '../../src/compute/nodes/unchanged.js';
 import { askVoters } from '../../src/compute/nodes/voters.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { silent } from './fake-storage.js';
 import { blockOf, GROUPS, RELATION, SpreadNodes } from './spread-nodes.js';
 

@@ -5,7 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { computeDirs, newRunDirs, removeOtherRuns } from '../../src/compute/dirs.js';
 import { directoriesOfStart, onDisk } from '../../src/compute/run/start-steps.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import type { RunContext } from '../../src/compute/run/context.js';
 
 describe('the directories of a start', () => {

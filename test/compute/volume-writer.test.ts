@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { BACKLOG_BYTES_MAX, VolumeWriter } from '../../src/compute/shipping/volume-writer.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import { WriterCore } from '../../src/engine/quorum/writer.js';

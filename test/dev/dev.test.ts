@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { DevBranch, DevProject } from '../../src/dev/upkeep.js';
-import { signalTo } from '../../src/net/daemon/pid-file.js';
+import { signalTo } from '../../src/base/daemon/pid-file.js';
 import { eventually } from '../helpers/cluster.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
 import { COMMIT, developer, sql } from './shell.js';

@@ -9,7 +9,7 @@ import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { Branches } from '../../src/cluster/manager/branches.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { thorough } from '../helpers/thorough.js';

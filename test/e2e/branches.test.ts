@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import type { ListedBranch } from '../../src/cluster/branches/list/list.js';
-import { readIfThere } from '../../src/engine/absent-files.js';
+import { readIfThere } from '../../src/base/absent-files.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';

@@ -9,7 +9,7 @@ import type pg from 'pg';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
 import { DbState, parseControlFile } from '../../src/engine/control/index.js';
 import { lsn, parseLsn } from '../../src/engine/lsn.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { freeze, hasSignalPending } from '../helpers/freeze.js';
 

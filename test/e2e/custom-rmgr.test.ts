@@ -6,7 +6,7 @@
 import { strict as assert } from 'node:assert';
 import { copyFile } from 'node:fs/promises';
 import { startCluster } from '../../src/cluster/daemons/start.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { buildCustomRmgr, type CustomRmgrLibraries } from '../helpers/custom-rmgr.js';

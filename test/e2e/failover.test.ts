@@ -20,7 +20,7 @@ import { caughtUp, PATIENCE_MS, type Computes } from '../helpers/computes.js';
 import type { WatchedBank } from '../helpers/watched-bank.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
-import { isAlive } from '../../src/net/daemon/pid-file.js';
+import { isAlive } from '../../src/base/daemon/pid-file.js';
 import { rounds, SOAK_MS } from '../soak/budget.js';
 
 /** The share of the soak for each of the two cases that repeat a kill. */

@@ -19,7 +19,7 @@ import { auditBank, createBank, runBank, type BankResult } from '../helpers/bank
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { freeze, hasSignalPending } from '../helpers/freeze.js';
-import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
+import { gone, isAlive } from '../../src/base/daemon/pid-file.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 
 const CLIENTS = 8;

@@ -12,7 +12,7 @@ import type { FollowOptions } from '../../src/cluster/manager/follow.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { giveTo } from '../../src/compute/postgres/install.js';
 import { libraryDirectory } from '../../src/compute/postgres/inventory.js';
-import { errorMessage } from '../../src/engine/errors.js';
+import { errorMessage } from '../../src/base/errors.js';
 import { aurora, PROGRAM } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { PASSWORD, startFollowedServer, type FollowedServer } from '../helpers/followed-server.js';

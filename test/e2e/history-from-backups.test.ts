@@ -11,7 +11,7 @@ import { readersIn } from '../../src/cluster/records/backup-readers.js';
 import { readPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { FROM_BACKUPS, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { runsHere } from '../../src/cluster/branches/access.js';
 import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
-import { pollUntil } from '../../src/net/time/waiting.js';
+import { pollUntil } from '../../src/base/time/waiting.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 

@@ -7,7 +7,7 @@ import path from 'node:path';
 import type pg from 'pg';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { comparedBy } from '../../src/engine/pages/pool/check.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 

@@ -9,7 +9,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
 import { promote } from '../../src/cluster/computes/promote.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import type { SlotStatus } from '../../src/compute/control/status.js';
 import { walFileName } from '../../src/engine/control/names.js';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';

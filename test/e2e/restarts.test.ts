@@ -10,7 +10,7 @@ import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 import { millisecondsOf } from '../../src/compute/replica/apply-delay.js';
 import { parseLsn } from '../../src/engine/lsn.js';
-import { isAlive } from '../../src/net/daemon/pid-file.js';
+import { isAlive } from '../../src/base/daemon/pid-file.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';

@@ -13,7 +13,7 @@ import { memberFiles } from '../../src/cluster/tls/certificates.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { toolAccess } from '../../src/cluster/tls/access.js';
 import { controlSocketPath } from '../../src/compute/control/status.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { GossipTool } from '../../src/inspect/live/gossip.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { TlsCredentials } from '../../src/net/security/tls.js';

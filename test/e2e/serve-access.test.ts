@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { json } from 'node:stream/consumers';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import type { Login } from '../hosts/logins.js';

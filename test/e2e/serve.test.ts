@@ -9,8 +9,8 @@ import { Cluster } from '../../src/cluster/records/cluster.js';
 import { branchLayouts, clusterLayout } from '../../src/cluster/directory/layout.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { isAlive } from '../../src/net/daemon/pid-file.js';
-import { wantedIn } from '../../src/net/daemon/wanted-file.js';
+import { isAlive } from '../../src/base/daemon/pid-file.js';
+import { wantedIn } from '../../src/base/daemon/wanted-file.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 

@@ -23,7 +23,7 @@ import pg from 'pg';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
-import { hasErrno } from '../../src/engine/errors.js';
+import { hasErrno } from '../../src/base/errors.js';
 import { aurora, PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 

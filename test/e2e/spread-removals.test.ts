@@ -5,7 +5,7 @@ import { createBranch } from '../../src/cluster/branches/create/create.js';
 import { addMember, removeMember, replaceMember } from '../../src/cluster/change-members.js';
 import { configurePlacement } from '../../src/cluster/spread/configure.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { RelationFork } from '../../src/engine/pages/types.js';

@@ -11,7 +11,7 @@ import { ReplicationClient } from '../../src/compute/replication/client.js';
 import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { buildCustomRmgr, type CustomRmgrLibraries } from '../helpers/custom-rmgr.js';

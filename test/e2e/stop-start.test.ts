@@ -17,12 +17,12 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { controlSocketPath } from '../../src/compute/control/status.js';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 

@@ -1,6 +1,6 @@
 // A cluster of the laboratory, whose daemons simulate delays; and an ordinary one, whose daemons refuse to.
 import assert from 'node:assert/strict';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';

@@ -15,7 +15,7 @@ import { withEnvironment } from '../helpers/storage-settings.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { computeOfWriter } from '../../src/engine/computes/types.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { bankCluster } from '../helpers/bank-cluster.js';
 import { eventually, type TestCluster } from '../helpers/cluster.js';
 import { caughtUp, PATIENCE_MS, type Computes } from '../helpers/computes.js';

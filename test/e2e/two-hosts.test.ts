@@ -13,7 +13,7 @@ import { placeOf } from '../../src/cluster/directory/place.js';
 import { addStorageNode } from '../../src/cluster/members/change.js';
 import { stopStorageNodes } from '../../src/cluster/members/nodes.js';
 import { NodeClients } from '../../src/cluster/connections/node-clients.js';
-import { openSqlite } from '../../src/engine/sqlite.js';
+import { openSqlite } from '../../src/base/sqlite.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { comparedBy } from '../../src/engine/pages/pool/check.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { Random } from '../chaos/random.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';

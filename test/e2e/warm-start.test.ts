@@ -16,7 +16,7 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { pdLsn } from '../../src/engine/page/header.js';
 import { HEAP_XMAX_COMMITTED, heapItems } from '../../src/engine/page/heap.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { withEnvironment } from '../helpers/storage-settings.js';

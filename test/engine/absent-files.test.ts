@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { makeWithParents } from '../../src/engine/absent-files.js';
+import { makeWithParents } from '../../src/base/absent-files.js';
 
 describe('makeWithParents', () => {
   it('creates parents below an open directory, and fails once that has been deleted', function () {

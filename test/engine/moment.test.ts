@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { formatMicros, parseMoment } from '../../src/engine/moment.js';
 
 describe('a point in time', () => {

@@ -1,6 +1,6 @@
 /** Users' text on a terminal: as psql shows it, and never a command to the terminal. */
 import assert from 'node:assert/strict';
-import { jsonText, printable } from '../../src/engine/printable.js';
+import { jsonText, printable } from '../../src/base/printable.js';
 
 describe('printable text', () => {
   it('shows control characters, and leaves the rest', () => {

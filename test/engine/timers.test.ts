@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { Parser } from '@oclif/core';
 import { timeoutFlag } from '../../src/cli/flags/flags.js';
-import { pause, TIMER_MS_MAX } from '../../src/engine/timers.js';
+import { pause, TIMER_MS_MAX } from '../../src/base/timers.js';
 import { storageConfig } from '../../src/storage/config.js';
 
 const MONTH_MS = 30 * 86_400_000;

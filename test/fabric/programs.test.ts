@@ -12,7 +12,7 @@ import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { POOL_RUN, PoolFile } from '../../src/engine/pages/pool/pool-file.js';
 import { FabricReader, type FabricCounters } from '../../src/net/fabric/reader.js';
 import { FabricServer, type Ticket } from '../../src/net/fabric/server.js';
-import { daemonLogger } from '../../src/net/daemon/daemon-log.js';
+import { daemonLogger } from '../../src/base/daemon/daemon-log.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { fabricChildren, needFabric } from './helpers.js';
 

@@ -12,7 +12,7 @@ import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { servedEnvironment } from '../../src/gateway/served.js';
 import { createCluster } from '../../src/index.js';
 import { PROGRAM } from '../commands/cli.js';

@@ -6,7 +6,7 @@ import type { ComputeReport } from '../../src/cluster/status/status.js';
 import { formatLsn, parseLsn } from '../../src/engine/lsn.js';
 import { eventually, type TestCluster } from './cluster.js';
 import { withEnvironment } from './storage-settings.js';
-import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
+import { gone, isAlive } from '../../src/base/daemon/pid-file.js';
 import { computePid } from '../../src/cluster/directory/running.js';
 
 /** Timeout for steps that may be slow on a loaded machine. */

@@ -10,7 +10,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import path from 'node:path';
 import { nodeFs } from '../../src/engine/log/fs.js';
 import { binding, type NativeBatch, type NativeStore } from '../../src/engine/pages/rocksdb/harper.js';
-import { openSqlite } from '../../src/engine/sqlite.js';
+import { openSqlite } from '../../src/base/sqlite.js';
 import { hash, Random } from '../chaos/random.js';
 import { THOROUGH } from './thorough.js';
 import { Budget, IS_SOAK, SEED } from '../soak/budget.js';

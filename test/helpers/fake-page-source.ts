@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import type { PageSource } from '../../src/compute/pagein/page-agent.js';
 

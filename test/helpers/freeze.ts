@@ -1,7 +1,7 @@
 /** Stops a process for a test that counts on its silence. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { constants } from 'node:os';
-import { readIfThere } from '../../src/engine/absent-files.js';
+import { readIfThere } from '../../src/base/absent-files.js';
 
 const TIMEOUT_MS = 60_000;
 

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 
 /** Random: were it compressed, a flush would fit into the space that RocksDB has reserved, and end the shortage. */

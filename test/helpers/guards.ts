@@ -1,4 +1,4 @@
-/** Shows that a test reaches the guard that it was written for (src/engine/guards.ts), and not an earlier one. */
+/** Shows that a test reaches the guard that it was written for (src/base/guards.ts), and not an earlier one. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /** Do all storage nodes hold the same pages? In a spread cluster: does each page have its copies, and are they alike? */
 import { strict as assert } from 'node:assert';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { isStriped } from '../../src/engine/placement/striping.js';
 import { loadSecret } from '../../src/net/security/secret.js';

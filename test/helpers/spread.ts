@@ -1,5 +1,5 @@
 /** Waits for the moves of a spread cluster, and changes its placement by hand. */
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { allGroups } from '../../src/engine/placement/group-mask.js';
 import { lackingGroups, namedMask } from '../../src/engine/placement/moves.js';
 import { namedNodes, nodesFrom, type Placement } from '../../src/engine/placement/placement.js';

@@ -13,7 +13,7 @@
  */
 import assert from 'node:assert/strict';
 import { advance, type ControlState } from '../../src/engine/control/index.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { formatLsn, type Lsn } from '../../src/engine/lsn.js';
 import { effectsOf } from '../../src/engine/pages/effects/index.js';
 import { applyRecord, assertReplayable, recordTypeName } from '../../src/engine/redo/index.js';

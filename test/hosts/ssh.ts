@@ -8,10 +8,10 @@ import { existsSync, lstatSync, promises as fs, readdirSync, readFileSync } from
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../lab/servers/waiting.js';
-import { shellWord } from '../../src/cluster/shell-word.js';
+import { shellWord } from '../../src/base/shell-word.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
-import { unlessAbsentNow } from '../../src/engine/absent-files.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { unlessAbsentNow } from '../../src/base/absent-files.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { Hosts } from './network.js';
 
 const run = promisify(execFile);

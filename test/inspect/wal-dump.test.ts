@@ -1,7 +1,7 @@
 // Printing WAL with a record that can be decoded but not described: the records before it are shown, then the
 // error that names it.
 import assert from 'node:assert/strict';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { WalSource } from '../../src/engine/wal/reader.js';
 import { Rmgr } from '../../src/engine/wal/types.js';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { PassThrough, Transform } from 'node:stream';
 import { Calls, type Answer, type Call } from '../../lab/hosts/calls.js';
 import { Channel } from '../../lab/hosts/channel.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 
 describe('calls between hosts', () => {
   it('carry results and errors, and notice the end of the connection', async () => {

@@ -1,7 +1,7 @@
 /** A chart shows each point where the labels of its axes say, on any scale, or is refused by name. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { Chart, Point, Round } from '../../src/experiment/index.js';
 import { chartFiles, reportPage, runFiles } from '../../lab/report/report.js';
 import { widthOf } from '../../lab/report/svg.js';

@@ -1,7 +1,7 @@
 /** What the tests of workloads share: a bench for a suite, and assertions about loads. */
 import assert from 'node:assert/strict';
 import { LabBench } from '../../lab/servers/bench.js';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import type { LoadResult } from '../../src/experiment/index.js';
 import { PLAN } from './made.js';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { caveats, chanceText, comparePage, compareResults } from '../../lab/report/compare.js';
 import { chartFiles, reportPage } from '../../lab/report/report.js';
 import { chanceOfApart, plainNumber, shortNumber, spreadOf } from '../../lab/report/spread.js';

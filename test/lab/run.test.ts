@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { Bench, Experiment, Figures, Point } from '../../src/experiment/index.js';
 import { checkCharts } from '../../lab/run/checks.js';
 import { runExperiment, type RunOptions } from '../../lab/run/run.js';

@@ -4,7 +4,7 @@ import { readdirSync } from 'node:fs';
 import { sql } from '../../lab/servers/sessions.js';
 import { runLoad } from '../../lab/workloads/workloads.js';
 import type { LoadOptions, Server, TransactionFunction } from '../../src/experiment/index.js';
-import { pollUntil } from '../../src/net/time/waiting.js';
+import { pollUntil } from '../../src/base/time/waiting.js';
 import { assertCoherent, failure, suiteBench } from './loads.js';
 import { PLAN } from './made.js';
 

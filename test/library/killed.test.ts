@@ -9,7 +9,7 @@ import pg from 'pg';
 import { ApiKeys } from '../../src/api/store/keys.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { openCluster, type LocalCluster } from '../../src/index.js';
 import { processesWith, tempDirectory } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';

@@ -4,7 +4,7 @@ import { mkdirSync, renameSync, watch } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { binding } from '../../src/engine/pages/rocksdb/harper.js';
-import { exitWithoutWriting, HeldDirectory } from '../../src/net/daemon/held-directory.js';
+import { exitWithoutWriting, HeldDirectory } from '../../src/base/daemon/held-directory.js';
 
 const [directory, action] = process.argv.slice(2) as [string, 'flush' | 'wait' | 'exit'];
 const node = path.join(directory, 'outer/node');

@@ -1,7 +1,7 @@
 /** Work that is no longer waited for must not end the process when it fails. An unhandled rejection fails this test. */
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
-import { unlessAborted, untilStopped } from '../../src/net/time/waiting.js';
+import { unlessAborted, untilStopped } from '../../src/base/time/waiting.js';
 
 describe('a wait whose signal has fired before', () => {
   it("throws the signal's reason, and leaves no rejection unhandled", async () => {

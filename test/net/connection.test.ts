@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import net from 'node:net';
 import { WebSocket, WebSocketServer } from 'ws';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { ConnectionKeeper } from '../../src/net/connection-keeper.js';
 import * as m from '../../src/net/messages.js';

@@ -19,10 +19,10 @@ import os from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { readLogs } from '../../src/cluster/status/log-files.js';
-import { LogOutput } from '../../src/net/daemon/daemon-log.js';
+import { LogOutput } from '../../src/base/daemon/daemon-log.js';
 
 const MODULE = pathToFileURL(
-  path.resolve(import.meta.dirname, '../../dist/src/net/daemon/daemon-log.js'),
+  path.resolve(import.meta.dirname, '../../dist/src/base/daemon/daemon-log.js'),
 ).href;
 /** More than is kept of what cannot be written. */
 const LINES = 10_000;

@@ -1,6 +1,6 @@
 /** Deadlines share one timer, and each still fires once, not early, and not after it was cleared. */
 import assert from 'node:assert/strict';
-import { Deadline } from '../../src/net/time/deadline.js';
+import { Deadline } from '../../src/base/time/deadline.js';
 
 describe('Deadline', () => {
   it('fires unless it is cleared or set again', async () => {

@@ -1,6 +1,6 @@
 // Delays of microseconds: never too short, in order, and honest about how long they were.
 import assert from 'node:assert/strict';
-import { DelayLine } from '../../src/net/time/delay-line.js';
+import { DelayLine } from '../../src/base/time/delay-line.js';
 
 describe('DelayLine', () => {
   it('lets nothing through early, or out of order', async () => {

@@ -1,5 +1,5 @@
 /** A frame server that answers GetStatus, and clients for it; all are closed by close(). */
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import * as m from '../../src/net/messages.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { FrameServer, wrongVolume, type FrameServerOptions, type Session } from '../../src/net/server.js';

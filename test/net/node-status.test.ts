@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { checkNodeStatus, type NodeStatus } from '../../src/net/node-status.js';
 
 describe('net: the status of a node', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { isRoutes, routed } from '../../src/net/routes.js';
 import { storageConfig } from '../../src/storage/config.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 
 describe('routes', () => {
   const members = [

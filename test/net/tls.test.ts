@@ -16,7 +16,7 @@ import {
   describeCertificate,
   ensureMember,
 } from '../../src/cluster/tls/certificates.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import {
   TlsCredentials,
   daysUntil,

@@ -2,7 +2,7 @@
 // no cut, extended or altered frame is taken for another.
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { packForks } from '../../src/engine/pages/rows/packed-forks.js';
 import type { PackedManifest } from '../../src/engine/pages/types.js';

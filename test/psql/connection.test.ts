@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import type { DbError } from '../../src/engine/errors.js';
+import type { DbError } from '../../src/base/errors.js';
 import { resolveConnection } from '../../src/pgwire/client/options.js';
 import { parseCopy } from '../../src/psql/queries/copy-command.js';
 import { parsePattern } from '../../src/psql/describe/pattern.js';

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { gzipSync } from 'node:zlib';
 import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
-import { packageRoot } from '../../src/engine/package-root.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import { scriptOrder } from '../../src/serve/first-start/script-order.js';
 import { withUtf8 } from '../../src/cluster/create/utf8.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';

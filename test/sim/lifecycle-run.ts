@@ -17,7 +17,7 @@ import type {
   Step,
 } from '../../src/engine/computes/lifecycle/types.js';
 import type { ComputeRole } from '../../src/engine/computes/types.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import { World } from './world.js';
 
 export type Machine = typeof next;

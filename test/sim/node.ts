@@ -1,4 +1,4 @@
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { INVALID_LSN, lsn } from '../../src/engine/lsn.js';
 import { Acceptor } from '../../src/engine/quorum/acceptor.js';
 import { commonPoint } from '../../src/engine/quorum/history.js';

@@ -1,4 +1,4 @@
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { quorumOf } from '../../src/engine/quorum/membership.js';
 import type { Configuration } from '../../src/engine/quorum/types.js';
 import {

@@ -1,5 +1,5 @@
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { checkStep, quorumOf, votersOf } from '../../src/engine/quorum/membership.js';
 import type { Configuration, Member } from '../../src/engine/quorum/types.js';
 import { asOf, type Apply, type MembersDocument } from '../../src/engine/register/index.js';

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import type { Logger } from 'pino';
 import { lastSegmentAt } from '../../src/engine/control/state.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { Acceptor, type EpochHistory, type IdentityRecord } from '../../src/engine/quorum/index.js';

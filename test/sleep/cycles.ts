@@ -9,8 +9,8 @@ import pg from 'pg';
 import { startComputeNamed } from '../../src/cluster/computes/computes.js';
 import { computeStatus, controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
-import { isDbError } from '../../src/engine/errors.js';
-import { gone, signalTo } from '../../src/net/daemon/pid-file.js';
+import { isDbError } from '../../src/base/errors.js';
+import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
 import type { Random } from '../chaos/random.js';
 

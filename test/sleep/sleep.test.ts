@@ -24,7 +24,7 @@ import { activatorSocketPath } from '../../src/compute/dirs.js';
 import { removeLastPrimary } from '../../src/compute/failover/last-primary.js';
 import { ExportSource } from '../../src/cluster/export/source.js';
 import { Gateway } from '../../src/gateway/gateway.js';
-import { isAlive } from '../../src/net/daemon/pid-file.js';
+import { isAlive } from '../../src/base/daemon/pid-file.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';

@@ -14,7 +14,7 @@ import pg from 'pg';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { errorMessage } from '../../src/engine/errors.js';
+import { errorMessage } from '../../src/base/errors.js';
 import { Random } from '../chaos/random.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

@@ -13,7 +13,7 @@ import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { runningPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
-import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
+import { gone, isAlive } from '../../src/base/daemon/pid-file.js';
 import { aurora, PROGRAM, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { Publisher } from './publisher.js';

@@ -6,7 +6,7 @@ import os from 'node:os';
 import path from 'node:path';
 import pino from 'pino';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { lowerCompaction } from '../../src/storage/node/compaction-priority.js';
 
 const MIB = 1024 * 1024;

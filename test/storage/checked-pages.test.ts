@@ -1,6 +1,6 @@
 // A fill's choice among holders that fail, or differ.
 import assert from 'node:assert/strict';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import type { FillStep } from '../../src/engine/pages/upkeep/fill.js';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { encodeRecord, placeRecord } from '../../src/engine/wal/writer.js';
 import { Rmgr } from '../../src/engine/wal/types.js';

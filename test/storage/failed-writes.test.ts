@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, readdirSync, renameSync } from 'node:fs';
 import path from 'node:path';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';

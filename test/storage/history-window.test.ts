@@ -1,7 +1,7 @@
 /** How much history nodes keep, as a command says it to one of them: all of them hear it, and keep it. */
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { NO_HISTORY, type HistoryWindow } from '../../src/net/node-status.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { openSqlite } from '../../src/engine/sqlite.js';
+import { openSqlite } from '../../src/base/sqlite.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { WHOLE } from '../../src/engine/repair/condition.js';
 import { IDENTITY_FILE, Identity } from '../../src/storage/identity.js';

@@ -11,7 +11,7 @@ import { RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import { buildControlFile, parseControlFile, walFileName } from '../../src/engine/control/index.js';
 import type { RunDirs } from '../../src/compute/dirs.js';
 import { contentsOf, synthesizeDataDir, type SynthesisInput } from '../../src/compute/run/data-dir.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { packSorted } from '../helpers/sorted-forks.js';
 import { PageStore } from '../../src/engine/pages/store.js';

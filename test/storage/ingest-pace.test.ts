@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { pino } from 'pino';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import type { LogStore } from '../../src/engine/log/index.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';

@@ -10,7 +10,7 @@ import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
-import { Pace } from '../../src/net/time/pace.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';
 import { LogRetention, StartHorizon, GcService } from '../../src/storage/volume/history/gc-service.js';
 import { LogTimes } from '../../src/storage/volume/history/moments.js';

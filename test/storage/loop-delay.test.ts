@@ -1,7 +1,7 @@
 /** The event loop's delay is the lateness of a timer: the longest ever, and that of the last minutes. */
 import assert from 'node:assert/strict';
-import type { Clock } from '../../src/net/time/clock.js';
-import { Pace } from '../../src/net/time/pace.js';
+import type { Clock } from '../../src/base/time/clock.js';
+import { Pace } from '../../src/base/time/pace.js';
 import { LoopDelay } from '../../src/storage/node/loop-delay.js';
 
 describe("the delay of a storage node's event loop", () => {

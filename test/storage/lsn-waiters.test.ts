@@ -1,7 +1,7 @@
 // A caller that waits for WAL fails when no more will come; otherwise a stop that waits for it would never
 // end.
 import assert from 'node:assert/strict';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { LsnWaiters } from '../../src/storage/volume/pages/ingest-loop.js';
 

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { endTimeOf } from '../../src/engine/control/xact-record.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { Moment } from '../../src/engine/moment.js';
 import { otherTimeOf } from '../../src/engine/pages/effects/record-times.js';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';

@@ -1,7 +1,7 @@
 // What a rebuild asks of damaged peers, and when damaged pages that were set aside are wanted again.
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { RebuildStep } from '../../src/engine/pages/upkeep/rebuild.js';
 import type { NodeStatus } from '../../src/net/node-status.js';

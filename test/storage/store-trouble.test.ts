@@ -15,7 +15,7 @@ import {
 import os from 'node:os';
 import path from 'node:path';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
-import { openSqlite } from '../../src/engine/sqlite.js';
+import { openSqlite } from '../../src/base/sqlite.js';
 import { StoreTrouble } from '../../src/storage/volume/pages/store-trouble.js';
 import { eventually } from '../helpers/cluster.js';
 

@@ -11,7 +11,7 @@ import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { NODE_FLAGS } from '../../src/cluster/daemons/daemon-process.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { QuorumConfig, quorumOf, WriterCore, type Configuration } from '../../src/engine/quorum/index.js';

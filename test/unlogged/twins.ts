@@ -4,7 +4,7 @@ import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { whileWritten } from '../../src/cluster/computes/own-writer.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';

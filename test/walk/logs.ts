@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { branchLayouts } from '../../src/cluster/directory/layout.js';
-import { jsonOrNull, unlessAbsentNow } from '../../src/engine/absent-files.js';
+import { jsonOrNull, unlessAbsentNow } from '../../src/base/absent-files.js';
 
 /** Returns the lines of the levels error and fatal from this time on, in ISO 8601, each after its file's name. */
 export function loggedErrors(root: string, since: string): string[] {

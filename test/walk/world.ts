@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
-import { readIfThere } from '../../src/engine/absent-files.js';
+import { readIfThere } from '../../src/base/absent-files.js';
 import { buildFaultIo, FaultIo } from '../chaos/fault-io.js';
 import type { Random } from '../chaos/random.js';
 import { processesWith, tempDirectory } from '../commands/cli.js';

@@ -1,6 +1,6 @@
 /** Checks the twelve consistency conditions of TPC-C (clause 3.3.2). */
 import type pg from 'pg';
-import { DbError } from '../../../src/engine/errors.js';
+import { DbError } from '../../../src/base/errors.js';
 import { withSession, type Target } from '../target.js';
 import { recordedDatabase, sizesOf } from './rules.js';
 import { USE_SCHEMA } from './schema.js';

@@ -1,7 +1,7 @@
 /** Runs TPC-C's transactions, and repeats those that conflict. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
-import { errorMessage } from '../../../src/engine/errors.js';
+import { errorMessage } from '../../../src/base/errors.js';
 import type { Isolation, LoadResult, TpccTransaction } from '../../../src/experiment/index.js';
 import { runClients, type MakeClient } from '../clients.js';
 import { Histogram } from '../latencies.js';

@@ -17,7 +17,7 @@ import type {
 } from '../../cluster/manager/branches.js';
 import type { SchemaDiff, SchemaDiffOptions } from '../../cluster/manager/databases.js';
 import type { OperationOptions } from '../../cluster/manager/operation.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { parseMoment } from '../../engine/moment.js';
 import type {

@@ -2,7 +2,7 @@
 import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import { assertBranchName } from '../../cluster/branches/registry/names.js';
 import { MAIN } from '../../cluster/branches/registry/registry.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { ChangeResponse, RestoreRequest, UpdateRequest } from '../schemas.js';
 import { branchAt, branchObject, expiryOf, momentText } from './objects.js';
 import type { Project } from './project.js';

@@ -4,7 +4,7 @@ import type { Access, AccessOptions } from '../../cluster/branches/access.js';
 import { DEFAULT_DATABASE } from '../../cluster/branches/url.js';
 import type { InUse } from '../../cluster/catalog/in-use.js';
 import type { NewBranch, NewBranchOptions } from '../../cluster/manager/branches.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import type { CreateRequest, CreateResponse } from '../schemas.js';
 import { parametersOf } from './addresses.js';
 import { accessFor, routed, withPassword } from './credentials.js';

@@ -4,7 +4,7 @@ import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import { DEFAULT_DATABASE, throughGateway, urlsOf } from '../../cluster/branches/url.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import type { RoleOptions } from '../../cluster/manager/roles.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Project } from './project.js';
 import type { Caller } from './rights.js';
 

@@ -5,7 +5,7 @@ import { identityOf, MAIN } from '../../cluster/branches/registry/registry.js';
 import type { ShownBranch } from '../../cluster/branches/registry/shown.js';
 import type { Database } from '../../cluster/catalog/databases.js';
 import type { Role } from '../../cluster/catalog/roles.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { majorOf } from '../../engine/majors.js';
 import type {
   BranchObject,

@@ -2,7 +2,7 @@
  * Pages of a sorted list. A cursor holds the place of a page's last item in the order, and not its position, so
  * items that are deleted or added between two requests move no other item past it. Pure.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 export interface PageRequest<Key extends string> {
   readonly by: Key;

@@ -6,7 +6,7 @@ import { availableParallelism } from 'node:os';
 import type { Logger } from 'pino';
 import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { OperationObject } from '../schemas.js';
 import type { Action, OperationRecord, Operations } from '../store/operations.js';
 import { idOf, operationObject, type Place } from './objects.js';

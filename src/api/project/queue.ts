@@ -2,7 +2,7 @@
  * The queue of requests that may start a server. Thirty starts at once would all be slow and run into their
  * time limits; a few at a time finish in the same total time. Requests for one branch also take turns.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 interface Waiting {
   readonly subject: string;

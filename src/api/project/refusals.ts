@@ -1,5 +1,5 @@
 /** The errors that several routes share. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 const SUPPORTED = "docs/use/API.md lists the part of Neon's API that OpenAurora has.";
 

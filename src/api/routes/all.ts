@@ -1,6 +1,6 @@
 /** All routes, and those about the project as a whole. */
 import { MAIN } from '../../cluster/branches/registry/registry.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { MAIN_ID, operationObject, projectObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';

@@ -3,7 +3,7 @@ import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import { INIT_SQL_BYTES_MAX } from '../../cluster/branches/init-sql/stored-script.js';
 import type { ListedBranch } from '../../cluster/branches/list/list.js';
 import { MAIN } from '../../cluster/branches/registry/registry.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { deleteBranch, restoreBranch, updateBranch } from '../project/change-branch.js';
 import { createBranch } from '../project/create-branch.js';

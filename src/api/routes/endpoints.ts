@@ -1,7 +1,7 @@
 /** The routes for endpoints and connection URIs. Each branch has exactly one endpoint: its primary. */
 import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { accessFor } from '../project/credentials.js';
 import { endpointObject, idOf, MAIN_ID } from '../project/objects.js';

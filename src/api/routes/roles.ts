@@ -1,5 +1,5 @@
 /** The routes for a branch's roles and their passwords. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { roleOptions } from '../project/credentials.js';
 import { roleObject } from '../project/objects.js';

@@ -3,7 +3,7 @@
  * has, so a route cannot forget it.
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { rateLimit } from '../../net/framework.js';
 import type { ApiKey } from '../store/keys.js';
 import type { Keyring } from './keyring.js';

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { ServerOptions } from 'node:https';
 import type { FastifyInstance } from 'fastify';
 import type { Logger } from 'pino';
-import { ownRelease } from '../../engine/package-root.js';
+import { ownRelease } from '../../base/package-root.js';
 import { fastify, swagger } from '../../net/framework.js';
 import type { Project } from '../project/project.js';
 import { noRoute } from '../project/refusals.js';

@@ -1,7 +1,7 @@
 /** Errors as HTTP responses. The body has the code, message and hint that a command would print. */
 import type { FastifyError, FastifySchemaValidationError } from 'fastify';
-import { errorKind, type ErrorKind } from '../../engine/error-codes.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { errorKind, type ErrorKind } from '../../base/error-codes.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { notSupported } from '../project/refusals.js';
 
 const STATUS_OF_KIND: Readonly<Record<ErrorKind, number>> = {

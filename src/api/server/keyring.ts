@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import { isSuperuserPassword } from '../../cluster/catalog/superuser-password.js';
 import { ownHost } from '../../cluster/hosts/record/host-list.js';
 import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { ApiKeys, GIVEN, type ApiKey } from '../store/keys.js';
 import { syncKeys } from '../store/shared-keys.js';
 

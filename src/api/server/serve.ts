@@ -6,7 +6,7 @@ import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { whileServingApi } from '../../cluster/directory/lock.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
-import { DbError, errnoWords, errorMessage } from '../../engine/errors.js';
+import { DbError, errnoWords, errorMessage } from '../../base/errors.js';
 import { addressText } from '../../net/routes.js';
 import { isLoopback } from '../../net/security/tls.js';
 import { Project, type ProjectOptions } from '../project/project.js';
@@ -14,7 +14,7 @@ import { openApiDatabase } from '../store/database.js';
 import { Operations } from '../store/operations.js';
 import { createApp } from './app.js';
 import { Keyring, type GivenKey } from './keyring.js';
-import { readUserFile } from '../../engine/user-file.js';
+import { readUserFile } from '../../base/user-file.js';
 
 export interface CertificateFiles {
   readonly certFile: string;

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { knownHosts } from '../../cluster/records/known-hosts.js';
-import { isDbError, reworded, type DbError } from '../../engine/errors.js';
+import { isDbError, reworded, type DbError } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { apiDatabaseFile, openApiDatabase } from './database.js';
 import { ApiKeys, type ApiKey, type NewApiKey } from './keys.js';

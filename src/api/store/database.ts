@@ -3,8 +3,8 @@ import { closeSync, openSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
 import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
-import { DbError } from '../../engine/errors.js';
-import { openSqlite } from '../../engine/sqlite.js';
+import { DbError } from '../../base/errors.js';
+import { openSqlite } from '../../base/sqlite.js';
 
 const FORMAT = 1;
 

@@ -4,7 +4,7 @@
  */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import type Database from 'better-sqlite3';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { openApiDatabase } from './database.js';
 import { secondName } from './shared-keys.js';
 

@@ -1,5 +1,5 @@
 /** Reads the rows and pages of a base backup. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { BaseImage, BaseRow } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { decodeBaseRows } from '../../net/codecs.js';

@@ -5,7 +5,7 @@
  * A manifest's `blocks` says how many blocks the writer has read. For one without it, see migrations/uncounted-blocks.ts.
  */
 import { setImmediate as turn } from 'node:timers/promises';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { contentsInSteps, type BaseContents } from '../../engine/pages/upkeep/base-contents.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { findShortFork } from '../../migrations/uncounted-blocks.js';

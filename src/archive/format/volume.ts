@@ -1,7 +1,7 @@
 /** One volume's part of a backup destination. Objects are compressed and, if there is a key, encrypted. */
 import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:crypto';
 import { promisify } from 'node:util';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';

@@ -6,7 +6,7 @@
  * WAL has the same bytes on all nodes, so two writers at once do no harm, and a node that takes over finds in
  * the store how far the others got.
  */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import {
   FILES,

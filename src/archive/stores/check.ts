@@ -1,6 +1,6 @@
 /** Checks a store by trying every operation that backups use. */
 import { randomBytes } from 'node:crypto';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { S3Store } from './s3/s3.js';
 import { openStore, type StorePlace } from './open.js';
 import { listAll, type ObjectStore } from './object-store.js';

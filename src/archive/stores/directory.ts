@@ -2,10 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError, errnoWords, isAbsent } from '../../base/errors.js';
 import { assertName, isName, noObject, type ObjectStore, type StoredObject } from './object-store.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { syncPath } from '../../base/sync-path.js';
 
 /** The characters that end the path of a URL, or that its parser drops or replaces. */
 export const NOT_IN_URL = /[#?\\\p{Cc}]| $/gu;

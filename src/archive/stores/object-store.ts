@@ -3,7 +3,7 @@
  * implement it and add it to open.ts.
  */
 import { webcrypto } from 'node:crypto';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 export interface StoredObject {
   /** Relative to the destination. */

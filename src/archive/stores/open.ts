@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { S3Store, type RetryPolicy } from './s3/s3.js';
 import { s3Access, type Environment, type S3Access } from './s3/credentials.js';
 import { DirectoryStore, NOT_IN_URL } from './directory.js';

@@ -1,6 +1,6 @@
 /** Flags, arguments and table columns that the branch commands share. */
 import { Args, Flags } from '@oclif/core';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { parseMoment } from '../../engine/moment.js';
 import type { ListedBranch } from '../../cluster/branches/list/list.js';
 import { asleepText } from '../output/compute-table.js';

@@ -2,7 +2,7 @@
 import { Flags } from '@oclif/core';
 import type pg from 'pg';
 import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { defaultServer } from '../../cluster/default-server.js';
 import { branchFlag } from '../command.js';
 import { promptPassword } from '../../terminal/progress.js';

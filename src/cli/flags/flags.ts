@@ -3,7 +3,7 @@ import { Args, Flags, type Interfaces } from '@oclif/core';
 import { CACHE_BYTES_MIN, isCacheSize } from '../../compute/cache-size.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 import { requestedMajor } from '../../engine/majors.js';
-import { timerMs } from '../../engine/timers.js';
+import { timerMs } from '../../base/timers.js';
 
 /** The compute that a command is about. */
 export const computeNameArg = {

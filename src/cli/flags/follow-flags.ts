@@ -1,7 +1,7 @@
 /** The source's URL and password, for the commands that take one. */
 import { Args } from '@oclif/core';
 import type { SourceOptions } from '../../cluster/follow/source-url.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { parseConnectionString } from '../../pgwire/client/connection-string.js';
 import { promptPassword } from '../../terminal/progress.js';
 

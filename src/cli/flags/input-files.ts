@@ -2,8 +2,8 @@
 import { isUtf8 } from 'node:buffer';
 import { createReadStream } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
-import { DbError, errnoWords, type ErrorCode } from '../../engine/errors.js';
-import { asUtf8, readUserFile } from '../../engine/user-file.js';
+import { DbError, errnoWords, type ErrorCode } from '../../base/errors.js';
+import { asUtf8, readUserFile } from '../../base/user-file.js';
 import { printWarning } from '../output/messages.js';
 
 const STANDARD_INPUT = 0;

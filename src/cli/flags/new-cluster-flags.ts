@@ -1,7 +1,7 @@
 /** Flags of a new cluster, shared by `aurora initdb`, `aurora import` and `aurora restore`. */
 import path from 'node:path';
 import { Flags } from '@oclif/core';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { MEMBERS_MAX } from '../../engine/quorum/membership.js';
 import type { TlsFiles } from '../../net/security/tls.js';
 import type { ClusterOptions } from '../../cluster/create/create.js';

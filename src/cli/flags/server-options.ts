@@ -1,6 +1,6 @@
 /** pg_ctl's -o: settings for PostgreSQL's command line. */
 import { FIXED_SETTINGS, refusal, refusedSetting } from '../../compute/postgres/refused-settings.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 /**
  * The postmaster's one-letter options (PostmasterMain of postmaster.c): the setting, and its value if the

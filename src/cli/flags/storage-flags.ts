@@ -3,7 +3,7 @@
  */
 import path from 'node:path';
 import { Flags } from '@oclif/core';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { COPIES_MAX, COPIES_MIN } from '../../engine/placement/placement.js';
 import { endpointOf } from '../../storage/config.js';
 import { directoryFlag } from '../command.js';

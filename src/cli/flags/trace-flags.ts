@@ -1,6 +1,6 @@
 /** The arguments and flags that the commands of traces share. */
 import { Args, Flags } from '@oclif/core';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 export const traceFileArg = {
   file: Args.string({

@@ -3,7 +3,7 @@
  * directory, and its computes have the same names as main's, so their hints would otherwise act on main. All
  * output passes through here.
  */
-import { shellWord } from '../../cluster/shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 
 /** The branch that a command is about. */
 export interface HintedBranch {

@@ -1,7 +1,7 @@
 /** Checks our environment variables before any command reads them. */
 import { existsSync } from 'node:fs';
-import { jsonOrNull } from '../../engine/absent-files.js';
-import { BYTE_ORDER_MARK } from '../../engine/user-file.js';
+import { jsonOrNull } from '../../base/absent-files.js';
+import { BYTE_ORDER_MARK } from '../../base/user-file.js';
 import { editDistance } from '../hints/proposal.js';
 import { variablesOf } from './variables.js';
 

@@ -1,7 +1,7 @@
 /** The lines of `aurora status` that say how warm each compute is, and the page pool. */
 import type { ClusterReport, ComputeReport } from '../../cluster/status/status.js';
 import type { ColdReason } from '../../compute/warm/rule.js';
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import { shortBytes } from '../../terminal/units.js';
 
 /** Short enough for a line with the longest name of a compute. */

@@ -5,7 +5,7 @@ import type { FollowStatus, SlotStatus } from '../../compute/control/status.js';
 import { lagText } from '../../engine/computes/types.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';
 import { someNames } from '../../engine/copies/logical-state.js';
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import { shortBytes } from '../../terminal/units.js';
 import { piece, tableText, type Column, type TonePiece } from '../../terminal/table.js';
 

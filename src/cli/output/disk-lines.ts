@@ -3,7 +3,7 @@ import chalk from 'chalk';
 import type { FullDisk } from '../../cluster/status/full-disks.js';
 import type { ClusterReport } from '../../cluster/status/status.js';
 import { formatMicros, microsOf } from '../../engine/moment.js';
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import { shortBytes } from '../../terminal/units.js';
 
 const HOLDERS: Readonly<Record<NonNullable<FullDisk['walHolder']>, string>> = {

@@ -1,6 +1,6 @@
 /** Formats a line of a daemon's log: its source, time, level, message, then the other fields as key=value. */
 import chalk from 'chalk';
-import { jsonText, printable } from '../../engine/printable.js';
+import { jsonText, printable } from '../../base/printable.js';
 import type { LogLine } from '../../cluster/status/log-files.js';
 
 /** Fields that every line has. They are left out of the key=value part. */

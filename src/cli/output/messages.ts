@@ -1,6 +1,6 @@
 /** Errors, hints and warnings, in the form of PostgreSQL's programs: "aurora createdb: error: ...". */
-import { DbError, failureMessage, hasErrno } from '../../engine/errors.js';
-import { printable } from '../../engine/printable.js';
+import { DbError, failureMessage, hasErrno } from '../../base/errors.js';
+import { printable } from '../../base/printable.js';
 
 /** Messages contain names that users chose, so they are escaped. A server's messages keep their lines and tabs. */
 export function printAs(program: string, what: 'error' | 'hint', text: string): void {

@@ -2,8 +2,8 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../../cluster/directory/layout.js';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
 import type { CreationSettings } from '../../serve/settings.js';
 import { passwordIn, textIn } from '../flags/input-files.js';
 import { wordsOf } from '../flags/server-options.js';

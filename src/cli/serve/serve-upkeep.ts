@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Flags, type Interfaces } from '@oclif/core';
 import { lastDue } from '../../archive/schedule.js';
 import { storePlace } from '../../archive/stores/open.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { microsOf, parseMoment } from '../../engine/moment.js';
 import { certificateLifetimeMs } from '../../net/security/renewal.js';
 import type { BackupWish, RestoreWish, ServeSettings } from '../../serve/settings.js';

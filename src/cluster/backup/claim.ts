@@ -12,7 +12,7 @@ import { claimVolume, otherOwner } from '../../archive/ownership.js';
 import { keyOf, type BackupSettings } from '../../archive/settings.js';
 import type { ObjectStore } from '../../archive/stores/object-store.js';
 import { readableFacts, readVolumes, withoutBranches } from '../../archive/volumes.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';

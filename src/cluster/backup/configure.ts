@@ -18,7 +18,7 @@ import {
 import type { StoreCheck } from '../../archive/stores/check.js';
 import { openStore, storePlace, type StorePlace } from '../../archive/stores/open.js';
 import { recoverVolumeFacts, volumeGone } from '../../archive/volumes.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { assertNotMasked } from '../records/branch-rules.js';

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { BRIEFLY, checkStore, type StoreCheck } from '../../archive/stores/check.js';
 import { openStore, type StorePlace } from '../../archive/stores/open.js';
-import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
 import { type NodeClients } from '../connections/node-clients.js';
 
 /** Enough for a store's client to give up on a silent server. */

@@ -1,8 +1,8 @@
 /** The warning that the commits of a new main cannot be restored yet. */
 import { shortfall, surveyBackups } from '../../archive/survey.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
-import { pollUntil } from '../../net/time/waiting.js';
+import { pollUntil } from '../../base/time/waiting.js';
 import { backupReport, type BackupReport } from '../status/backup.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { clusterCatalog } from './configure.js';

@@ -14,7 +14,7 @@ import { fetchAhead } from '../../archive/stores/ahead.js';
 import type { Restorable } from '../../archive/survey.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { restoreCluster, type RestoredCluster } from '../create/restore.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';

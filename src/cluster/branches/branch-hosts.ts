@@ -5,7 +5,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { assertUnassigned, unassignedPort } from '../records/cluster-ports.js';
 import { computesDirectory } from '../files/compute-directories.js';

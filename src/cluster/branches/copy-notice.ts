@@ -6,7 +6,7 @@ import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import type { ReadRouter } from '../../compute/nodes/read-router.js';
 import type { ControlState } from '../../engine/control/index.js';
 import { inheritedNotice, type Copy } from '../../engine/copies/inherited.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { lsn as lsnOf, type Lsn } from '../../engine/lsn.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 import { storedUnlogged } from '../../engine/copies/unlogged-file.js';

@@ -1,12 +1,12 @@
 /** Changes the destinations outside a branch that its PostgreSQL may connect to (compute/outbound.ts). */
 import { checkedDestinations } from '../../compute/outbound.js';
 import { hasEnabled } from '../../engine/copies/inherited.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { withComputes } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { newest, readCopy } from './copy-notice.js';

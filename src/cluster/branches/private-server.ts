@@ -1,6 +1,6 @@
 /** Runs the primary of a stopped branch for a command alone, to change the branch before clients see it. */
-import { DbError } from '../../engine/errors.js';
-import { unlessAborted } from '../../net/time/waiting.js';
+import { DbError } from '../../base/errors.js';
+import { unlessAborted } from '../../base/time/waiting.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';

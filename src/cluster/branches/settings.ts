@@ -5,7 +5,7 @@
  */
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection } from '../../pgwire/client/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';

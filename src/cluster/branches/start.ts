@@ -1,5 +1,5 @@
 /** The start of a branch's computes, on its first use. */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';

@@ -1,6 +1,6 @@
 /** Listing, creating and dropping the databases of a running server. */
 import pg from 'pg';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { assertIdentifier } from '../branches/passwords/own-password.js';

@@ -4,7 +4,7 @@
  * and other branches store none.
  */
 import pg from 'pg';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { homeOf } from '../branches/registry/branch-directory.js';
 import { changeBranches } from '../branches/registry/hosts.js';

@@ -1,6 +1,6 @@
 /** Tells whether a text is the present password of main's superuser, whatever pg_hba.conf would accept. */
 import { timingSafeEqual } from 'node:crypto';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { md5Verifier, scramVerifier } from '../../pgwire/client/password.js';
 import { inSession } from '../computes/own-session.js';
 import { sql } from '../computes/wire-sql.js';

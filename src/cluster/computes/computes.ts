@@ -1,8 +1,8 @@
 /** The computes of a local cluster: adding and removing replicas, starting and stopping one compute. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, isDbError } from '../../engine/errors.js';
-import { pollUntil } from '../../net/time/waiting.js';
+import { DbError, isDbError } from '../../base/errors.js';
+import { pollUntil } from '../../base/time/waiting.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';
 import { type ComputeInfo, type ComputeOptions } from '../records/manifest.js';

@@ -14,11 +14,11 @@ import {
 } from '../../compute/primary/epoch.js';
 import { finalStatistics, type StartPoint } from '../../compute/primary/start-point.js';
 import { appendRecord, passRecords } from '../../engine/control/append.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { votersOf, type WriterKind } from '../../engine/quorum/index.js';
-import { daemonLogger } from '../../net/daemon/daemon-log.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { daemonLogger } from '../../base/daemon/daemon-log.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { TlsCredentials } from '../../net/security/tls.js';
 import { whileAwake } from './sleep.js';

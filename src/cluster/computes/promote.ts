@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { wakeComputes } from './sleep.js';
 import type { Manifest } from '../records/manifest.js';
 import { computeNamed, withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';

@@ -1,6 +1,6 @@
 /** Reload: the primary stores changed settings files in the volume, then every replica reads them. */
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { shellWord } from '../shell-word.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { shellWord } from '../../base/shell-word.js';
 import { Cluster } from '../records/cluster.js';
 import { wakeComputes } from './sleep.js';
 import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';

@@ -1,6 +1,6 @@
 /** Suggests the least disruptive way to apply settings that need a restart. */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';

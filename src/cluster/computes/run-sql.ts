@@ -1,6 +1,6 @@
 /** Runs single statements for utilities such as createdb, and words errors as those utilities do. */
 import type pg from 'pg';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 
 /** Runs one statement. Throws SQL_FAILED, with a message such as "database creation failed: ERROR: ...". */
 export async function runSql(

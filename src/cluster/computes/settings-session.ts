@@ -2,7 +2,7 @@
 import type pg from 'pg';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase, sqlstateOf } from '../../compute/postgres/some-database.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';
 import { defaultServer } from '../default-server.js';

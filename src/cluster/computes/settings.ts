@@ -9,7 +9,7 @@ import type pg from 'pg';
 import { giveTo, postgresOf } from '../../compute/postgres/install.js';
 import { settingAtStart } from '../../compute/settings/check.js';
 import { recordResets } from '../../compute/settings/pending-resets.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';

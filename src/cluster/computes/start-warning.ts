@@ -1,5 +1,5 @@
 /** Warns after a start if a compute is running but has a problem. */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { computeStatus } from '../daemons/control-client.js';
 import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';

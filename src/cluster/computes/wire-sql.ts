@@ -1,5 +1,5 @@
 /** Runs statements, and pipes COPY from one server to another. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { majorOf, type Major } from '../../engine/majors.js';
 import type { ServerMessage } from '../../pgwire/client/server-message.js';
 import type { Wire } from '../../pgwire/client/wire.js';

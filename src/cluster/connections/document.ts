@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { quorumOf, type QuorumConfig } from '../../engine/quorum/index.js';
 import {
   DocumentChange,

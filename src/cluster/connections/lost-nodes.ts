@@ -3,7 +3,7 @@ import type { Placement } from '../../engine/placement/placement.js';
 import { outageOf } from '../../engine/placement/plan-members.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageNodeInfo } from '../records/manifest.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import type { NodeAnswer } from './node-clients.js';
 
 /** A member of the volume, and its status if it has answered. */

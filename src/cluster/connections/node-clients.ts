@@ -1,8 +1,8 @@
 /** A tool's connections to a cluster's storage nodes, which are reused from one request to the next. */
 import { clusterLayout, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { type StorageNodeInfo, type VolumeInfo } from '../records/manifest.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { shellWord } from '../shell-word.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { shellWord } from '../../base/shell-word.js';
 import { toolAccess, type ToolAccess } from '../tls/access.js';
 import { currentStatus } from '../../net/current-status.js';
 import { StorageClient } from '../../net/storage-client.js';

@@ -6,7 +6,7 @@ import { createReadStream, existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseRelmap } from '../../engine/control/index.js';
 import { isCurrent, nameAt, splitPages, type CatalogSource } from '../../engine/copies/catalog.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { heapItems } from '../../engine/page/heap.js';
 import { slruSegmentPath } from '../../compute/pagein/page-path.js';

@@ -20,11 +20,11 @@ import {
 import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
 import { DEFAULT_MAJOR, requestedMajor, type Major } from '../../engine/majors.js';
 import type { Striping } from '../../engine/placement/striping.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { syncPath } from '../../base/sync-path.js';
 import { addressText } from '../../net/routes.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { loadFileSecret, newSecret } from '../../net/security/secret.js';

@@ -1,5 +1,5 @@
 /** The storage nodes of a new cluster: their zones and votes, and the pages that each begins with. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { firstPlacement, namedGroups, type Placement } from '../../engine/placement/placement.js';
 import type { Striping } from '../../engine/placement/striping.js';
 import { defaultQuorum, QuorumConfig } from '../../engine/quorum/config.js';

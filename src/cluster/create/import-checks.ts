@@ -7,7 +7,7 @@ import path from 'node:path';
 import { checkServerSettings } from '../../compute/settings/check.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { PG_AUTHID } from '../../engine/copies/superuser.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { CatalogFiles } from './catalog-files.js';
 
 const SETTINGS_FILES = ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf'];

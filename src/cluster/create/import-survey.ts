@@ -24,7 +24,7 @@ import { versionedColumns, versionObstacles } from '../../compute/postgres/type-
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
 import { superuserObstacles } from '../../engine/copies/superuser.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { DEFAULT_MAJOR, MAJORS_TEXT, majorOf, majorWith, notYetSupported } from '../../engine/majors.js';
 import {
   findDirectories,

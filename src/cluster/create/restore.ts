@@ -18,7 +18,7 @@ import {
 } from '../../archive/survey.js';
 import { assertReaches, placeTarget, type PlacedTarget } from '../../archive/target-time.js';
 import { claimTimeline } from '../../archive/timelines.js';
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import { formatMicros } from '../../engine/moment.js';

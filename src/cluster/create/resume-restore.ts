@@ -3,7 +3,7 @@ import { readPacks } from '../../archive/base/page-index.js';
 import { destinationOf } from '../../archive/catalog.js';
 import { writePin } from '../../archive/pins.js';
 import { storePlace } from '../../archive/stores/open.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { openSource } from '../../storage/fetch/source-store.js';
 import { Cluster } from '../records/cluster.js';

@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Major } from '../../engine/majors.js';
-import { packageRoot } from '../../engine/package-root.js';
+import { packageRoot } from '../../base/package-root.js';
 
 export async function readTemplate(name: string): Promise<string> {
   return fs.readFile(path.join(packageRoot(), 'templates', name), 'utf8');

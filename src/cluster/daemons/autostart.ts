@@ -4,8 +4,8 @@
  * or when its host went down, is started again.
  */
 import { controlSocketPath } from '../../compute/control/status.js';
-import { isDbError, withHint } from '../../engine/errors.js';
-import { inParallel } from '../../net/time/in-parallel.js';
+import { isDbError, withHint } from '../../base/errors.js';
+import { inParallel } from '../../base/time/in-parallel.js';
 import { Cluster } from '../records/cluster.js';
 import type { Autostart, Manifest } from '../records/manifest.js';
 import { computePid } from '../directory/running.js';

@@ -1,8 +1,8 @@
 /** The warning that storage nodes have stopped while the backups lack commits. */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { errorMessage } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { errorMessage } from '../../base/errors.js';
 import { formatLsn, lsn } from '../../engine/lsn.js';
 import { BRANCHES_DIRECTORY } from '../../storage/directories.js';
 import { loadLastUpload, type LastUpload } from '../../storage/volume/archive/last-upload.js';

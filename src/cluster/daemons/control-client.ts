@@ -1,7 +1,7 @@
 /** Sends requests to a compute's daemon over its control socket. */
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { askDaemon } from '../../net/control-socket.js';
 import { activatorSocketPath } from '../../compute/dirs.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';

@@ -7,10 +7,10 @@ import path from 'node:path';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
-import { makeSubdirectory } from '../../engine/absent-files.js';
-import { packageRoot } from '../../engine/package-root.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { makeSubdirectory } from '../../base/absent-files.js';
+import { packageRoot } from '../../base/package-root.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
 import {
   gone,
   LOG_FILE_VARIABLE,
@@ -19,11 +19,11 @@ import {
   SPARE_VARIABLE,
   watchdogFile,
   writePid,
-} from '../../net/daemon/pid-file.js';
-import { serverEnvironment } from '../../net/daemon/environment.js';
-import { DIRECTORY_VARIABLE } from '../../net/daemon/held-directory.js';
-import { INSTALLATION_VARIABLE } from '../../net/daemon/installation.js';
-import { recordUnwanted, recordWanted } from '../../net/daemon/wanted-file.js';
+} from '../../base/daemon/pid-file.js';
+import { serverEnvironment } from '../../base/daemon/environment.js';
+import { DIRECTORY_VARIABLE } from '../../base/daemon/held-directory.js';
+import { INSTALLATION_VARIABLE } from '../../base/daemon/installation.js';
+import { recordUnwanted, recordWanted } from '../../base/daemon/wanted-file.js';
 import { answerStarts, askService } from './service-link.js';
 import { unwritableIn } from '../files/file-trouble.js';
 import { clusterLayout, daemonLogFile, homeLayout, type ClusterLayout } from '../directory/layout.js';

@@ -2,7 +2,7 @@
  * Cancelling an operation halfway, by ^C and similar signals or by an AbortSignal. The operation undoes its
  * changes and throws INTERRUPTED; a command then exits with the signal's status.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { endDaemon } from './daemon-process.js';
 import { clusterLayout } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';

@@ -1,5 +1,5 @@
 /** The options of a compute's last start, for a command that has to stop it and start it again. */
-import { readIfThere } from '../../engine/absent-files.js';
+import { readIfThere } from '../../base/absent-files.js';
 import { Cluster } from '../records/cluster.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import { computeDaemonName, computePid, configFile } from '../directory/running.js';

@@ -2,14 +2,14 @@
  * Gives a loopback-only cluster addresses that other hosts can reach, when it is started with --listen. Also
  * checks that this host still has its address.
  */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { isLoopback } from '../../net/security/tls.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { ClusterTls, Manifest } from '../records/manifest.js';
 import { computePid, isStorageActive } from '../directory/running.js';
 import { nodeAddress, type Network } from '../network.js';
 import { portIsFree } from '../ports.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { CertificateAuthority } from '../tls/certificates.js';
 
 /**

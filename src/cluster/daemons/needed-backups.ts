@@ -1,7 +1,7 @@
 /** The backups on which a start depends, while this host's storage nodes are part of an instant restore. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { loadPageSource, PAGE_SOURCE_FILE } from '../../storage/fetch/source-file.js';
 import type { Manifest } from '../records/manifest.js';
 

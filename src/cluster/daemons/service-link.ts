@@ -8,7 +8,7 @@ import { closeSync, existsSync, openSync, rmSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { DbError, errorMessage, hasErrno, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { DbError, errorMessage, hasErrno, isDbError, type ErrorCode } from '../../base/errors.js';
 
 const SOCKET = 'serve.sock';
 

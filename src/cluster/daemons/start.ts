@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
 import { writeDestinations } from '../../compute/outbound.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
-import { DbError, isDbError, withHint } from '../../engine/errors.js';
+import { DbError, isDbError, withHint } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { MAIN } from '../../storage/branch-row.js';
@@ -29,7 +29,7 @@ import { bindHost, listenAddresses, withFormerAdvertise, type Network } from '..
 import { freePort, portIsFree, assertPortFree } from '../ports.js';
 import { lostAddress, moveToNetwork } from './move-to-network.js';
 import { hostNames } from '../tls/certificates.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { memberTls } from '../tls/access.js';
 import { sslSettings } from '../tls/ssl-file.js';
 import { addressText } from '../../net/routes.js';

@@ -1,7 +1,7 @@
 /** Waits for a compute that is stopping, and shows how far it has come with its unlogged relations. */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { DbError, hasErrno, isDbError } from '../../engine/errors.js';
-import { gone } from '../../net/daemon/pid-file.js';
+import { DbError, hasErrno, isDbError } from '../../base/errors.js';
+import { gone } from '../../base/daemon/pid-file.js';
 import { shortBytes } from '../../terminal/units.js';
 import { controlRequest } from './control-client.js';
 

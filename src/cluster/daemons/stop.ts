@@ -6,11 +6,11 @@ import { readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
-import { DbError, hasErrno, isDbError, withHint } from '../../engine/errors.js';
+import { DbError, hasErrno, isDbError, withHint } from '../../base/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { stopFailurePath } from '../../compute/dirs.js';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import { recordAutostart } from './autostart.js';
 import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
@@ -26,9 +26,9 @@ import {
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../records/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../records/point-in-time-records.js';
-import { untilStopped } from '../../net/time/waiting.js';
-import { gone, signalTo } from '../../net/daemon/pid-file.js';
-import { recordUnwanted, wantedIn } from '../../net/daemon/wanted-file.js';
+import { untilStopped } from '../../base/time/waiting.js';
+import { gone, signalTo } from '../../base/daemon/pid-file.js';
+import { recordUnwanted, wantedIn } from '../../base/daemon/wanted-file.js';
 import {
   computeDaemonName,
   storageDaemonName,

@@ -1,6 +1,6 @@
 /** Stops the daemons that a cluster's files no longer name, because somebody has removed those files. */
-import { DbError } from '../../engine/errors.js';
-import { gone, isAlive, signalTo } from '../../net/daemon/pid-file.js';
+import { DbError } from '../../base/errors.js';
+import { gone, isAlive, signalTo } from '../../base/daemon/pid-file.js';
 import { killDaemons, type FoundDaemon } from '../files/find-daemons.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 

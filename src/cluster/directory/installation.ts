@@ -1,6 +1,6 @@
 /** Offers this installation of OpenAurora to a cluster's daemons, in case that the one which started them is removed. */
 import { existsSync } from 'node:fs';
-import { recordInstallation } from '../../net/daemon/installation.js';
+import { recordInstallation } from '../../base/daemon/installation.js';
 import { clusterLayout, homeLayout } from './layout.js';
 import { otherOwner } from './owner.js';
 

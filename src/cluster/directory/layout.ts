@@ -1,7 +1,7 @@
 /** Names of the files and directories in a cluster's directory. */
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 
 /** Paths below a cluster's directory (`aurora initdb -D DIR`). */
 export interface ClusterLayout {

@@ -3,12 +3,12 @@ import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
-import { makeSubdirectory } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
-import { openSqlite } from '../../engine/sqlite.js';
+import { makeSubdirectory } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
+import { openSqlite } from '../../base/sqlite.js';
 import type { ClusterLayout } from './layout.js';
 import { assertOwner } from './owner.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 
 const RETRY_MS = 25;
 /** Long enough for dozens of branch commands, but not always for the rebuild of a storage node. */

@@ -1,9 +1,9 @@
 /** The account that a cluster belongs to. Files that another account creates in it would lock the owner out. */
 import { accessSync, constants, statSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError, hasErrno } from '../../engine/errors.js';
-import { shellWord } from '../shell-word.js';
+import { readIfThere, unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError, hasErrno } from '../../base/errors.js';
+import { shellWord } from '../../base/shell-word.js';
 import { clusterLayout, homeLayout, type ClusterLayout } from './layout.js';
 
 /** Null if the directory has no cluster yet. Its own owner may be another account, as that of a mount point. */

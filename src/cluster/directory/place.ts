@@ -5,9 +5,9 @@
  */
 import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import type { ClusterLayout } from './layout.js';
-import { birthOf, mayBeSameBirth } from '../../engine/birth-time.js';
+import { birthOf, mayBeSameBirth } from '../../base/birth-time.js';
 
 export interface Place {
   /** The directory, as it is spelled at the start of the manifest's paths. */

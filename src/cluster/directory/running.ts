@@ -1,7 +1,7 @@
 /** Running daemons, found by their files in a directory: NAME.pid, and NAME.json with their configuration. */
 import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { pidIn, runsWith, watchdogFile } from '../../net/daemon/pid-file.js';
+import { pidIn, runsWith, watchdogFile } from '../../base/daemon/pid-file.js';
 import { realPath } from './place.js';
 import type { ClusterLayout } from './layout.js';
 

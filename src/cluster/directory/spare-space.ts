@@ -5,8 +5,8 @@
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
-import { makeSubdirectory, unlessAbsentNow } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
+import { makeSubdirectory, unlessAbsentNow } from '../../base/absent-files.js';
+import { hasErrno } from '../../base/errors.js';
 import { homeLayout, type ClusterLayout } from './layout.js';
 import { statDiskNow } from '../../net/disk-space.js';
 

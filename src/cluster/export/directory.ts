@@ -15,11 +15,11 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import type { RunAs } from '../../compute/postgres/account.js';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { syncPath } from '../../base/sync-path.js';
 import { makeDirectories, removeEmpty } from '../files/new-directory.js';
-import { DbError, errnoWords } from '../../engine/errors.js';
-import { isAlive, writePid } from '../../net/daemon/pid-file.js';
+import { DbError, errnoWords } from '../../base/errors.js';
+import { isAlive, writePid } from '../../base/daemon/pid-file.js';
 
 const CONTROL = 'global/pg_control';
 const UNFINISHED = 'global/pg_control.unfinished';

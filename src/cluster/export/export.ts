@@ -14,7 +14,7 @@ import { emptiedNames } from '../../engine/copies/unlogged.js';
 import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
 import { assertComplete, logicalStateOf } from '../../engine/copies/logical-state.js';
 import { subscriptionCatalog } from '../../engine/copies/subscriptions.js';
-import { DbError, errnoWords } from '../../engine/errors.js';
+import { DbError, errnoWords } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import type { Moment } from '../../engine/moment.js';

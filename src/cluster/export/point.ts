@@ -7,7 +7,7 @@ import { redoRecordEnd } from '../../compute/replica/start-point.js';
 import type { FrameInput } from '../../compute/run/data-dir.js';
 import { buildControlFile, DbState, withChecksums, type ControlState } from '../../engine/control/index.js';
 import { walFileName } from '../../engine/control/names.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
 import type { ExportSource } from './source.js';

@@ -9,7 +9,7 @@ import { ALTERED_FILE, KEPT_FILES, NAMED_FILES } from '../../compute/files/volum
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { FIXED_SETTINGS, refusedSetting } from '../../compute/postgres/refused-settings.js';
 import { settingAtStart } from '../../compute/settings/check.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 
 /** The first line of the part that "aurora initdb" appends to PostgreSQL's own files. */

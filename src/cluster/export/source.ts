@@ -17,15 +17,15 @@ import type { ReadRouter } from '../../compute/nodes/read-router.js';
 import { connectedVoters } from '../../compute/nodes/voters.js';
 import { ConfigurationWatch } from '../../compute/nodes/watches.js';
 import { findMoment } from '../../compute/run/moment.js';
-import { untilStopped } from '../../net/time/waiting.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { untilStopped } from '../../base/time/waiting.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
-import { daemonLogger } from '../../net/daemon/daemon-log.js';
+import { daemonLogger } from '../../base/daemon/daemon-log.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
 import { currentStatus } from '../../net/current-status.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 
 const CLIENT = 'export';
 /** The export gives up when no node has answered for this long: longer than a node takes to restart. */

@@ -9,7 +9,7 @@ import type { ClusterLayout } from '../directory/layout.js';
 import type { ComputeInfo, VolumeInfo } from '../records/manifest.js';
 import { isTemporary, makeOutsideDirectory } from './outside-directories.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
-import { hasErrno } from '../../engine/errors.js';
+import { hasErrno } from '../../base/errors.js';
 
 export interface ComputeDirectories {
   /** Contains a directory for each compute, named after it. */

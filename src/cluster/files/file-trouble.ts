@@ -1,10 +1,10 @@
 /** Finds the files of a cluster that are lost, or that its owner cannot use, and says how to repair that. */
 import { accessSync, constants, existsSync, lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError, hasErrno, isDbError, reworded } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError, hasErrno, isDbError, reworded } from '../../base/errors.js';
 import { loadSecret } from '../../net/security/secret.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { homeLayout, type ClusterLayout } from '../directory/layout.js';
 import { accountName } from '../directory/owner.js';
 import { spareHint } from '../records/spare-copies.js';

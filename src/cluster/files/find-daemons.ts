@@ -4,9 +4,9 @@
  */
 import { readdirSync, readlinkSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { makeSubdirectory, readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError, hasErrno } from '../../engine/errors.js';
-import { gone, signalTo, writePid } from '../../net/daemon/pid-file.js';
+import { makeSubdirectory, readIfThere, unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError, hasErrno } from '../../base/errors.js';
+import { gone, signalTo, writePid } from '../../base/daemon/pid-file.js';
 import { branchLayouts, type ClusterLayout } from '../directory/layout.js';
 import { otherOwner } from '../directory/owner.js';
 import { realPath } from '../directory/place.js';

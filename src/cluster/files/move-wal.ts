@@ -8,8 +8,8 @@
 import { existsSync, promises as fs, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { lsn } from '../../engine/lsn.js';
-import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
-import { isAlive } from '../../net/daemon/pid-file.js';
+import { DbError, errnoWords, isAbsent } from '../../base/errors.js';
+import { isAlive } from '../../base/daemon/pid-file.js';
 import { BRANCHES_DIRECTORY, LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from '../../storage/directories.js';
 import { Identity, IDENTITY_FILE } from '../../storage/identity.js';
 import {
@@ -22,7 +22,7 @@ import {
 } from '../../storage/wal-directory.js';
 import { makeDirectories, removeEmpty } from './new-directory.js';
 import { realPath, rebase } from '../directory/place.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { syncPath } from '../../base/sync-path.js';
 
 /** Each node gets a subdirectory of the directory that the user names, which may thus be a mount point. */
 function walDirectoryIn(parent: string, nodeId: string): string {

@@ -16,10 +16,10 @@ import {
   writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError, errnoWords, hasErrno, isAbsent } from '../../engine/errors.js';
-import { syncPathNow } from '../../engine/sync-path.js';
-import { writePid, isAlive } from '../../net/daemon/pid-file.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError, errnoWords, hasErrno, isAbsent } from '../../base/errors.js';
+import { syncPathNow } from '../../base/sync-path.js';
+import { writePid, isAlive } from '../../base/daemon/pid-file.js';
 import { clusterLayout } from '../directory/layout.js';
 import { SPARE_DIRECTORY, spareHint } from '../records/spare-copies.js';
 

@@ -22,12 +22,12 @@ import { disownLogicalSource } from '../../compute/replication/logical-source.js
 import { writeSource } from '../../compute/replication/source.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { renewSecret } from '../../net/security/secret.js';
 import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { isOfThisHost } from '../network.js';
 import { freePort, portIsFree } from '../ports.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { unassignedPort } from '../records/cluster-ports.js';
 import { makeComputeDirectories, outsideNotice } from './compute-directories.js';
 import { secretOf } from './file-trouble.js';

@@ -9,8 +9,8 @@ import path from 'node:path';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 import type { RunAs } from '../../compute/postgres/account.js';
 import { lastingDir } from '../../compute/postgres/caches.js';
-import { readJsonNow, unlessAbsentNow } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
+import { readJsonNow, unlessAbsentNow } from '../../base/absent-files.js';
+import { hasErrno } from '../../base/errors.js';
 import { homeLayout, type ClusterLayout } from '../directory/layout.js';
 
 const USER_FILE = 'cluster.json';

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import { Cluster } from '../records/cluster.js';
 import { homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../records/manifest.js';

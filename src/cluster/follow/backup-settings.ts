@@ -23,7 +23,7 @@ import {
   settingLine,
   type RunningSettings,
 } from '../../compute/settings/source-settings.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import type { Major } from '../../engine/majors.js';
 import { checkAdoptedSettings } from '../create/import-checks.js';
 import { templateFor } from '../create/templates.js';

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import path from 'node:path';
 import type { PgInstall } from '../../compute/postgres/install.js';
-import { DbError } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/daemon/environment.js';
+import { DbError } from '../../base/errors.js';
+import { serverEnvironment } from '../../base/daemon/environment.js';
 import { connectionString, parseConnectionString } from '../../pgwire/client/connection-string.js';
 
 const PROGRESS = /^ *(\d+)\/(\d+) kB /;

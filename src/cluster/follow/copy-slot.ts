@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
 import type { Source } from '../../compute/replication/source.js';
 import { openSession } from '../../compute/settings/source-session.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 
 const EVERY_MS = 1000;
 const RETRY_MS = 10_000;

@@ -5,7 +5,7 @@ import { bundlesOf } from '../../compute/files/volume-bundles.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { connectToPrimary, sourceName, writeSource, type Source } from '../../compute/replication/source.js';
 import { runningSettings } from '../../compute/settings/source-settings.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { openBaseBackup } from '../../storage/import/base-backup.js';
 import { createNodes } from '../../storage/import/import.js';

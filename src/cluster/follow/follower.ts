@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus, FollowStatus } from '../../compute/control/status.js';
 import { dropSlot, readSource, sourceName, type Source } from '../../compute/replication/source.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { clusterLayout } from '../directory/layout.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { volumeMode } from '../status/mode.js';
 import { withWriter, type Writer } from '../status/writer.js';
 

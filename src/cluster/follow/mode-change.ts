@@ -2,7 +2,7 @@
 import { finalCheckpoint } from '../../compute/follow/mode-change.js';
 import { eachServer, readSource, sourceName, writeSource } from '../../compute/replication/source.js';
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { copyNotice } from '../branches/copy-notice.js';
 import { newestCommit } from '../branches/create/create.js';

@@ -3,7 +3,7 @@
  * following mode. Nothing is copied, and the former main stays as a branch, with the transactions that the server lacks.
  */
 import { forkBetween, timelineOf, type Timeline } from '../../engine/copies/timeline.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, lsn, parseLsn } from '../../engine/lsn.js';
 import { readCopy } from '../branches/copy-notice.js';
 import { makeBranch } from '../branches/create/create.js';

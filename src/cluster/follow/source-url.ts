@@ -6,7 +6,7 @@ import { SHIPPER_NAME } from '../../compute/postgres/settings.js';
 import { eachServer, SECRET_CHECK_SETTING, secretCheck } from '../../compute/replication/source.js';
 import type { ReplicationClient } from '../../compute/replication/client.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { connectionString, isConnectionString } from '../../pgwire/client/connection-string.js';
 import { resolveConnection } from '../../pgwire/client/options.js';

@@ -12,7 +12,7 @@ import {
 } from '../../compute/replication/source.js';
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
 import type { Timeline } from '../../engine/copies/timeline.js';
-import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { startCluster } from '../daemons/start.js';
 import { Cluster } from '../records/cluster.js';

@@ -25,7 +25,7 @@ import { inventoryOf, LIBC_LOCALE } from '../../compute/postgres/inventory.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { notYetSupported } from '../../engine/majors.js';
 import { assertNoObstacles } from '../follow/survey.js';
 

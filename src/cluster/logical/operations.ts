@@ -12,8 +12,8 @@ import {
   type LogicalSource,
 } from '../../compute/replication/logical-source.js';
 import { sourceName } from '../../compute/replication/source.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { retrying } from '../../net/time/waiting.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { retrying } from '../../base/time/waiting.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { awaitWriter, notFollowing } from '../follow/follower.js';

@@ -9,7 +9,7 @@ import { readLogicalSource, writeLogicalSource } from '../../compute/replication
 import { sourceName } from '../../compute/replication/source.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import type { Exclusions } from '../../engine/copies/logical-state.js';
-import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
 import { createCluster, type ClusterOptions } from '../create/create.js';
 import { startCluster } from '../daemons/start.js';
 import { Cluster } from '../records/cluster.js';

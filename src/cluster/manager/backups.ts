@@ -7,7 +7,7 @@ import type { EarlierMain } from '../../archive/earlier-mains.js';
 import type { BackupSettings } from '../../archive/settings.js';
 import type { StoreCheck } from '../../archive/stores/check.js';
 import type { Restorable, Survey } from '../../archive/survey.js';
-import { DbError, isDbError, reworded } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { BackupCheck } from '../backup/check.js';
 import type { BackupChoice, ShownBackupSettings } from '../backup/configure.js';

@@ -1,5 +1,5 @@
 /** The operations of a ClusterManager on branches. Those that name a branch can throw BRANCH_UNKNOWN. */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import type { Access, AccessOptions } from '../branches/access.js';
 import type { BranchEntry, BranchServer } from '../branches/list/entries.js';
 import type { BranchDetails, ListedBranch } from '../branches/list/list.js';

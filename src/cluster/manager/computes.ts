@@ -2,7 +2,7 @@
  * The operations of a ClusterManager on computes: the primary, replicas, and point-in-time computes. Those
  * that name an existing compute can throw CLUSTER_NO_COMPUTE.
  */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
 import type { ComputeInfo, ComputeOptions } from '../records/manifest.js';

@@ -1,7 +1,7 @@
 /** The operations of a ClusterManager with which main follows another server. */
 import { existsSync } from 'node:fs';
 import type { FollowStatus } from '../../compute/control/status.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import type { FirstCopyOptions } from '../follow/first-copy.js';
 import type { Promoted, PromotionCheck } from '../follow/mode-change.js';

@@ -1,5 +1,5 @@
 /** A primary cannot start while its storage nodes refuse WAL, whereas one that runs still answers queries. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { UNCHANGED } from '../daemons/restart-check.js';
 import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';

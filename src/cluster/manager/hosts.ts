@@ -1,5 +1,5 @@
 /** The operations of a ClusterManager on hosts. To add one, a member creates a token, and the new host joins with it. */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Joined, JoinOptions } from '../hosts/join/join.js';
 import type { HostPart } from '../hosts/join/token.js';
 import type { ListedHost } from '../hosts/retire/list.js';

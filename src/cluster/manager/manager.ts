@@ -17,7 +17,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { StopMode } from '../../compute/postgres/process.js';
-import { isDbError, reworded } from '../../engine/errors.js';
+import { isDbError, reworded } from '../../base/errors.js';
 import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
 import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
 import type { ResumedRestore } from '../create/resume-restore.js';
@@ -163,7 +163,8 @@ export class ClusterManager {
   async exitWithDirectory(say: (line: string) => void): Promise<void> {
     const { clusterLayout, homeLayout } = await import('../directory/layout.js');
     const { root, manifest } = homeLayout(clusterLayout(this.root));
-    if (existsSync(manifest)) (await import('../../net/daemon/held-directory.js')).exitWithCluster(root, say);
+    if (existsSync(manifest))
+      (await import('../../base/daemon/held-directory.js')).exitWithCluster(root, say);
   }
 
   /** Whether `root` is the directory of a branch other than main. False if it is no readable cluster. */

@@ -1,5 +1,5 @@
 /** The options that all operations of a ClusterManager share, and their defaults. */
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import type { Progress } from '../../terminal/progress.js';
 import type { Cancellation } from '../daemons/interrupt.js';
 

@@ -3,7 +3,7 @@
  * bulk load, and a replica accepts readers once it knows which transactions run.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isDbError, reworded } from '../../engine/errors.js';
+import { isDbError, reworded } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { warnOfStart } from '../computes/start-warning.js';
 import { clusterStatus, type ClusterReport } from '../status/status.js';

@@ -2,7 +2,7 @@
  * The operations of a ClusterManager on storage nodes. A change of members applies to all branches. If it is
  * cancelled or times out, its finished steps stay done, and the same call continues it.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { PoolSettings } from '../../storage/config.js';
 import type { WantedPool } from '../records/pool-settings.js';
 import type { AddOptions, ChangeOptions, ChangeResult } from '../members/change.js';

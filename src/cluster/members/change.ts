@@ -2,7 +2,7 @@
  * `aurora storage add`, `remove` and `replace` for one volume of a cluster that is not spread: every node holds all
  * pages, and has a vote. steps.ts makes each step.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { whileChanging } from '../directory/lock.js';
 import {

@@ -1,7 +1,7 @@
 /** A storage node's first and last step as a member: its name, address, directory and daemon. */
 import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { quorumOf } from '../../engine/quorum/index.js';
 import { loadPageSource, PAGE_SOURCE_FILE, removePageSource } from '../../storage/fetch/source-file.js';
 import { removePin } from '../../storage/fetch/source-store.js';

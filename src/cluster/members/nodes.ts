@@ -1,6 +1,6 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
-import { DbError, failureMessage, isDbError, reworded } from '../../engine/errors.js';
-import { recordUnwanted } from '../../net/daemon/wanted-file.js';
+import { DbError, failureMessage, isDbError, reworded } from '../../base/errors.js';
+import { recordUnwanted } from '../../base/daemon/wanted-file.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';

@@ -7,10 +7,10 @@
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../engine/stored-json.js';
-import { signalTo } from '../../net/daemon/pid-file.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
+import { signalTo } from '../../base/daemon/pid-file.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { TlsCredentials, type TlsFiles } from '../../net/security/tls.js';

@@ -10,7 +10,7 @@
  */
 import { readdirSync, rmdirSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import {
   defaultQuorum,
   quorumOf,

@@ -1,6 +1,6 @@
 /** The time limit, cancellation and progress lines of a command that changes members. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { Interrupt, type Cancellation } from '../daemons/interrupt.js';
 
 const ROUND_MS = 300;

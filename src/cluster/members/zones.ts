@@ -1,5 +1,5 @@
 /** Zones: copies are spread evenly over them, so that the quorums tolerate the loss of one whole zone. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { quorumOf, votersOf, type Configuration } from '../../engine/quorum/index.js';
 
 export interface Zoned {

@@ -2,7 +2,7 @@
  * Reads and changes a cluster's placement (engine/placement/placement.ts). A change is a compare-and-swap in the
  * members' document of the first volume. Nodes act on it once it is announced to them.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { parsePlacement, type Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { Cluster } from '../records/cluster.js';

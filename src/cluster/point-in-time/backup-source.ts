@@ -5,7 +5,7 @@ import { assertOwner } from '../../archive/ownership.js';
 import { keyOf } from '../../archive/settings.js';
 import { openStore, type StorePlace } from '../../archive/stores/open.js';
 import { volumeGone } from '../../archive/volumes.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { overlapWarning, periodAt, type MainPeriod } from '../../engine/main-periods.js';
 import { isoOfMicros, microsOfIso, type Moment } from '../../engine/moment.js';

@@ -4,7 +4,7 @@
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { resumedDefinition } from '../../compute/logical/checks.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { defaultServer } from '../default-server.js';

@@ -8,7 +8,7 @@ import path from 'node:path';
 import type { PointInTimeConfig } from '../../compute/config.js';
 import { controlSocketPath, fitsSocketPaths, type PointInTimeStatus } from '../../compute/control/status.js';
 import { momentText } from '../../compute/run/moment.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatMicros, microsOfIso, parseMoment, type Moment } from '../../engine/moment.js';
 import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
 import { parseCommandLine } from '../../psql/options.js';
@@ -29,7 +29,7 @@ import {
 } from '../records/point-in-time-records.js';
 import { computeDaemonName, storagePid } from '../directory/running.js';
 import { assertPortFree, freePort } from '../ports.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { memberTls } from '../tls/access.js';
 import type { Reader } from './from-backups.js';
 

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { promises as fs, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import { forgetDaemon, readPid, runningPid } from '../directory/running.js';
 
 /** A reader without a pid file counts as starting for this time. */

@@ -1,8 +1,8 @@
 /** What the registry of branches demands of a directory's computes and copies: where they may connect, and masking. */
 import { createHash } from 'node:crypto';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { MAIN } from '../../storage/branch-row.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { Cluster } from './cluster.js';
 import { connect } from './connections.js';
 import { clusterLayout, homeOfBranch } from '../directory/layout.js';

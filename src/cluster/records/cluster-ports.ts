@@ -2,7 +2,7 @@
  * The ports of a cluster and all of its branches on this host. A stopped server keeps its port. If another
  * one got it, the first one's URL would lead to different data, which the same passwords would open.
  */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { MAIN } from '../../storage/branch-row.js';
 import { freePort } from '../ports.js';
 import { Cluster } from './cluster.js';

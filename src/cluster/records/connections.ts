@@ -4,7 +4,7 @@
  */
 import { statSync } from 'node:fs';
 import type Database from 'better-sqlite3';
-import { openSqlite } from '../../engine/sqlite.js';
+import { openSqlite } from '../../base/sqlite.js';
 import { keepSpareManifest } from './spare-copies.js';
 
 export interface Connection {

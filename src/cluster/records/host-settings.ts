@@ -4,8 +4,8 @@
  */
 import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { readJsonNow } from '../../engine/absent-files.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { readJsonNow } from '../../base/absent-files.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import { homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from './manifest.js';
 

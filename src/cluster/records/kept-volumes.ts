@@ -4,8 +4,8 @@
  * its storage nodes and branches.
  */
 import type Database from 'better-sqlite3';
-import { DbError } from '../../engine/errors.js';
-import { openSqlite } from '../../engine/sqlite.js';
+import { DbError } from '../../base/errors.js';
+import { openSqlite } from '../../base/sqlite.js';
 import { KEPT_FIELDS, type KeptVolume, type StorageNodeInfo, type VolumeInfo } from './cluster-info.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
 

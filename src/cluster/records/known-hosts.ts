@@ -1,7 +1,7 @@
 /** This host's copy of the cluster's list of hosts, for the times when too few storage nodes run to read the list itself. */
 import path from 'node:path';
-import { readIfThere, readJsonNow } from '../../engine/absent-files.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { readIfThere, readJsonNow } from '../../base/absent-files.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import { addressText } from '../../net/routes.js';
 import type { Network } from '../network.js';
 import type { ClusterLayout } from '../directory/layout.js';

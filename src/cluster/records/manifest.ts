@@ -6,7 +6,7 @@
 import path from 'node:path';
 import { readLastPrimary } from '../../compute/failover/last-primary.js';
 import type { Configuration } from '../../engine/quorum/index.js';
-import { isDiskFull } from '../../engine/sqlite.js';
+import { isDiskFull } from '../../base/sqlite.js';
 import { migrateCluster } from '../../migrations/cluster-db.js';
 import type { Network } from '../network.js';
 import type {

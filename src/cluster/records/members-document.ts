@@ -2,7 +2,7 @@
  * Converts between a volume's record in cluster.db and the members' document, which the storage nodes keep.
  * The first document is made from the record; after that, the record is a copy of the document.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { checkStep, type Configuration } from '../../engine/quorum/index.js';
 import { asOf, isCurrent, leavers, stillPassing, type MembersDocument } from '../../engine/register/index.js';
 import type { ClusterLayout } from '../directory/layout.js';

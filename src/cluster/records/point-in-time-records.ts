@@ -8,7 +8,7 @@ import { endReasonFile, type EndReason } from '../../compute/point-in-time/end-r
 import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
-import { jsonOrNull, readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
+import { jsonOrNull, readIfThere, unlessAbsentNow } from '../../base/absent-files.js';
 import { clearUpReaders } from './backup-readers.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import { realPath } from '../directory/place.js';

@@ -1,11 +1,11 @@
 /** The settings of a host's page pool. They are kept in pool.json, and each start of a storage node reads them. */
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import { checkPoolSettings, STORAGE_DEFAULTS, type PoolSettings } from '../../storage/config.js';
 import { makePoolDirectory } from '../../storage/pool-files.js';
-import { readUserText } from '../../engine/user-file.js';
+import { readUserText } from '../../base/user-file.js';
 
 /** What is undefined stays as it is. */
 export type WantedPool = {

@@ -7,10 +7,10 @@
 import { accessSync, chmodSync, constants, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { syncPathNow } from '../../engine/sync-path.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { syncPathNow } from '../../base/sync-path.js';
 import { checkClusterFormat, CLUSTER_FORMAT } from '../../migrations/cluster-db.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { connect, type Connection } from './connections.js';
 import { homeLayout, storageDir, type ClusterLayout } from '../directory/layout.js';

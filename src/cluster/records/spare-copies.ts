@@ -5,10 +5,10 @@
 import { existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
-import { makeSubdirectory, unlessAbsentNow } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
-import { openSqlite } from '../../engine/sqlite.js';
-import { shellWord } from '../shell-word.js';
+import { makeSubdirectory, unlessAbsentNow } from '../../base/absent-files.js';
+import { hasErrno } from '../../base/errors.js';
+import { openSqlite } from '../../base/sqlite.js';
+import { shellWord } from '../../base/shell-word.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import { otherOwner } from '../directory/owner.js';
 import { placeOf } from '../directory/place.js';

@@ -3,7 +3,7 @@
  * computes, ports, settings, password, history window and backups.
  */
 import { randomUUID } from 'node:crypto';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import type { CreatedBranch } from '../branches/create/create.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { removeBranch } from '../branches/delete/delete.js';

@@ -18,9 +18,9 @@ import { KeptVolumes } from '../records/kept-volumes.js';
 import { whileChanging } from '../directory/lock.js';
 import { localTime } from '../point-in-time/start.js';
 import { useSpareSpace } from '../directory/spare-space.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { withComputes } from '../status/all-computes.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { bringBack, removeKept } from './kept-nodes.js';
 

@@ -5,11 +5,11 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync, promises as fs, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
-import { replaceFile } from '../../engine/replace-file.js';
-import { parseStored, TEXT, TEXTS, withFields } from '../../engine/stored-json.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { readIfThere, unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
+import { replaceFile } from '../../base/replace-file.js';
+import { parseStored, TEXT, TEXTS, withFields } from '../../base/stored-json.js';
+import { syncPath } from '../../base/sync-path.js';
 import { BranchRegistry, MAIN } from '../branches/registry/registry.js';
 import { clusterLayout } from '../directory/layout.js';
 import { isHeld, replacementLock, whileReplacing } from '../directory/lock.js';

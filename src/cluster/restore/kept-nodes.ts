@@ -12,7 +12,7 @@ import type { KeptVolume } from '../records/cluster-info.js';
 import { KeptVolumes } from '../records/kept-volumes.js';
 import { branchDirectory, storageDir, type ClusterLayout } from '../directory/layout.js';
 import { computePid, isStorageActive } from '../directory/running.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { IDENTITY_FILE } from '../../storage/identity.js';
 import { carryOver } from '../../storage/import/carry-over.js';
 import { removeWalDirectory } from '../../storage/wal-directory.js';

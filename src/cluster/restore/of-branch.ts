@@ -3,7 +3,7 @@
  * state is deleted, or kept under another name so that a wrong restore can be undone.
  */
 import { randomUUID } from 'node:crypto';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
 import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
@@ -26,7 +26,7 @@ import { hasMask, isMasked } from '../records/branch-rules.js';
 import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { nodeSettingsOf } from '../branches/backups/node-settings.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { changeBranch, type BranchChangeOptions } from './change-branch.js';
 import { Journal } from './journal.js';
 import { finishReplacements, replaceVolume } from './replace-volume.js';

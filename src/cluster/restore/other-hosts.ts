@@ -4,8 +4,8 @@
  * makes sure that there is a primary afterwards.
  */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../engine/errors.js';
-import { pollUntil } from '../../net/time/waiting.js';
+import { isDbError } from '../../base/errors.js';
+import { pollUntil } from '../../base/time/waiting.js';
 import { whileElected } from '../computes/own-writer.js';
 import { promote } from '../computes/promote.js';
 import type { Cluster } from '../records/cluster.js';

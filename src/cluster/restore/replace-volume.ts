@@ -10,7 +10,7 @@
  * Invariant: the registry alone says whether step 3 has happened. If it has, step 4 is repeated. Otherwise the computes
  * start on the volume that they had, and the temporary branch is deleted.
  */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { removeTemporary } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, identityOf, MAIN, type Branch } from '../branches/registry/registry.js';

@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process';
 import { constants } from 'node:buffer';
 import { promisify } from 'node:util';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/daemon/environment.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { serverEnvironment } from '../../base/daemon/environment.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import { bytesOf } from '../../pgwire/text/text.js';
 

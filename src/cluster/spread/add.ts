@@ -2,7 +2,7 @@
  * `aurora storage add` in a spread cluster. The new node joins every volume and copies the common part. Until then the
  * placement marks it as being added, and the balancer gives it no pages.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { sameMembers } from '../records/members-document.js';

@@ -5,7 +5,7 @@
  */
 import { DEFAULT_FAILOVER_TIMES, isHeard, mergeReports } from '../../engine/computes/policy.js';
 import { computeOfWriter } from '../../engine/computes/types.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { openStandIn, type OwnWriter } from '../computes/own-writer.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../records/cluster.js';

@@ -1,5 +1,5 @@
 /** Gives every branch of a spread cluster the members of the cluster, with the same votes. */
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
 import { removeRemains } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';

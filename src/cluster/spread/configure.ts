@@ -1,5 +1,5 @@
 /** `aurora storage configure --copies`, `--replace-after` and `--balancer`: the settings that the placement has. */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { allGroups } from '../../engine/placement/group-mask.js';
 import {
   COPIES_MAX,

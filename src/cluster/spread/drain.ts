@@ -1,5 +1,5 @@
 /** Empties a storage node of a spread cluster. The command only marks it and watches: the nodes move the pages. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { allGroups, groupsIn, hasGroup } from '../../engine/placement/group-mask.js';
 import { namedGroups, namedNodes, type Placement } from '../../engine/placement/placement.js';
 import { shortBytes } from '../../terminal/units.js';

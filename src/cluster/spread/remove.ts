@@ -2,7 +2,7 @@
  * `aurora storage remove` and `replace` in a spread cluster. The node is drained, passes its vote on, and then leaves
  * the branches and the first volume.
  */
-import { DbError, isDbError, reworded } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../base/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { HistoryLoss } from '../branches/members/history-loss.js';

@@ -1,5 +1,5 @@
 /** Which changes of a spread cluster's members are allowed, and who gets a vote. These are pure functions. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import type { Member } from '../../engine/quorum/index.js';
 import { assertEven, emptiestZone, isEven, zoneCounts, type Zoned } from '../members/zones.js';

@@ -4,7 +4,7 @@
  * turn can be repeated, and begins by reading the present state.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { quorumOf, type Member } from '../../engine/quorum/index.js';
 import {

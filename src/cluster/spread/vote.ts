@@ -4,7 +4,7 @@
  * is on its way, and the branches are changed. So if the command dies, a dead voter still has its vote in the first volume,
  * where the storage nodes see it and run the command again.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement, type MembersDocument, type PassingVote } from '../../engine/register/index.js';
 import { sameMembers } from '../records/members-document.js';

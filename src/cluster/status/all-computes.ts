@@ -4,10 +4,10 @@
  */
 import { mergeReports, primaryOf, type NodeReport } from '../../engine/computes/policy.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { controlSocketPath } from '../../compute/control/status.js';
 import { readRoster } from '../../compute/failover/roster.js';
-import { pollUntil } from '../../net/time/waiting.js';
+import { pollUntil } from '../../base/time/waiting.js';
 import { ASLEEP, ping } from '../../pgwire/ping.js';
 import { answerOf } from '../../net/control-socket.js';
 import { controlRequest } from '../daemons/control-client.js';

@@ -1,5 +1,5 @@
 /** What a command says about the age of the data when it branches a volume that follows another server. */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { lagText } from '../../engine/computes/types.js';
 import { withWriter } from './writer.js';
 

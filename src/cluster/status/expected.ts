@@ -3,9 +3,9 @@
  * cluster whose other hosts never joined, or whose backups never began, would otherwise look healthy.
  */
 import path from 'node:path';
-import { readIfThere } from '../../engine/absent-files.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { wantedIn } from '../../net/daemon/wanted-file.js';
+import { readIfThere } from '../../base/absent-files.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { wantedIn } from '../../base/daemon/wanted-file.js';
 import { Cluster } from '../records/cluster.js';
 import { removedPeers } from '../records/known-hosts.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';

@@ -1,12 +1,12 @@
 /** What takes the space on the full disks of this host, and what frees it. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import type { NodeStatus, WalHolder } from '../../net/node-status.js';
 import { BRANCHES_DIRECTORY, LOG_DIRECTORY, WAL_LINK } from '../../storage/directories.js';
 import { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout, homeOfBranch } from '../directory/layout.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { statDisk } from '../../net/disk-space.js';
 
 export interface FullDisk {

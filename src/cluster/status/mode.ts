@@ -2,7 +2,7 @@
 import { readLogicalSource } from '../../compute/replication/logical-source.js';
 import { notWhileFollowing } from '../../compute/replication/source.js';
 import type { ControlState } from '../../engine/control/index.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { hasModes, modeSince, newestMode, type VolumeMode } from '../../engine/quorum/index.js';
 import { Cluster } from '../records/cluster.js';

@@ -1,5 +1,5 @@
 /** What a status says while a restore on several hosts (storage/import/pending-restore.ts) waits for some of them. */
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 
 interface Explained {
   problem: string | null;

@@ -1,7 +1,7 @@
 /** The progress of an instant restore, from the reports of the storage nodes and the files of those that are down. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { NodeStatus, RestoringStatus } from '../../net/node-status.js';
 import { loadPageSource, PAGE_SOURCE_FILE } from '../../storage/fetch/source-file.js';
 

@@ -2,8 +2,8 @@
 import type pg from 'pg';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
-import { errorMessage } from '../../engine/errors.js';
-import { shellWord } from '../shell-word.js';
+import { errorMessage } from '../../base/errors.js';
+import { shellWord } from '../../base/shell-word.js';
 import type { ClusterReport, ComputeReport } from './status.js';
 
 export interface ServerSample {

@@ -2,7 +2,7 @@
 import { coverageOf, type Coverage } from '../../engine/placement/coverage.js';
 import { namedGroups, type Placement } from '../../engine/placement/placement.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import {
   askedMembers,
   nodesText,

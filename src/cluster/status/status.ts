@@ -10,7 +10,7 @@ import type {
 } from '../../compute/control/status.js';
 import { readReleases } from '../../compute/failover/releases.js';
 import { pointInTimeLease } from '../../compute/run/moment.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { electQuorumOf } from '../../engine/quorum/index.js';
 import { clientSocketDir } from '../files/socket-links.js';
@@ -18,7 +18,7 @@ import { addressText } from '../../net/routes.js';
 import { runningGateways, type GatewayReport } from '../../gateway/record.js';
 import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
 import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/node-status.js';
-import type { Restarts } from '../../net/daemon/restart-policy.js';
+import type { Restarts } from '../../base/daemon/restart-policy.js';
 import { lostAddress } from '../daemons/move-to-network.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout, daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';

@@ -2,9 +2,9 @@
  * Updates this host's record of the members from the storage nodes: a command on another host may have
  * changed them.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
-import { isDiskFull } from '../../engine/sqlite.js';
+import { isDiskFull } from '../../base/sqlite.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { Cluster } from '../records/cluster.js';
 import type { ClusterLayout } from '../directory/layout.js';

@@ -2,10 +2,10 @@
  * The conclusions of `aurora status`: whether commits are possible, which copies are missing, and what helps.
  */
 import { existsSync } from 'node:fs';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import type { NodeHealth } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { wayOutWithoutQuorum } from '../connections/lost-nodes.js';
 
 /** The fields of StorageNodeReport that matter here. */

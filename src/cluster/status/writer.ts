@@ -1,6 +1,6 @@
 /** Finds the compute that writes a volume, on whichever host. */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { withComputes, type AnyCompute } from './all-computes.js';
 import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';

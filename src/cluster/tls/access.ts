@@ -1,5 +1,5 @@
 /** Certificates for daemons and tools of a cluster, from its own CA or from given files. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { secretOf } from '../files/file-trouble.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { ensureMember, memberFiles } from './certificates.js';

@@ -4,12 +4,12 @@ import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { isIP, SocketAddress } from 'node:net';
 import path from 'node:path';
 import type * as X509 from '@peculiar/x509';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import { makeDirectories } from '../files/new-directory.js';
 import { certificateLifetimeMs, isDue } from '../../net/security/renewal.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
-import { readUserFile } from '../../engine/user-file.js';
+import { readUserFile } from '../../base/user-file.js';
 
 /**
  * A cluster's own certificate authority, in a subdirectory of the cluster's directory:

@@ -1,7 +1,7 @@
 /** The work of the cert commands: issuing, listing and renewing certificates. */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { isDue } from '../../net/security/renewal.js';
 import { daysUntil, type TlsFiles, type TlsIdentity } from '../../net/security/tls.js';
 import { CertificateAuthority, describeCertificate, type MemberCertificate } from './certificates.js';

@@ -1,6 +1,6 @@
 /** Records a trace on one of a cluster's computes, which may be on another host. */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
 import { Cluster } from '../records/cluster.js';
 import { pointInTimeComputes } from '../records/point-in-time-records.js';

@@ -1,6 +1,6 @@
 /** Records a trace: starts it in a compute's daemon, and collects its events while it runs. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { traceOptions } from '../../engine/trace/options.js';
 import type { TraceBatch, TraceData, TraceEvent, TraceOptions } from '../../engine/trace/types.js';
 import { controlRequest } from '../daemons/control-client.js';

@@ -8,7 +8,7 @@ import type { NewRecord } from '../../engine/control/append.js';
 import { parseOrigins, type ControlFile, type ControlState } from '../../engine/control/index.js';
 import { ABORT_DROPS, encodeAbort, postgresNow, XactOp } from '../../engine/control/xact-record.js';
 import { XLOG_FPI } from '../../engine/copies/subscriptions.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import { SLRU_PAGES_PER_SEGMENT, slruPageOf, XACTS_PER_PAGE } from '../../engine/page/slru.js';
 import { FIRST_NORMAL_XID, nextXidPast, xidOf } from '../../engine/page/xid.js';

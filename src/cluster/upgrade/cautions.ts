@@ -2,7 +2,7 @@
  * What an upgrade does not keep, and what must be rebuilt after it: a query that finds each kind, and its message.
  * The tests compare all catalogs before and after an upgrade, to find any other kind.
  */
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { sql } from '../computes/wire-sql.js';
 

@@ -7,7 +7,7 @@ import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_SWITCH } from '../../engine/wal/format.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { encodeRecord, placeRecord } from '../../engine/wal/writer.js';
-import { unlessAborted } from '../../net/time/waiting.js';
+import { unlessAborted } from '../../base/time/waiting.js';
 
 /** The most WAL that is sent before some of it is committed. */
 const AHEAD_BYTES = 4 * 1024 * 1024;

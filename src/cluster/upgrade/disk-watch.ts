@@ -1,6 +1,6 @@
 /** Ends an upgrade when the storage nodes' disks are full. Its writes would wait for their time-out, while main is stopped. */
 import { setTimeout } from 'node:timers/promises';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 

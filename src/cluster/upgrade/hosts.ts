@@ -1,6 +1,6 @@
 /** Asks the hosts of main's computes whether they could run it on another major version. */
 import type { Inventory } from '../../compute/postgres/inventory.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { withComputes } from '../status/all-computes.js';
 import { refusedSettings } from './compute-settings.js';

@@ -1,5 +1,5 @@
 /** Finishes the replacements of volumes that commands have left unfinished, and reports an upgrade among them. */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { Cluster } from '../records/cluster.js';
 import { whileChanging } from '../directory/lock.js';

@@ -1,5 +1,5 @@
 /** The statements that a user must run after an upgrade. */
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import type { UpgradeCaution } from './cautions.js';
 
 /** A paragraph for each database. An index is named once, even if there are several reasons to rebuild it. */

@@ -16,7 +16,7 @@ import { parseControlFile, type ControlState } from '../../engine/control/index.
 import { storedUnlogged, unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { decodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { fileMessageRecord } from '../../engine/copies/inherited.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { majorOf, requestedMajor } from '../../engine/majors.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';

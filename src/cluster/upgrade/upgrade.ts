@@ -5,7 +5,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { postgresOf } from '../../compute/postgres/install.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { majorOf, requestedMajor } from '../../engine/majors.js';
 import { newestCommit } from '../branches/create/create.js';
 import { deleteBranch } from '../branches/delete/delete.js';

@@ -4,13 +4,13 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { BlockList } from '../../engine/pages/block-list.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';
 import type { Ancestor } from '../../net/storage-client.js';
-import { orAfter } from '../../net/time/waiting.js';
+import { orAfter } from '../../base/time/waiting.js';
 import type { LenderConfig } from '../config.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { RunContext } from '../run/context.js';

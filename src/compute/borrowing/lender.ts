@@ -2,9 +2,9 @@
 import { promises as fs, realpathSync } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
-import { unlessAborted } from '../../net/time/waiting.js';
+import { unlessAborted } from '../../base/time/waiting.js';
 import type { RunDirs } from '../dirs.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
 import { sqlstateOf } from '../postgres/some-database.js';

@@ -1,7 +1,7 @@
 /** The files through which a borrower's daemon and its page-in library work together (pagein/PROTOCOL.md). */
 import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import { writeLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { RANGE_BYTES } from '../../engine/pages/block-list.js';

@@ -1,6 +1,6 @@
 /** Finds out what the files of an ancestor's compute are worth, whether that runs or not. */
 import path from 'node:path';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { askDaemon } from '../../net/control-socket.js';
 import type { LenderConfig } from '../config.js';

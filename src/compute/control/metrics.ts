@@ -1,7 +1,7 @@
 /** The table of a compute daemon's Prometheus metrics: names, help texts, and where each value is read. */
 import { isAbsolute } from 'node:path';
 import { Counter, Gauge, Registry, collectDefaultMetrics, type Metric } from 'prom-client';
-import { readIfThere } from '../../engine/absent-files.js';
+import { readIfThere } from '../../base/absent-files.js';
 import { notAfterOf } from '../../net/security/tls.js';
 import type { ComputeConfig } from '../config.js';
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';

@@ -7,7 +7,7 @@ import {
 } from '../../engine/computes/types.js';
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { isoOfMicros } from '../../engine/moment.js';
-import { ownRelease } from '../../engine/package-root.js';
+import { ownRelease } from '../../base/package-root.js';
 import type { FollowingRun } from '../follow/run.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { RunParts } from '../primary/start.js';

@@ -12,9 +12,9 @@ import {
   type NodeReport,
 } from '../../engine/computes/policy.js';
 import type { ComputeHeartbeat, ComputesView, KnownCompute } from '../../engine/computes/types.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
-import type { Cancel } from '../../net/time/clock.js';
+import type { Cancel } from '../../base/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
 import { isVoter } from '../nodes/voters.js';

@@ -2,8 +2,8 @@
  * Watches a compute's own disk. A primary on a full disk fails statements that a replica with free space
  * could serve, so it hands over. A replica on a full disk is not a candidate for promotion.
  */
-import type { Cancel } from '../../net/time/clock.js';
-import type { Pace } from '../../net/time/pace.js';
+import type { Cancel } from '../../base/time/clock.js';
+import type { Pace } from '../../base/time/pace.js';
 import { diskShortage } from '../run/disk-shortage.js';
 
 const CHECK_MS = 1000;

@@ -3,8 +3,8 @@
  * it.
  */
 import { FRESH_MS } from '../../engine/computes/policy.js';
-import { DbError } from '../../engine/errors.js';
-import type { Cancel } from '../../net/time/clock.js';
+import { DbError } from '../../base/errors.js';
+import type { Cancel } from '../../base/time/clock.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
 import type { Beacon } from './beacon.js';
 

@@ -5,8 +5,8 @@
  */
 import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { readJsonNow } from '../../engine/absent-files.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { readJsonNow } from '../../base/absent-files.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 
 export interface LastPrimary {
   readonly name: string;

@@ -8,7 +8,7 @@ import { computeOfWriter, type ComputeRole } from '../../engine/computes/types.j
 import { askVoters } from '../nodes/voters.js';
 import type { Beacon } from './beacon.js';
 import { readRoster } from './roster.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { type RunContext, knownQuorum } from '../run/context.js';
 
 /** How long a start waits for reports about other computes. */

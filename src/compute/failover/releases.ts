@@ -3,10 +3,10 @@
  * can name the release of a member that does not answer.
  */
 import path from 'node:path';
-import { readJsonNow } from '../../engine/absent-files.js';
-import { errorMessage } from '../../engine/errors.js';
-import { ownRelease } from '../../engine/package-root.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { readJsonNow } from '../../base/absent-files.js';
+import { errorMessage } from '../../base/errors.js';
+import { ownRelease } from '../../base/package-root.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { RunContext } from '../run/context.js';
 

@@ -6,11 +6,11 @@
  */
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { readJsonNow } from '../../engine/absent-files.js';
+import { readJsonNow } from '../../base/absent-files.js';
 import { DEFAULT_FAILOVER_TIMES, isHeard } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
-import { errorMessage } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { errorMessage } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 
 export interface RosterEntry {
   readonly name: string;

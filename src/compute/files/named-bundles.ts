@@ -2,7 +2,7 @@
  * The two bundles of the files that settings name. The sealed one has them all. The open one lacks private keys, and
  * serves a cluster that was restored from unencrypted backups, which do not have the secret.
  */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { packFiles, unpackFiles, unzipFiles, zipFiles } from './file-bundle.js';
 import type { NamedFile } from './named-files.js';
 import { NAMED_FILES, OPEN_FILES } from './volume-files.js';

@@ -5,7 +5,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { FIXED_SETTINGS, refusal, refusedSetting, type SettingValue } from '../postgres/refused-settings.js';
 import { isWithin, readInside } from './read-inside.js';
 import { ALTERED_FILE, CONFIG_FILES } from './volume-files.js';

@@ -6,8 +6,8 @@
 import { isUtf8 } from 'node:buffer';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isThere, unlessAbsent } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
+import { isThere, unlessAbsent } from '../../base/absent-files.js';
+import { hasErrno } from '../../base/errors.js';
 import { SUBDIRS } from '../dirs.js';
 import type { FileOwner } from '../pagein/files.js';
 import { writeFiles } from './file-bundle.js';

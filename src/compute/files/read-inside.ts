@@ -15,7 +15,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 
 /** Up to this size a file is read at once, which costs less than waking a thread of the pool. */
 const SMALL_BYTES = 256 * 1024;

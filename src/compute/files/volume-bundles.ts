@@ -4,7 +4,7 @@ import { MAPPINGS_FILE, SLOTS_FILE, STANDBYS_FILE } from '../../engine/control/s
 import { UNLOGGED_FILE } from '../../engine/copies/unlogged-file.js';
 import { EARLIER_WAL_FILE } from '../../engine/copies/earlier-wal.js';
 import { LOGICAL_STATE_FILE } from '../../engine/copies/logical-state.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 import { writeFiles } from './file-bundle.js';
 import { packKeptFiles } from './kept-files.js';

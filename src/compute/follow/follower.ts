@@ -3,10 +3,10 @@
  * no slot that keeps WAL: the server that has answered may be the wrong one, or may be repaired.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { EmptyEpoch } from '../primary/epoch.js';
 import type { ReplicationClient } from '../replication/client.js';
 import { connectAgain, findPrimaries, hasSlot, noPrimary, readSource } from '../replication/source.js';

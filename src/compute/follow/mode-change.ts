@@ -1,7 +1,7 @@
 /** The checks before a promotion or a demotion, and the epoch without records that changes the volume's mode. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ControlState } from '../../engine/control/index.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { VolumeMode } from '../../engine/quorum/index.js';
 import { anyApplied } from '../nodes/waits.js';

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import type { Copy } from '../../engine/copies/inherited.js';
 import { storedRole, superuserObstacles } from '../../engine/copies/superuser.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { saysSomething } from '../files/named-files.js';
 import { catalogsAt } from '../nodes/catalogs.js';

@@ -3,7 +3,7 @@
  * a record that a standby, or storage, would not replay. Then whatever is made from it is complete.
  */
 import { assertComplete, timelineAfter } from '../../engine/control/standby-stops.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { assertReplayable } from '../../engine/redo/index.js';
 import { PlainRecord } from '../../engine/redo/plain-record.js';

@@ -1,6 +1,6 @@
 /** Watches whether the WAL that a follower has stored becomes readable: in storage's pages, and for sessions on main. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { allGroupsApplied, anyApplied } from '../nodes/waits.js';
 import { delayIn } from '../replica/apply-delay.js';

@@ -3,9 +3,9 @@
  * a hot standby for clients. The two are independent, so the stream continues while the standby is restarted.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import { findMoment } from '../run/moment.js';
 import type { StopMode } from '../postgres/process.js';

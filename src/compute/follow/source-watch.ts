@@ -1,5 +1,5 @@
 /** What a follower looks after on the source while it streams: a setting that may change, and slots that were left behind. */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { ReplicationClient } from '../replication/client.js';
 import {

@@ -1,7 +1,7 @@
 /** The search of a following volume's own WAL for what a release without the follower's checks has stored. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { beginsMinimalWal } from '../../engine/control/standby-stops.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import { modeSince } from '../../engine/quorum/index.js';

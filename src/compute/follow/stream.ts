@@ -1,6 +1,6 @@
 /** One connection of a follower: it receives the source's WAL of one timeline, and appends it to the volume. */
 import { timelineAt } from '../../engine/copies/timeline.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { comparedRange, Continuation, diverged, type WalEnd } from '../../engine/wal/continuation.js';
 import type { BackPressureOptions } from '../config.js';

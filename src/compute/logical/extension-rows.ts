@@ -1,5 +1,5 @@
 /** Finds the tables and sequences of extensions that differ on main. Neither copies nor the stream bring their contents. */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { WITH_COMMON_TEXT, type Connections } from './sessions/connections.js';
 import { isRefusal, literal, type Session } from './sessions/session.js';
 import { inSnapshot } from './tables.js';

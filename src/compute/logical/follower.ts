@@ -5,9 +5,9 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { guardWarnings, leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { within } from '../../net/time/waiting.js';
+import { within } from '../../base/time/waiting.js';
 import type { RunDirs } from '../dirs.js';
 import type { FollowStatus } from '../follow/status.js';
 import { readLogicalSource, type LogicalSource } from '../replication/logical-source.js';

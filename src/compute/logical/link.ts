@@ -3,9 +3,9 @@
  * schema, and synchronize() brings main to one moment of the source, whatever has changed.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { backoffMs } from '../../engine/backoff.js';
+import { backoffMs } from '../../base/backoff.js';
 import { continuing, mayCopyAt, type Trouble } from '../../engine/copies/table-positions.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { mayWaitForFollower } from '../replication/source.js';
 import { Attempt } from './attempt.js';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Guard } from '../../engine/copies/logical-state.js';
 import type { Trouble } from '../../engine/copies/table-positions.js';
-import { DbError, reworded } from '../../engine/errors.js';
+import { DbError, reworded } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Entry } from './archive.js';
 import {

@@ -1,7 +1,7 @@
 /** Makes sure before a promotion that every table has been compared, and that the source is no longer written. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Relation } from './source/catalog.js';
 import type { Link } from './link.js';
 import { literal } from './sessions/session.js';

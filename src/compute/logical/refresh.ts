@@ -1,6 +1,6 @@
 /** Refreshes what the stream does not carry: tables that are not published, large objects and materialized views. */
 import type { LogicalState } from '../../engine/copies/logical-state.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { existing, isStreamed, type Relation } from './source/catalog.js';
 import type { Connections } from './sessions/connections.js';
 import { copyLargeObjects, hasLargeObjects } from './large-objects.js';

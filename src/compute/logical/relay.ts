@@ -3,9 +3,9 @@
  * given transaction, nor skip the changes of a table that it no longer has.
  */
 import { advanced } from '../../engine/copies/table-positions.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
-import { retrying } from '../../net/time/waiting.js';
+import { retrying } from '../../base/time/waiting.js';
 import { HEAD_BYTES, int32, message } from '../../pgwire/frames.js';
 import { PG_EPOCH_MS } from '../../pgwire/replication.js';
 import type { Relation } from './source/catalog.js';

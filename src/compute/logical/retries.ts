@@ -1,5 +1,5 @@
 /** Counts the attempts that have had trouble, and says when a table that was left out is tried again. */
-import { backoffMs } from '../../engine/backoff.js';
+import { backoffMs } from '../../base/backoff.js';
 import { mayLeaveOut, type Trouble } from '../../engine/copies/table-positions.js';
 
 /** Copies that fail take at most one part in so many of the time, since the stream waits for them. */

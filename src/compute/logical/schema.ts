@@ -4,8 +4,8 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError } from '../../engine/errors.js';
-import { inParallel } from '../../net/time/in-parallel.js';
+import { DbError } from '../../base/errors.js';
+import { inParallel } from '../../base/time/in-parallel.js';
 import type { Entry } from './archive.js';
 import { LANES, type Connections } from './sessions/connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';

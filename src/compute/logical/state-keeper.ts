@@ -1,7 +1,7 @@
 /** Writes the state of logical following into the volume, and keeps the history of the last moment at which it was consistent. */
 import { lastMoment, LOGICAL_STATE_FILE, type LogicalState } from '../../engine/copies/logical-state.js';
 import type { TablePosition, Trouble } from '../../engine/copies/table-positions.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { LeaseKeeper } from '../nodes/lease.js';

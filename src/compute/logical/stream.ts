@@ -1,7 +1,7 @@
 /** The slot, the subscription, and the relay between them. It makes sure that the stream continues main's tables. */
 import { nextRange } from '../../engine/copies/table-positions.js';
-import { DbError } from '../../engine/errors.js';
-import { guard } from '../../engine/guards.js';
+import { DbError } from '../../base/errors.js';
+import { guard } from '../../base/guards.js';
 import { formatLsn, INVALID_LSN, lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Relation } from './source/catalog.js';
 import type { LinkParts } from './parts.js';

@@ -1,7 +1,7 @@
 /** Copies and compares the rows of tables, as of a snapshot of the source. */
 import type { Trouble } from '../../engine/copies/table-positions.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { inParallel } from '../../net/time/in-parallel.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { inParallel } from '../../base/time/in-parallel.js';
 import type { Relation } from './source/catalog.js';
 import { WITH_COMMON_TEXT, type Connections } from './sessions/connections.js';
 import {

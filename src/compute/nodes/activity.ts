@@ -4,7 +4,7 @@
  * reports when it becomes active.
  */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from './links.js';
 

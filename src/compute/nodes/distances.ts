@@ -1,6 +1,6 @@
 /** Simulated distances to storage nodes: see `roundTripUs` in engine/lab/switches.ts. */
 import type { ComputeSwitches } from '../../engine/lab/switches.js';
-import { DelayLine } from '../../net/time/delay-line.js';
+import { DelayLine } from '../../base/time/delay-line.js';
 
 export class Distances {
   /** Delay lines by their delay: nodes that are equally far share one. */

@@ -6,7 +6,7 @@
  */
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { allGroups, hasGroup, type GroupMask } from '../../engine/placement/group-mask.js';
 import { parseHeldGroups } from '../../engine/placement/held-groups.js';
 import type { Striping } from '../../engine/placement/striping.js';

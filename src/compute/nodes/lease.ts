@@ -1,9 +1,9 @@
 /** The lease on history that a compute takes at its start and renews while it runs. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import type { Cancel } from '../../net/time/clock.js';
+import type { Cancel } from '../../base/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { cover } from './coverage.js';
 import type { StorageLinks } from './links.js';

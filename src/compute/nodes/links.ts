@@ -1,12 +1,12 @@
 /** The compute's connections to its storage nodes, which match the volume's configuration. */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import { ConnectionKeeper, levelOfRefusal } from '../../net/connection-keeper.js';
-import { Pace } from '../../net/time/pace.js';
+import { Pace } from '../../base/time/pace.js';
 import { StorageClient, type Endpoint } from '../../net/storage-client.js';
 import { routed, type Routes } from '../../net/routes.js';
-import type { DelayLine } from '../../net/time/delay-line.js';
+import type { DelayLine } from '../../base/time/delay-line.js';
 import type { TlsCredentials } from '../../net/security/tls.js';
 import type { Configuration } from '../../engine/quorum/types.js';
 import { Holders } from './holders.js';

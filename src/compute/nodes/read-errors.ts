@@ -1,5 +1,5 @@
 /** The error of a read that no storage node has served, and whether waiting can help. */
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { COPIES_MIN } from '../../engine/placement/placement.js';
 import type { Holders } from './holders.js';
 

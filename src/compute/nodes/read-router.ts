@@ -1,12 +1,12 @@
 /** Sends each read to a storage node that can serve it, and to another one when the first is slow or fails. */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { LOAD_MAX, type GossipView } from '../../engine/gossip/types.js';
 import { isStriped, stripesOf, type Striping } from '../../engine/placement/striping.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import { affinity, defaultRouting } from '../../engine/policies/routing.js';
 import type { RoutingPolicy } from '../../engine/policies/types.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
-import { Deadline } from '../../net/time/deadline.js';
+import { Deadline } from '../../base/time/deadline.js';
 import { Hedging, type ReadSize } from './hedging.js';
 import { Holders } from './holders.js';
 import { Candidate } from './candidate.js';

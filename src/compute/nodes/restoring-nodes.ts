@@ -1,8 +1,8 @@
 /** Finds out whether storage nodes still get pages from the backups of an instant restore. */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
+import { enoughAnswers } from '../../base/time/waiting.js';
 import type { StorageLinks } from './links.js';
 
 const ASK_MS = 5000;

@@ -9,7 +9,7 @@
  * the read is repeated at that position, which its lease protects. Storage cannot choose the LSN itself,
  * because its horizon may be ahead of a replica's replay.
  */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { answeredWith } from './read-errors.js';
 

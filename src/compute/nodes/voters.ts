@@ -3,7 +3,7 @@
  * Votes pass between members at any time, so each function looks at the newest configuration.
  */
 import type { StorageClient } from '../../net/storage-client.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
+import { enoughAnswers } from '../../base/time/waiting.js';
 import type { StorageLinks } from './links.js';
 
 export type VoterLinks = Pick<StorageLinks, 'connected'> & Partial<Pick<StorageLinks, 'configuration'>>;

@@ -3,9 +3,9 @@
  * of an LSN.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { cover, type Coverage } from './coverage.js';
 import type { StorageLinks } from './links.js';
 import { isVoter } from './voters.js';

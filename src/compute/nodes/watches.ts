@@ -1,7 +1,7 @@
 /** Polling of storage nodes by a compute: for the volume's configuration, and for a change of main. */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
-import type { Cancel } from '../../net/time/clock.js';
+import { errorMessage } from '../../base/errors.js';
+import type { Cancel } from '../../base/time/clock.js';
 import { MainTracker } from '../../net/main-tracker.js';
 import type { MainBranchStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';

@@ -4,7 +4,7 @@
  */
 import { writevSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { descriptorOf, readingInto } from '../../net/socket-handle.js';
 

@@ -9,8 +9,8 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { isThere } from '../../engine/absent-files.js';
-import { DbError, errorMessage, isDbError, isAbsent } from '../../engine/errors.js';
+import { isThere } from '../../base/absent-files.js';
+import { DbError, errorMessage, isDbError, isAbsent } from '../../base/errors.js';
 import { keptDir } from '../postgres/caches.js';
 import { credentials, type PgInstall } from '../postgres/install.js';
 import {

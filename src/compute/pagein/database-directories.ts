@@ -11,7 +11,7 @@ import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { sealRelmap } from '../../engine/control/index.js';
 import { hasContents, type StoredUnlogged } from '../../engine/copies/unlogged-file.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { DatabaseEntry, RelationFork, RelmapEntry } from '../../engine/pages/types.js';

@@ -6,13 +6,13 @@
 import { chownSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
-import type { Cancel } from '../../net/time/clock.js';
-import type { Pace } from '../../net/time/pace.js';
-import { orAfter } from '../../net/time/waiting.js';
+import type { Cancel } from '../../base/time/clock.js';
+import type { Pace } from '../../base/time/pace.js';
+import { orAfter } from '../../base/time/waiting.js';
 import type { ReadTiming } from '../nodes/read-timing.js';
 import type { PgInstall } from '../postgres/install.js';
 import type { PageinEnvironment } from './build.js';

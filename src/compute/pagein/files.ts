@@ -5,8 +5,8 @@
 import fs from 'node:fs';
 import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { hasErrno } from '../../base/errors.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { mergeForks, PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';

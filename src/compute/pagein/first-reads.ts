@@ -6,12 +6,12 @@
 import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { ForkCursor, PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFile } from '../../base/replace-file.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { mayBeLate } from './files.js';
 

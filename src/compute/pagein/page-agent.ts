@@ -16,7 +16,7 @@
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { lsn, readLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { LatencyHistogram } from '../nodes/latency-histogram.js';

@@ -1,5 +1,5 @@
 /** Paths in a data directory, and the relations and SLRUs that they stand for, translated both ways. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { MAJORS } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';

@@ -6,7 +6,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';

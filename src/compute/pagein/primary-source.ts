@@ -3,7 +3,7 @@
  * still starts.
  */
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import type { ReadTiming } from '../nodes/read-timing.js';

@@ -1,5 +1,5 @@
 /** The pools on other hosts that a compute reads through libfabric (src/net/fabric). */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { ComputeSwitches } from '../../engine/lab/switches.js';
 import { FabricReader, type FabricCounters, type ReaderOptions } from '../../net/fabric/reader.js';
 import type { Ticket } from '../../net/fabric/server.js';

@@ -5,7 +5,7 @@
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { Blocks, Victim } from '../../engine/policies/types.js';

@@ -1,5 +1,5 @@
 /** A run of a point-in-time compute, as its daemon sees it. */
-import { errorMessage, type DbError } from '../../engine/errors.js';
+import { errorMessage, type DbError } from '../../base/errors.js';
 import type { PointInTimeConfig } from '../config.js';
 import type { StopMode } from '../postgres/process.js';
 import type { RunContext } from '../run/context.js';

@@ -5,7 +5,7 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { logicalStateOf } from '../../engine/copies/logical-state.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { assertNotRefused } from '../replication/refusal.js';
 import { majorOf } from '../../engine/majors.js';
@@ -36,7 +36,7 @@ import { directoriesOfStart, onDisk, undoing, useDirectories } from '../run/star
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
 import { readContents, synthesizeDataDir, type VolumeContents } from '../run/data-dir.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { findMoment, momentOf, pointInTimeLease } from '../run/moment.js';
 
 const ASK_MS = 30_000;

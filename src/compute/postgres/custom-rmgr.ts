@@ -7,9 +7,9 @@ import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/daemon/environment.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
+import { serverEnvironment } from '../../base/daemon/environment.js';
 import { credentials, giveTo, type PgInstall } from './install.js';
 
 const PROBE_MS = 20_000;

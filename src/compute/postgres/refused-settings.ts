@@ -3,7 +3,7 @@
  * command line, ALTER SYSTEM and settings files. Values that a volume has already stored do not prevent a
  * start (`insteadOfRefused` in settings.ts).
  */
-import { DbError, type ErrorCode } from '../../engine/errors.js';
+import { DbError, type ErrorCode } from '../../base/errors.js';
 
 /**
  * Settings on PostgreSQL's command line, which no user can change (settings.ts gives them their values;

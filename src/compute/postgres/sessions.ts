@@ -6,7 +6,7 @@
  */
 import pg from 'pg';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from './session-settings.js';
 import { inSomeDatabase, openDatabase, sqlstateOf } from './some-database.js';

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseControlFile, type ControlFile, type ControlParameters } from '../../engine/control/index.js';
-import { isDbError, isAbsent } from '../../engine/errors.js';
+import { isDbError, isAbsent } from '../../base/errors.js';
 
 const CONTROL_FILE = 'global/pg_control';
 

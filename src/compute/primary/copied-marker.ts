@@ -4,7 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { syncPath } from '../../engine/sync-path.js';
+import { syncPath } from '../../base/sync-path.js';
 
 export async function markCopied(file: string): Promise<void> {
   await fs.writeFile(file, '', { mode: 0o600, flush: true });

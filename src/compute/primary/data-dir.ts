@@ -24,7 +24,7 @@ import { warmerOfStart, type LocalStart } from '../run/start-warm.js';
 import type { StartingVolume } from '../warm/kept-cache.js';
 import type { CacheWarmer } from '../warm/cache-warmer.js';
 import { synthesizeDataDir } from '../run/data-dir.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
 import { KEPT_FILES, NAMED_FILES } from '../files/volume-files.js';
 import { SlotKeeper } from '../slots/slot-keeper.js';

@@ -1,7 +1,7 @@
 /** What a primary does for its replicas, at the request of their heartbeats. */
 import type { Logger } from 'pino';
 import { OPTIONAL_CHECKPOINT, type KnownCompute } from '../../engine/computes/types.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Beacon } from '../failover/beacon.js';
 import type { PrimaryRun } from './run.js';
 import { COMMIT_NOTIFY_REPLICAS_MS } from '../shipping/commits.js';

@@ -1,7 +1,7 @@
 /** The election of a volume's writer: storage nodes promise it a new epoch, and report where it begins. */
 import { randomUUID } from 'node:crypto';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { QuorumConfig } from '../../engine/quorum/config.js';
 import type { ControlState } from '../../engine/control/index.js';
@@ -13,7 +13,7 @@ import { writerIdOf } from '../../engine/computes/types.js';
 import { majorOf } from '../../engine/majors.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
+import { enoughAnswers } from '../../base/time/waiting.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 export interface Election {

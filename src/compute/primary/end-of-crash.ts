@@ -4,7 +4,7 @@
  */
 import type { NewRecord } from '../../engine/control/append.js';
 import { ABORT_DROPS, encodeAbort, postgresNow, XactOp } from '../../engine/control/xact-record.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import type { PackedManifest } from '../../engine/pages/types.js';

@@ -1,12 +1,12 @@
 /** The beginning of a writer's epoch: its election, and the checkpoint record that comes first in a primary's WAL. */
 import type { Logger } from 'pino';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { modeOf, type WriterKind } from '../../engine/quorum/index.js';
 import { elect, type Election } from './election.js';
 import { LeaseKeeper } from '../nodes/lease.js';
 import { makeStartPoint, type StartPoint } from './start-point.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { VolumeWriter } from '../shipping/volume-writer.js';
 import { knownQuorum } from '../run/context.js';
 import type { Tracing } from '../trace/tracing.js';

@@ -8,7 +8,7 @@ import { pageIdentity } from '../../engine/control/append.js';
 import { DbState, parseControlFile } from '../../engine/control/index.js';
 import { unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { BLOCKS_MESSAGE_PREFIX } from '../../engine/pages/effects/blocks.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import {

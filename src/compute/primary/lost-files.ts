@@ -8,7 +8,7 @@
  * written by a transaction that has neither committed nor been prepared.
  */
 import { parseRelmap, parseTwoPhaseState, xidPrecedes } from '../../engine/control/index.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { parseBtreePage, type BtreePageInfo, type BtreeTuple, type Tid } from '../../engine/page/btree.js';

@@ -1,6 +1,6 @@
 /** Keeps a primary with an earlier minor release from writing values that a later one could not read (postgres/type-versions.ts). */
 import { existsSync, promises as fs } from 'node:fs';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import { readOnlyMarker, type RunDirs } from '../dirs.js';

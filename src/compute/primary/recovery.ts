@@ -15,7 +15,7 @@ import { EarlyLog, endsWithStatistics, type ReadLog } from './start-point.js';
 import { anyApplied } from '../nodes/waits.js';
 import type { OnFailure } from '../run/start-steps.js';
 import { readAll, readContents, type VolumeContents } from '../run/data-dir.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { fileRecord } from '../slots/slot-keeper.js';
 import { slotsAtStart, type SlotsAtStart } from '../slots/slots-at-start.js';
 import type { RunContext } from '../run/context.js';

@@ -1,6 +1,6 @@
 /** A run of a primary, as the compute daemon sees it: start, reload, stop, and a sudden end. */
 import { rmSync, writeFileSync } from 'node:fs';
-import { errorMessage, type DbError } from '../../engine/errors.js';
+import { errorMessage, type DbError } from '../../base/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import type { StopMode } from '../postgres/process.js';
@@ -9,7 +9,7 @@ import { startPrimaryRun, type RunParts } from './start.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { stopFailurePath } from '../dirs.js';
 import type { UnloggedProgress } from './unlogged-relations.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { Extent } from '../warm/rule.js';
 import type { RunContext } from '../run/context.js';
 

@@ -5,7 +5,7 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { PAGE_HEADER_SIZE } from '../../engine/page/header.js';
 import { isSequencePage } from '../../engine/page/sequence.js';

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { earlierWalOf } from '../../engine/copies/earlier-wal.js';
 import { timelineOf } from '../../engine/copies/timeline.js';
-import { type DbError, errorMessage } from '../../engine/errors.js';
+import { type DbError, errorMessage } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
 import { mapFreedSpace } from './freed-space.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
@@ -18,7 +18,7 @@ import { makeDiskCache, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
 import { cachedVolume, progressOfWriting } from '../run/cache-progress.js';
 import type { PostgresProcess } from '../postgres/process.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { PrimarySource } from '../pagein/primary-source.js';
 import { OldLog } from '../slots/old-log.js';

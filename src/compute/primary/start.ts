@@ -1,6 +1,6 @@
 /** The start of a primary's run, from the election to a PostgreSQL that accepts queries. */
 import type { LogicalState } from '../../engine/copies/logical-state.js';
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { RunDirs } from '../dirs.js';
 import type { ConfigFiles } from '../settings/stored-files.js';
@@ -12,7 +12,7 @@ import { forgetPosition } from '../run/replay-position.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally } from '../run/start-warm.js';
 import type { CacheWarmer } from '../warm/cache-warmer.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { SlotKeeper } from '../slots/slot-keeper.js';

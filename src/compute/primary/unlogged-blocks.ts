@@ -7,8 +7,8 @@
 import { chownSync, linkSync, promises as fs, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { unlessAbsent, unlessAbsentNow } from '../../engine/absent-files.js';
-import { errorMessage } from '../../engine/errors.js';
+import { unlessAbsent, unlessAbsentNow } from '../../base/absent-files.js';
+import { errorMessage } from '../../base/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import {
   BLOCKS_MESSAGE_PREFIX,
@@ -16,7 +16,7 @@ import {
   encodeBlocksMessage,
   type UnloggedBlock,
 } from '../../engine/pages/effects/blocks.js';
-import { everyTick, type Cancel } from '../../net/time/clock.js';
+import { everyTick, type Cancel } from '../../base/time/clock.js';
 import { parseDataPath } from '../pagein/page-path.js';
 import type { FileOwner } from '../pagein/files.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';

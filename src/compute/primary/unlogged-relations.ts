@@ -5,9 +5,9 @@
  */
 import fs from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent, unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsent, unlessAbsentNow } from '../../base/absent-files.js';
 import type { StoredUnlogged } from '../../engine/copies/unlogged-file.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import {

@@ -1,7 +1,7 @@
 /** A replica's recovery_min_apply_delay, and the history that it needs to keep that delay over a restart. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { RunDirs } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';

@@ -2,7 +2,7 @@
  * Whether a spread cluster can serve all pages as of an LSN. A node that has copied a group lacks its earlier
  * history, which the horizon of its store does not show.
  */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { allGroups, maskOf } from '../../engine/placement/group-mask.js';
 import type { StorageLinks } from '../nodes/links.js';

@@ -1,7 +1,7 @@
 /** The WAL that a replica replays, read from the storage nodes as one stream. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { commonPoint, formatHistory } from '../../engine/quorum/history.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';

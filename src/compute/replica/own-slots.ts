@@ -5,7 +5,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { DbState, parseControlFile, type ControlFile } from '../../engine/control/index.js';
 import {
   firstNeeded,
@@ -14,9 +14,9 @@ import {
   SlotLoss,
   type SlotState,
 } from '../../engine/control/slots.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { INVALID_LSN, lsn } from '../../engine/lsn.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { syncPath } from '../../base/sync-path.js';
 import { parseSegmentFileName } from '../../engine/wal/segments.js';
 import { SLOTS_CONTROL_FILE, type RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';

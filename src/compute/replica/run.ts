@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { DbState } from '../../engine/control/index.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { delayIn } from './apply-delay.js';
 import { writePosition } from '../run/replay-position.js';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { OPTIONAL_CHECKPOINT } from '../../engine/computes/types.js';
 import { buildControlFile, DbState, type ControlState } from '../../engine/control/index.js';
 import { timelineOf, type Ancestor, type Timeline } from '../../engine/copies/timeline.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import type { Moment } from '../../engine/moment.js';
@@ -17,7 +17,7 @@ import { highestLimits, type Limits } from '../postgres/standby-limits.js';
 import { findMoment } from '../run/moment.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
 import { askVoters } from '../nodes/voters.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { groupCopiedAfter } from './group-history.js';
 import { currentStatus } from '../../net/current-status.js';
 

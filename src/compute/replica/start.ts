@@ -1,7 +1,7 @@
 /** The start of a replica, from the search for a checkpoint to a hot standby that accepts queries. */
 import path from 'node:path';
 import { historyFile } from '../../engine/copies/timeline.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { relaySocketDir, type RunDirs } from '../dirs.js';
 import { setEditsAside } from '../settings/take-edits.js';
@@ -36,7 +36,7 @@ import { startPostgres } from '../run/start-postgres.js';
 import { cachedVolume, progressOfReplay } from '../run/cache-progress.js';
 import type { PostgresProcess } from '../postgres/process.js';
 import { readContents, synthesizeDataDir } from '../run/data-dir.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
 import { NAMED_FILES } from '../files/volume-files.js';
 import { VolumeSource } from '../pagein/volume-source.js';

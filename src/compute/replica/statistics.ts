@@ -1,6 +1,6 @@
 /** The statistics that a replica's clean shutdown leaves in its data directory, for the next run. */
 import { DbState, type ControlState } from '../../engine/control/index.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { readKeptFiles } from '../files/kept-files.js';
 import type { NamedFile } from '../files/named-files.js';
 import { readControlFile } from '../postgres/standby-limits.js';

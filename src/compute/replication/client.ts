@@ -7,7 +7,7 @@
  *   status     'r': 1 written, 9 flushed, 17 applied, 25 time, 33 reply requested
  */
 import net from 'node:net';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
 import { writeNow } from '../../net/write-now.js';
 import { Channel, typeOf, type Row } from '../../pgwire/channel.js';

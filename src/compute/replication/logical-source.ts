@@ -1,12 +1,12 @@
 /** The private file that names the database which main follows by logical replication. It is on one host, and never in the volume. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import type { Exclusions } from '../../engine/copies/logical-state.js';
-import { DbError } from '../../engine/errors.js';
-import { replaceFile } from '../../engine/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../engine/stored-json.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { DbError } from '../../base/errors.js';
+import { replaceFile } from '../../base/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
+import { syncPath } from '../../base/sync-path.js';
 import { makePrivate } from './source.js';
 
 export interface LogicalSource {

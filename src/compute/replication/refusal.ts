@@ -4,11 +4,11 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { replaceFile } from '../../engine/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../engine/stored-json.js';
+import { replaceFile } from '../../base/replace-file.js';
+import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
 import { makePrivate } from './source.js';
 
 export interface Refusal {

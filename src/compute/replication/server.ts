@@ -4,7 +4,7 @@ import net from 'node:net';
 import path from 'node:path';
 import { EventEmitter, once } from 'node:events';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Frame } from '../../pgwire/frames.js';
 import {

@@ -4,7 +4,7 @@
  * before it reads that record.
  */
 import { historyFile, OTHER_HISTORY, type Timeline } from '../../engine/copies/timeline.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { RecordBoundaryScanner } from '../../engine/wal/boundary.js';
 

@@ -1,5 +1,5 @@
 /** The role of the elected compute while the volume follows another server's WAL. */
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import { INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
 import { IsolationWatch } from '../failover/isolation.js';

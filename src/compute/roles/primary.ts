@@ -1,5 +1,5 @@
 /** The role of a primary: its PostgreSQL, its duties to replicas, and following by logical replication. */
-import { errorMessage, type DbError } from '../../engine/errors.js';
+import { errorMessage, type DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
 import { IsolationWatch } from '../failover/isolation.js';

@@ -1,5 +1,5 @@
 /** The role of a read replica. */
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
 import type { StopMode } from '../postgres/process.js';

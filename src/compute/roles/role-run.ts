@@ -1,5 +1,5 @@
 /** What the compute daemon needs of a run, whether that is a primary's, a replica's or a follower's. */
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
 import type { Beacon } from '../failover/beacon.js';

@@ -1,5 +1,5 @@
 /** A compute's answers to orders about the server that its volume follows. Controlled describes each. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Controlled } from '../control/server.js';
 import { assertDemotable, assertPromotable } from '../follow/mode-change.js';
 import { checkPromotion } from '../follow/promotion-checks.js';

@@ -1,5 +1,5 @@
 /** The start of the volume's writer, which is a primary unless the volume follows another server. */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { FollowingRun } from '../follow/run.js';
 import { FollowerRole } from './follower.js';
 import { PrimaryRole } from './primary.js';

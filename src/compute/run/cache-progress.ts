@@ -1,6 +1,6 @@
 /** The progress of PostgreSQL and of storage, from which the disk cache knows which blocks it may evict. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { allGroupsApplied } from '../nodes/waits.js';
@@ -9,7 +9,7 @@ import type { PageAgent } from '../pagein/page-agent.js';
 import type { Progress } from '../pagein/sweeper.js';
 import type { VolumeSource } from '../pagein/volume-source.js';
 import { VolumeSessions } from '../postgres/sessions.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { RunContext } from './context.js';
 
 /**

@@ -11,7 +11,7 @@ import {
   type ControlState,
 } from '../../engine/control/index.js';
 import { isLaterHistory } from '../../engine/copies/timeline.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../engine/page/slru.js';

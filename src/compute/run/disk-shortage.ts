@@ -1,6 +1,6 @@
 /** Whether a compute's disk lacks space or inodes. */
 import type { StatsFs } from 'node:fs';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import { statDiskNow } from '../../net/disk-space.js';
 
 /** One WAL segment, and the files of a few tables. The cache leaves more space than that free. */

@@ -5,8 +5,8 @@
  */
 import { statSync, type Stats } from 'node:fs';
 import path from 'node:path';
-import { DbError, errnoWords } from '../../engine/errors.js';
-import { everyTick, type Cancel } from '../../net/time/clock.js';
+import { DbError, errnoWords } from '../../base/errors.js';
+import { everyTick, type Cancel } from '../../base/time/clock.js';
 import { SUBDIRS, activatorSocketPath, relaySocketDir, type RunDirs } from '../dirs.js';
 import { CONFIG_FILES } from '../files/volume-files.js';
 import type { RunContext } from './context.js';

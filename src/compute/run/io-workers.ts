@@ -5,8 +5,8 @@
  */
 import { promises as fs, statSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../../engine/absent-files.js';
-import type { Pace } from '../../net/time/pace.js';
+import { readIfThere } from '../../base/absent-files.js';
+import type { Pace } from '../../base/time/pace.js';
 import { namedFiles, type NamedFiles } from '../files/named-files.js';
 import { CONFIG_FILES } from '../files/volume-files.js';
 import { childrenOf, titleOf } from '../postgres/children.js';

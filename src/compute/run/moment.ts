@@ -1,10 +1,10 @@
 /**
  * Resolves a point in time to an LSN. The storage node that finds it takes a lease on it in the same step.
  */
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
-import { retrying } from '../../net/time/waiting.js';
+import { retrying } from '../../base/time/waiting.js';
 import { votersFirst } from '../nodes/voters.js';
 import type { RunContext } from './context.js';
 

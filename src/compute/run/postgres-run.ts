@@ -1,6 +1,6 @@
 /** The base class of all runs of PostgreSQL, and the count of its crashes. */
 import { addCrash } from '../../engine/computes/lifecycle/crashes.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
 import type { PostgresProcess, StopMode } from '../postgres/process.js';
 import type { RunContext } from './context.js';

@@ -4,9 +4,9 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { readJson } from '../../engine/absent-files.js';
+import { readJson } from '../../base/absent-files.js';
 import type { Lsn } from '../../engine/lsn.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFile } from '../../base/replace-file.js';
 import type { ComputeDirs } from '../dirs.js';
 
 type Root = Pick<ComputeDirs, 'root'>;

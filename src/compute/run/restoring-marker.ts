@@ -1,7 +1,7 @@
 /** Tells the page-in library for how long pages may come from backups (pagein/library/calls/own-reads.h). */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
 import type { RunContext } from './context.js';
 import { onDisk } from './start-steps.js';

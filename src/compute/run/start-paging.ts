@@ -1,6 +1,6 @@
 /** The steps of a start that supply PostgreSQL with pages: the page agent and the disk cache. */
 import path from 'node:path';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { defaultReadAhead } from '../../engine/policies/read-ahead.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';

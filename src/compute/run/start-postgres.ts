@@ -1,6 +1,6 @@
 /** The step of a start that launches PostgreSQL, with the page-in library preloaded. */
 import { readFile } from 'node:fs/promises';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { type RunDirs, activatorSocketPath, certificateCopyPath } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
 import { outboundEnvironment } from '../outbound.js';
@@ -11,7 +11,7 @@ import { hasUsualWorkers, startWithOneWorker } from './io-workers.js';
 import { PostgresProcess } from '../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
 import { withoutEffect } from '../settings/without-effect.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { RunContext } from './context.js';
 import { markIfRestoring, unmarkAfterFill } from './restoring-marker.js';
 import { withSettings } from './start-settings.js';

@@ -1,10 +1,10 @@
 /** The settings of a start: those in the files, or as many of them as PostgreSQL can start with. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { readJson, unlessAbsent } from '../../engine/absent-files.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { readJson, unlessAbsent } from '../../base/absent-files.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { majorOf } from '../../engine/majors.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFile } from '../../base/replace-file.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { confEntries, settingValues, type NamedFiles } from '../files/named-files.js';

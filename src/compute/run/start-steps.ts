@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { realpath } from 'node:fs/promises';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { DbError, errnoWords, errorMessage, hasErrno, isDbError } from '../../engine/errors.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError, errnoWords, errorMessage, hasErrno, isDbError } from '../../base/errors.js';
 import {
   clearing,
   newRunDirs,

@@ -1,8 +1,8 @@
 /** The step of a start that decides whether it is warm, and takes over the last run's cache if so. */
 import { existsSync } from 'node:fs';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { RunDirs } from '../dirs.js';
 import { Adoption } from '../warm/adoption.js';
 import {

@@ -2,9 +2,9 @@
  * Keeps PostgreSQL's own WAL from filling a small disk. Storage has that WAL already, but only a checkpoint lets its
  * files be reused, and max_wal_size knows nothing of the free space.
  */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
-import { everyTick, type Cancel } from '../../net/time/clock.js';
+import { everyTick, type Cancel } from '../../base/time/clock.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import type { RunContext } from './context.js';
 import { freeBytes } from './disk-shortage.js';

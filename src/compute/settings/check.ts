@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
 import { namedFiles, type NamedFile, type NamedFiles } from '../files/named-files.js';
 import { serverCommand, type PgInstall } from '../postgres/install.js';

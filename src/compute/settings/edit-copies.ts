@@ -4,8 +4,8 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { isAbsent } from '../../base/errors.js';
+import { syncPath } from '../../base/sync-path.js';
 import { listed, writeFiles } from '../files/file-bundle.js';
 import { digest, type Edit } from './edits.js';
 

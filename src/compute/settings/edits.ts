@@ -6,9 +6,9 @@
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { readJson, unlessAbsent } from '../../engine/absent-files.js';
+import { readJson, unlessAbsent } from '../../base/absent-files.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFile } from '../../base/replace-file.js';
 import { BASELINE_FILE } from '../dirs.js';
 import { namedFiles, type NamedFile } from '../files/named-files.js';
 import { readInside } from '../files/read-inside.js';

@@ -1,7 +1,7 @@
 /** Removes from a primary's postgresql.conf what migrations/slot-limits.ts finds in it. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { withoutFormerLimits } from '../../migrations/slot-limits.js';
 import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';

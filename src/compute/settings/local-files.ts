@@ -4,11 +4,11 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import type { NewRecord } from '../../engine/control/append.js';
 import { fileMessageRecord, isolatingRecords, type Copy } from '../../engine/copies/inherited.js';
-import { replaceFile } from '../../engine/replace-file.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { replaceFile } from '../../base/replace-file.js';
+import { syncPath } from '../../base/sync-path.js';
 import { CONFIG_FILES, NAMED_FILES, OPEN_FILES } from '../files/volume-files.js';
 
 type Files = Copy['files'];

@@ -4,10 +4,10 @@
  */
 import { promises as fs, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { parseStored, TEXTS } from '../../engine/stored-json.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { parseStored, TEXTS } from '../../base/stored-json.js';
 import { confEntries } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';

@@ -6,7 +6,7 @@
  * text, or revoked certificates would be accepted. Nor is a preloaded library that may have run before, since it may
  * enforce rules or keep an audit log.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { confEntries, quotedValue, saysSomething } from '../files/named-files.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
 import { readSettings } from './check.js';

@@ -1,9 +1,9 @@
 /** Stores changed settings files in the volume, so that the next data directory has them. */
 import { statSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
-import { HOST_CLOCK, type Cancel } from '../../net/time/clock.js';
+import { HOST_CLOCK, type Cancel } from '../../base/time/clock.js';
 import { confEntries, namedFiles, type NamedFile } from '../files/named-files.js';
 import { listed, unpackFiles } from '../files/file-bundle.js';
 import { packNamed } from '../files/named-bundles.js';

@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { settingValues } from '../files/named-files.js';

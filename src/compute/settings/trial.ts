@@ -8,7 +8,7 @@ import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { clearing } from '../dirs.js';
 import { confEntries, quotedValue, type NamedFile } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';

@@ -1,5 +1,5 @@
 /** Settings that have no effect, because the compute passes its own value on PostgreSQL's command line. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { confEntries, type PlacedValue } from '../files/named-files.js';
 import { FIXED_SETTINGS, refusedSetting } from '../postgres/refused-settings.js';
 import { STANDBY_VALUES } from '../postgres/settings.js';

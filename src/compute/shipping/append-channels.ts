@@ -4,7 +4,7 @@
  * appends use the node's session.
  */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { WriterCore } from '../../engine/quorum/writer.js';
 import type { AppendChannel } from '../../net/append-channel.js';

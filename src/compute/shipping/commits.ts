@@ -3,7 +3,7 @@
  * committed.
  */
 import type { EventEmitter } from 'node:events';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 
 /** The delay while no replica runs. */

@@ -3,7 +3,7 @@
  * nodes.
  */
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { WriterCore } from '../../engine/quorum/writer.js';
 import type { StorageLinks } from '../nodes/links.js';

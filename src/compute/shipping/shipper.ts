@@ -1,12 +1,12 @@
 /** The shipper receives WAL from the primary's PostgreSQL, and reports back how far it is committed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { ReplicationClient, type ReplicationOptions } from '../replication/client.js';
 import type { BulkLoadLimit, StreamLimit, WalGate } from './back-pressure.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 import { BACKLOG_BYTES_MAX, type VolumeWriter } from './volume-writer.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';

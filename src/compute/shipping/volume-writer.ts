@@ -1,7 +1,7 @@
 /** Sends the primary's WAL to every storage node, and derives the commit LSN from their answers. */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Append, AppendAnswer } from '../../engine/quorum/types.js';
 import type { WriterCore } from '../../engine/quorum/writer.js';

@@ -5,9 +5,9 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { majorOf, type Major, type OfMajorVersion } from '../../engine/majors.js';
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import { databaseDir } from '../../engine/wal/relation-path.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 
 const QUERY_MS = 30_000;

@@ -6,8 +6,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { primaryOf } from '../../engine/computes/policy.js';
 import type { ComputeRole, KnownCompute } from '../../engine/computes/types.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { ASLEEP, ping } from '../../pgwire/ping.js';
 import type { Activity, ComputeStatus } from '../control/status.js';
 import type { RunDirs } from '../dirs.js';

@@ -1,7 +1,7 @@
 /** The use of a volume outside of its primary's PostgreSQL: by replicas, exports and backups. */
 import { isHeard } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { StorageClient } from '../../net/storage-client.js';
 import { TlsCredentials } from '../../net/security/tls.js';

@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { ComputeConfig } from '../config.js';
 import { activatorSocketPath } from '../dirs.js';
 import { readRoster } from '../failover/roster.js';

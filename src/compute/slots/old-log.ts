@@ -7,7 +7,7 @@ import type { FileHandle } from 'node:fs/promises';
 import path from 'node:path';
 import type { EarlierWal } from '../../engine/copies/earlier-wal.js';
 import { OTHER_HISTORY, type Timeline } from '../../engine/copies/timeline.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { parseHistoryFileName, parseSegmentFileName } from '../../engine/wal/segments.js';
 import type { StorageClient } from '../../net/storage-client.js';

@@ -16,7 +16,7 @@ import {
   SLOTS_FILE,
   type StoredSlot,
 } from '../../engine/control/slots.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, readLsn, type Lsn } from '../../engine/lsn.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { encodeLogicalMessage } from '../../engine/wal/writer.js';

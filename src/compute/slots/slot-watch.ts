@@ -3,7 +3,7 @@
  * they hold from the local disk. Invalidates those whose WAL storage has given up.
  */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../../engine/lsn.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';

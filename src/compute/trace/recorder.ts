@@ -2,7 +2,7 @@
  * One trace in a compute's daemon. It joins the library's reports with the daemon's and the nodes' times, and holds the
  * events until the command takes them. No clocks need to agree: a node only reports durations.
  */
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import {
   COMMIT_STAGES,

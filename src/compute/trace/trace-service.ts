@@ -4,8 +4,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { ownRelease } from '../../engine/package-root.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { ownRelease } from '../../base/package-root.js';
 import { traceOptions } from '../../engine/trace/options.js';
 import type { TraceBatch } from '../../engine/trace/types.js';
 import { Recorder, type RecorderParts } from './recorder.js';

@@ -9,7 +9,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { errorMessage, isAbsent } from '../../base/errors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { pdSpecial } from '../../engine/page/header.js';
 import { removeDirectory, type RunDirs } from '../dirs.js';

@@ -1,5 +1,5 @@
 /** The checked mode: every block that a start will adopt, or that a compute borrows, is compared with storage's page. */
-import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../base/absent-files.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { PoolCheck } from '../../engine/pages/pool/check.js';

@@ -1,5 +1,5 @@
 /** The volume's committed WAL as a replica or a borrower reads it, to compare a kept cache with the volume. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';

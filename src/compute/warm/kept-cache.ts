@@ -4,11 +4,11 @@
  */
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
+import { isAbsent } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import { helpersHaveEnded, whileSessionsEnd } from '../postgres/former.js';
 import { addChangesIn, Changes, type ReadWal } from './changes.js';
 import {

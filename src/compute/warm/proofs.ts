@@ -9,7 +9,7 @@
  *   - Deleted GIN pages and unused hash pages are initialized before their next use.
  *   - Free space, padding and the checksum field are never read.
  */
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import {
   btFlags,

@@ -1,7 +1,7 @@
 /** Identifies the boot, the mount, the directory and the programs of a run (HostIdentity in rule.ts). */
 import { closeSync, openSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { ownRelease } from '../../engine/package-root.js';
+import { ownRelease } from '../../base/package-root.js';
 import type { PgInstall } from '../postgres/install.js';
 import type { HostIdentity } from './rule.js';
 

@@ -1,5 +1,5 @@
 /** The registry of a volume's computes on a storage node: the newest heartbeat of each, and its age. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import type { ComputeHeartbeat, KnownCompute } from './types.js';
 
 /**

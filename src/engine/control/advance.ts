@@ -5,7 +5,7 @@
  * truncation advances oldestXid immediately (pages before it are gone), and the commit timestamp limits
  * follow each commit.
  */
-import { errorMessage } from '../errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
 import { CHECKPOINT_SIZE, parseCheckpoint } from './checkpoint.js';
 import {

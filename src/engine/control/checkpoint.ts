@@ -6,7 +6,7 @@
  *   44 oldestXid u32      48 oldestXidDB u32       52 oldestMulti u32        56 oldestMultiDB u32     64 time i64
  *   72 oldestCommitTsXid  76 newestCommitTsXid     80 oldestActiveXid u32
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readLsn, writeLsn, type Lsn } from '../lsn.js';
 import type { CheckPoint, ControlState } from './state.js';
 

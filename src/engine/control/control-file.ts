@@ -3,7 +3,7 @@
  * to 8192, the last of which are a CRC-32C (see majors.ts). Only the fields named below are ever written by us; all others
  * (alignments, sizes, the authentication nonce, padding) come from the image of the imported cluster.
  */
-import { DbError, type ErrorCode } from '../errors.js';
+import { DbError, type ErrorCode } from '../../base/errors.js';
 import { lsn, readLsn, writeLsn, type Lsn } from '../lsn.js';
 import { majorOf, MAJORS_TEXT, majorWith } from '../majors.js';
 import { BLCKSZ, RELSEG_SIZE, XLOG_BLCKSZ } from '../page/constants.js';

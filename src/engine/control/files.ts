@@ -4,7 +4,7 @@
  *   pg_twophase/<epoch><xid>           state of a prepared transaction as logged (twophase.ts)
  *   pg_logical/replorigin_checkpoint   magic u32, n x { id u16, 6 zero bytes, remote_lsn u64 } (replication/logical/origin.c)
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readForeignLsn, writeForeignLsn, type ForeignLsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { crc32c } from '../wal/crc32c.js';

@@ -2,7 +2,7 @@
  * Bounds-checked reading of a WAL record's main data: anything missing or left over is REDO_BAD_RECORD with
  * the record's LSN.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readU16, readU32 } from '../page/bytes.js';
 import { formatLsn, readForeignLsn, type ForeignLsn } from '../lsn.js';
 import type { RelFileLocator, WalRecord } from '../wal/types.js';

@@ -3,7 +3,7 @@
  * in pg_class. 524 bytes: magic i32 0x592717, number of mappings i32 (up to 64), 64 x { oid u32,
  * relfilenumber u32 }, CRC-32C u32 of bytes 0..519.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { crc32c } from '../wal/crc32c.js';
 
 export const RELMAP_SIZE = 524;

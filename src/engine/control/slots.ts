@@ -8,7 +8,7 @@
  *    80 database u32   84 persistency u32   92 catalog_xmin u32   96 restart_lsn u64   104 invalidated u32
  */
 import { crc32c } from '../native-crc32c.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { INVALID_LSN, lsn, readForeignLsn, writeLsn, type Lsn } from '../lsn.js';
 
 /** The volume's file with all slots. */

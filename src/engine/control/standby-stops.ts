@@ -2,7 +2,7 @@
  * The well-formed records at which a standby stops (CheckRequiredParameterValues and xlog_redo in xlog.c,
  * checkTimeLineSwitch in xlogrecovery.c).
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn } from '../lsn.js';
 import { mayBeginTimeline, TIMELINE_AT } from '../wal/timeline-switch.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';

@@ -9,7 +9,7 @@
  *   (16 each), then records of resource managers { len u32, rmid u8, pad, info u16 } + data,
  *   up to one with rmid 0.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { maxAlign, readForeignLsn, type ForeignLsn } from '../lsn.js';
 import { majorOf, type OfMajorVersion } from '../majors.js';
 

@@ -2,7 +2,7 @@
  * Main data of the Transaction resource manager's records (access/xact.h, rmgrdesc/xactdesc.c
  * ParseCommitRecord). Both the effects and the control state need it, so it is parsed here once.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type ForeignLsn } from '../lsn.js';
 import { majorOf } from '../majors.js';
 import { XLR_SPECIAL_REL_UPDATE } from '../wal/format.js';

@@ -2,7 +2,7 @@
  * Reads system catalogs from their pages. A copy of a cluster needs them before PostgreSQL runs on it.
  */
 import { parseRelmap } from '../control/relmap.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../page/constants.js';
 import {
   HEAP_XMAX_COMMITTED,

@@ -3,7 +3,7 @@
  * so every branch, backup and earlier moment has the version that describes its own pages.
  */
 import { lagText } from '../computes/types.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import type { DataDirFrame } from '../pages/types.js';
 import type { TablePosition, Trouble } from './table-positions.js';

@@ -1,6 +1,6 @@
 /** Names the unlogged relations of a volume or data directory from the pages of its catalogs. */
 import { majorOf, type OfMajorVersion } from '../majors.js';
-import { printable } from '../printable.js';
+import { printable } from '../../base/printable.js';
 import { hasContents, type StoredUnlogged } from './unlogged-file.js';
 import type { RelationFork } from '../pages/types.js';
 import { ForkNumber, type RelFileLocator } from '../wal/types.js';

@@ -1,5 +1,5 @@
 /** Validates each gossip message from another node before any of it is used. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import {
   ADDRESS_BYTES_MAX,
   CONDITIONS,

@@ -1,8 +1,8 @@
 /** Loads policies from users' own modules. */
 import { createRequire } from 'node:module';
 import path from 'node:path';
-import { DbError, errorMessage } from '../errors.js';
-import { packageRoot } from '../package-root.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { packageRoot } from '../../base/package-root.js';
 
 /**
  * Returns the exports of a user's module. It uses require(), which in Node.js loads ES modules too, and which

@@ -6,7 +6,7 @@
  * A switch that endangers data, or only makes everything slow, works only in laboratory volumes
  * (isLabVolume).
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 
 export interface StorageSwitches {
   /**

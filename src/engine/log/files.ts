@@ -1,7 +1,7 @@
 /** The files that hold a node's WAL: durable writes to the newest, reads from all, removal of the oldest. */
 import path from 'node:path';
-import { unlessAbsent } from '../absent-files.js';
-import { DbError, errorMessage } from '../errors.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
 import {

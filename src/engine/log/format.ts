@@ -48,7 +48,7 @@
  * two can be distinguished. Persistent memory is the exception; see scanFrames().
  */
 import { crc32c } from '../native-crc32c.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readLsn, writeLsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import { hasModes } from '../quorum/mode.js';

@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import { promisify } from 'node:util';
 import { isPersistentMemory } from '../persistent-memory.js';
-import { replaceFile } from '../replace-file.js';
+import { replaceFile } from '../../base/replace-file.js';
 
 /** The few file operations the WAL needs. Tests substitute a failing disk; errors are Node's, with `code`. */
 export interface LogFs {

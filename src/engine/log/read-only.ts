@@ -3,7 +3,7 @@
  * synced or locked.
  */
 import path from 'node:path';
-import { DbError, isAbsent } from '../errors.js';
+import { DbError, isAbsent } from '../../base/errors.js';
 import type { Lsn } from '../lsn.js';
 import type { Damage, Extents } from './extents.js';
 import { LogFiles } from './files.js';

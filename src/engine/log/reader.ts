@@ -1,6 +1,6 @@
 /** Reads a node's WAL from disk, for readers of old WAL and for the scrub. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import type { Damage, Extents, FileRange } from './extents.js';

@@ -1,7 +1,7 @@
 /** Recovers a node's WAL at startup. Scans the frames in its files to find the WAL's end and any damage. */
 import path from 'node:path';
 import { crc32c } from '../native-crc32c.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { lsn, type Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
 import { Extents, type Damage } from './extents.js';

@@ -6,7 +6,7 @@
  * The file: "AURIDX1\n", CRC-32C of what follows (u32), length of the JSON (u32), the JSON, and the points of
  * all runs one after the other, as float64. Little-endian.
  */
-import { unlessAbsent } from '../absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { crc32c } from '../native-crc32c.js';
 import type { Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';

@@ -1,12 +1,12 @@
 /** The WAL store of a storage node: appends, syncs, reads, truncation, healing and removal of old WAL. */
-import { unlessAbsent } from '../absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { crc32c } from '../native-crc32c.js';
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import type { LogState } from '../quorum/steps.js';
 import type { EpochHistory } from '../quorum/types.js';
-import { guard } from '../guards.js';
+import { guard } from '../../base/guards.js';
 import { Extents } from './extents.js';
 import type { Damage } from './extents.js';
 import { LogFiles } from './files.js';

@@ -8,7 +8,7 @@
  * stays 24. All others hold summary tuples: first heap block u32 @0, info u8 @4 (bits 0-4 offset of the
  * values, 0x20 range without rows, 0x40 placeholder, 0x80 nulls).
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from './constants.js';
 import { checkPageBounds, PAGE_HEADER_SIZE, pageInit, pdSpecial, setPdLower } from './header.js';
 import { item, itemCount, itemFlags, LP_UNUSED } from './itemid.js';

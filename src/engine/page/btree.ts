@@ -8,7 +8,7 @@
  * posting list tuple (low 12 bits: number of tids; block field: byte offset of their array), else pivot tuple
  * (low 12 bits: key attributes, 0x1000 = a heap tid ends it; block field: downlink).
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readU32, writeU32 } from './bytes.js';
 import { BLCKSZ } from './constants.js';
 import { checkPageBounds, pageInit, pdSpecial } from './header.js';

@@ -10,7 +10,7 @@
  * Lists are decoded into a Float64Array of such integers that the caller owns; nothing here allocates per
  * item.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 
 /** Bytes of a list before its distances. */
 export const POSTING_LIST_HEADER = 8;

@@ -14,7 +14,7 @@
  *                Internal: maxoff posting items of 10 bytes { child 4, key tid 6 }.
  *   list page    (pending list) line pointers and index tuples that carry the heap tid.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { setTidBlock, tidBlock, tupleSize, INDEX_TUPLE_HEADER_SIZE, type Tid } from './btree.js';
 import { BLCKSZ } from './constants.js';
 import { checkPageBounds, pageInit, pdLower, pdPruneXid, pdSpecial, setPdLower } from './header.js';

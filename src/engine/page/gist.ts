@@ -9,7 +9,7 @@
  * behind. A deleted page has no items: pd_lower is 32, and the full transaction id after which it may be
  * reused is at 24.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readPageLsn, writePageLsn, type Lsn } from '../lsn.js';
 import { INDEX_TUPLE_HEADER_SIZE, tidBlock, tupleSize, type Tid } from './btree.js';
 import { BLCKSZ } from './constants.js';

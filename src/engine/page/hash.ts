@@ -13,7 +13,7 @@
  * index tuples of 16 bytes (tid 6, t_info u16, hash code u32, 4 bytes of padding) in order of their hash
  * codes.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ, INVALID_BLOCK } from './constants.js';
 import { PAGE_HEADER_SIZE, checkPageBounds, pageInit, pdSpecial, setPdLower } from './header.js';
 import { LP_DEAD, item, itemCount, itemFlags } from './itemid.js';

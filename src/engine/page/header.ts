@@ -8,7 +8,7 @@
  * The accessors index bytes instead of calling the Buffer read methods: they run several times per replayed
  * record. They do not check; `checkPageBounds` does, and everything that moves bytes calls it first.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readU32, writeU32 } from './bytes.js';
 import { BLCKSZ } from './constants.js';
 

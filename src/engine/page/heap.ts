@@ -5,7 +5,7 @@
  *    0 t_xmin u32    4 t_xmax u32    8 t_cid u32 (or t_xvac)   12 t_ctid: block u16 high, u16 low, offset u16
  *   18 t_infomask2 u16   20 t_infomask u16   22 t_hoff u8   23 null bitmap, padding to t_hoff (a multiple of 8), data
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { readU16, readU32, writeU16 } from './bytes.js';
 import {
   checkedItemOffset,

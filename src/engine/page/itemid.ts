@@ -4,7 +4,7 @@
  * number; a caller that takes one from a record or from a page checks it with `checkOffset` or reads through
  * `item`.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from './constants.js';
 import { PAGE_HEADER_SIZE, pdLower, pdSpecial, pdUpper } from './header.js';
 

@@ -5,7 +5,7 @@
  * Violations throw DbError REDO_ADD_ITEM (the item cannot go there), REDO_BAD_ITEM (a line pointer or offset
  * number that makes no sense) or REDO_BAD_PAGE; the redo driver adds the LSN, and throws the page away.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { copyBytes } from './bytes.js';
 import { BLCKSZ } from './constants.js';
 import {

@@ -14,7 +14,7 @@
  *                    chain, 0x8000 has a null mask); heap tid @6
  *   any other state  u32 @0 as a leaf's; tid @6 where a redirect leads to; xid u32 @12 of the transaction that made it
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { setTidBlock, setTidOffset, tidBlock, tupleSize, type Tid } from './btree.js';
 import { BLCKSZ } from './constants.js';
 import { checkPageBounds, pageInit, pdSpecial } from './header.js';

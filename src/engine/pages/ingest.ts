@@ -15,7 +15,7 @@
  */
 import { advance } from '../control/advance.js';
 import type { ControlState } from '../control/state.js';
-import { DbError, errorMessage, type ErrorCode } from '../errors.js';
+import { DbError, errorMessage, type ErrorCode } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import { nextXidPast } from '../page/xid.js';

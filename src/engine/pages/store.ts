@@ -7,7 +7,7 @@
  */
 import path from 'node:path';
 import type { ControlState } from '../control/state.js';
-import { DbError, isDbError } from '../errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import type { Share } from '../placement/placement.js';

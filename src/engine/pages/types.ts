@@ -12,7 +12,7 @@ import type { ForeignLsn, Lsn } from '../lsn.js';
 import type { RedoContext } from '../redo/types.js';
 import type { RelFileLocator } from '../wal/types.js';
 import type { SlruName } from '../page/slru.js';
-import type { DbError } from '../errors.js';
+import type { DbError } from '../../base/errors.js';
 
 /** One block of one relation fork. */
 export interface PageKey extends RelFileLocator {

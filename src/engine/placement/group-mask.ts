@@ -1,5 +1,5 @@
 /** Sets of groups as short strings, for placements and statuses. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Striping } from './striping.js';
 
 /** Hexadecimal digits: bit b of digit d stands for group 4d + b. Equal sets have equal masks; '' is the empty set. */

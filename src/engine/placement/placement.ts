@@ -3,7 +3,7 @@
  * of its volumes, or none: then every node holds every page. What a node does hold is in its page stores
  * (pages/rows/holdings.ts), and only that decides what it serves.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { MEMBERS_MAX } from '../quorum/membership.js';
 import { allGroups, groupsIn, hasGroup, maskOf, parseMask, type GroupMask } from './group-mask.js';
 import { DEFAULT_STRIPING, parseStriping, type Striping } from './striping.js';

@@ -5,7 +5,7 @@
  *
  * A group does not depend on the database or the tablespace, so each node copies or moves a database by itself.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { ForkNumber } from '../wal/types.js';
 
 /** Stored in the placement and in every page store. It never changes for a cluster. */

@@ -3,7 +3,7 @@
  * reported, and the default takes its place for good.
  */
 import { inspect } from 'node:util';
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { ANSWERS, type Check, type GuardedPolicies as Policies } from './answers.js';
 import { MemoryLimit } from './memory-limit.js';
 

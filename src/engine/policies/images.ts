@@ -1,5 +1,5 @@
 /** The built-in policies of page images, one for each kind of CoalescePolicy. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { checkCount, refuseOthers } from './parameters.js';
 import type { CoalescePolicy, ImagesPolicy, ImageTime } from './types.js';
 

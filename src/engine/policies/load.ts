@@ -1,9 +1,9 @@
 /** Loads the policies that a daemon's settings name. */
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { loadModule } from '../lab/own-policy.js';
 import { PolicyGuard } from './guard.js';
 import type { PolicySettings } from './settings.js';
-import { catchStrayErrors } from './stray-errors.js';
+import { catchStrayErrors } from '../../base/stray-errors.js';
 import type { Policies } from './types.js';
 
 /**

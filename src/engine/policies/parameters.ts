@@ -1,5 +1,5 @@
 /** Checks the parameters of the default policies, which users pass. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 
 /** Throws USAGE_POLICY if there are any in `others`. */
 export function refuseOthers(policy: string, others: object, known: string): void {

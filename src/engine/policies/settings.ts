@@ -1,6 +1,6 @@
 /** The group `policies` in the settings of computes and storage nodes. */
 import path from 'node:path';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 
 export interface PolicySettings {
   /** The absolute path of a module that exports `policies`; see docs/research/POLICIES.md. null: the defaults. */

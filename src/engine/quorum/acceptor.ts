@@ -2,8 +2,8 @@
  * The rules by which a storage node promises epochs, accepts WAL from a writer and acknowledges it. README.md
  * in this directory introduces the protocol.
  */
-import { DbError } from '../errors.js';
-import { guard } from '../guards.js';
+import { DbError } from '../../base/errors.js';
+import { guard } from '../../base/guards.js';
 import { INVALID_LSN, formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import { checkHistory, commonPoint, formatHistory, lastLogEpoch } from './history.js';

@@ -1,7 +1,7 @@
 /**
  * Quorum sizes: the defaults, which ones are safe, and how many nodes an election or a rejoining node needs.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Configuration } from './types.js';
 
 export interface QuorumOptions {

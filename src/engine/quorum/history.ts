@@ -1,5 +1,5 @@
 /** Epoch histories: validating one, and finding how far two WALs agree. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import { VOLUME_MODES, type Epoch, type EpochEntry, type EpochHistory } from './types.js';

@@ -1,5 +1,5 @@
 /** The newest configuration of the volume that a storage node has received, and whether it is settled. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { checkStep, sameConfiguration } from './membership.js';
 import type { MembershipRecord, Configuration } from './types.js';
 

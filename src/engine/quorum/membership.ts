@@ -47,7 +47,7 @@
  * A new node first joins as a member without a vote. It receives WAL and is rebuilt like a node that lost its
  * disk. A further generation then gives it its vote.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { QuorumConfig } from './config.js';
 import type { Configuration, Member } from './types.js';
 

@@ -6,7 +6,7 @@
  * later epochs inherit it. A change is therefore committed with the start of its epoch, and is stored, relayed, rebuilt
  * and truncated by the same rules as the WAL (rule 10 of README.md in this directory).
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { INVALID_LSN, type Lsn } from '../lsn.js';
 import { historyUpTo, lastLogEpoch } from './history.js';
 import type { EpochEntry, EpochHistory, VolumeMode, WriterKind } from './types.js';

@@ -2,7 +2,7 @@
  * The rules by which a compute is elected as the writer, and by which its WAL counts as committed. README.md
  * in this directory introduces the protocol.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { INVALID_LSN, formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import type { QuorumConfig } from './config.js';

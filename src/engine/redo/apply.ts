@@ -9,7 +9,7 @@
  *   pd_lsn >= end    left alone ('skipped')
  *   else             the handler edits it and pd_lsn := end of record
  */
-import { DbError, type ErrorCode } from '../errors.js';
+import { DbError, type ErrorCode } from '../../base/errors.js';
 import { formatLsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { isNewPage, pdLsn, setPdLsn } from '../page/header.js';

@@ -2,7 +2,7 @@
  * B-tree pages as redo builds them from scratch, posting list splits, and other code that several record
  * types share (nbtxlog.c, PostgreSQL 18).
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import {
   BT_META_SIZE,
   btFlags,

@@ -7,7 +7,7 @@
  * allocates nothing; runs of tuples that lie side by side, as most do, are moved together. The workspace is
  * shared by all rebuilds: they are synchronous and end before the next one starts.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import {
   BT_IS_POSTING,
   BT_MAX_ITEM_SIZE,

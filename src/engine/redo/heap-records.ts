@@ -1,7 +1,7 @@
 /**
  * Opcodes, flag bits and main-data sizes of the Heap and Heap2 records (access/heapam_xlog.h, PostgreSQL 18).
  */
-import type { DbError } from '../errors.js';
+import type { DbError } from '../../base/errors.js';
 import { vmBlockOf } from '../page/vm.js';
 import { ForkNumber, type BlockRef, type WalRecord } from '../wal/types.js';
 import { redoError } from './types.js';

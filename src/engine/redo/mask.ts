@@ -3,7 +3,7 @@
  * manager and common/bufmask.c, PostgreSQL 18): hint bits, command ids, unused space. Used to compare pages
  * with consistency images, never for serving them.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../page/constants.js';
 import {
   HEAP_TUPLE_HEADER_SIZE,

@@ -3,7 +3,7 @@
  * (access/common/bufmask.c, PostgreSQL 18). A mask zeroes the bytes that may differ between a replayed page
  * and the primary's; MASK_MARKER is 0.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { BRIN_EVACUATE_PAGE, brinFlags, brinPageType, BrinPageType, setBrinFlags } from '../page/brin.js';
 import {
   btFlags,

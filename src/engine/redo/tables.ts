@@ -1,6 +1,6 @@
 /** The redo tables of all resource managers, flattened for lookup by (rmid, xl_info). */
 import { formatLsn } from '../lsn.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
 import { brinTable } from './brin.js';
 import { btreeTable } from './btree.js';

@@ -4,7 +4,7 @@
  * pd_lsn test and its stamping belong to the driver, and a record's other blocks may live on another storage
  * node, so a handler never asks for them.
  */
-import { DbError, type ErrorCode } from '../errors.js';
+import { DbError, type ErrorCode } from '../../base/errors.js';
 import type { BlockRef, WalRecord } from '../wal/types.js';
 
 /**

@@ -1,5 +1,5 @@
 /** The document stored in a volume's register, which lists its members. */
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { parsePlacement, type Placement } from '../placement/placement.js';
 import { parseConfiguration, sameConfiguration, type Configuration } from '../quorum/index.js';
 

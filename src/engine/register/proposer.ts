@@ -2,7 +2,7 @@
  * The proposer's side of the register: a change with its attempts, the rounds and their votes, and the refill
  * of a node that lost its state.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { quorumOf, type QuorumConfig } from '../quorum/index.js';
 import { parseDocument, type MembersDocument } from './document.js';
 import type {

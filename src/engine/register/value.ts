@@ -1,5 +1,5 @@
 /** Ballots and values of the register: their order, and the validation of received ones. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Accepted, Ballot, Value } from './types.js';
 
 /** The limit of a value's text, in UTF-8. */

@@ -1,6 +1,6 @@
 /** Reads the file of a trace. It may come from anywhere, so every event is checked. */
 import { open } from 'node:fs/promises';
-import { DbError, errnoWords, isDbError } from '../errors.js';
+import { DbError, errnoWords, isDbError } from '../../base/errors.js';
 import { FIRST_LINE, FORMAT, LAST_LINE_BEGINS, REQUEST_BEGINS } from './perfetto.js';
 import { Trace } from './trace.js';
 import { LIMIT_MAX, SOURCES, type TraceEvent, type TraceHeader } from './types.js';

@@ -1,5 +1,5 @@
 /** Checks the options of a trace. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { LIMIT_DEFAULT, LIMIT_MAX, type TraceOptions } from './types.js';
 
 /** Fills in the defaults. Throws USAGE_TRACE. */

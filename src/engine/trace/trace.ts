@@ -2,7 +2,7 @@
 import { createWriteStream } from 'node:fs';
 import { rename, rm } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
-import { DbError, errnoWords } from '../errors.js';
+import { DbError, errnoWords } from '../../base/errors.js';
 import { traceLines } from './perfetto.js';
 import {
   COMMIT_STAGES,

@@ -3,7 +3,7 @@
  * bytes, ours next to PostgreSQL's, and the record as pg_waldump describes it. Differences are found on the
  * masked pages, and shown from the unmasked ones.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, readPageLsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import {

@@ -3,7 +3,7 @@
  * the store as of the applied LSN. Pages that the current batch has changed are kept until it is written; the
  * others are in an LRU cache.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import type { PageKey } from '../pages/types.js';

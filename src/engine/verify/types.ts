@@ -2,7 +2,7 @@
  * The verifier's types. PostgreSQL writes a page image beside each change when wal_consistency_checking is
  * on; replaying the change here must produce the same page, after the masks of mask.ts.
  */
-import type { DbError } from '../errors.js';
+import type { DbError } from '../../base/errors.js';
 import type { RedoContext, RedoResult } from '../redo/index.js';
 import type { BlockRef, RelFileLocator, WalRecord } from '../wal/types.js';
 

@@ -4,7 +4,7 @@
  * verifyBackupPageConsistency).
  */
 import { parseParameterChange } from '../control/advance.js';
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { writePageLsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { isNewPage } from '../page/header.js';

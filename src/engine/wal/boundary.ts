@@ -1,5 +1,5 @@
 /** The scanner with which a writer finds record boundaries in the WAL that PostgreSQL sends. */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
 import { copyBytes, readU32 } from '../page/bytes.js';
 import { XLOG_BLCKSZ as PAGE } from '../page/constants.js';

@@ -3,7 +3,7 @@
  * wal_compression: LZ4, pglz and zstd.
  */
 import { Decompress } from 'fzstd';
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { BKPIMAGE_COMPRESSED, BKPIMAGE_LZ4, BKPIMAGE_PGLZ, u32 } from './format.js';

@@ -1,5 +1,5 @@
 /** The check that another server's WAL continues a volume's, and its division into whole records. */
-import { DbError, isDbError } from '../errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, maxAlign, type Lsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { RecordBoundaryScanner } from './boundary.js';

@@ -11,7 +11,7 @@
  *
  * Nothing here trusts a length: each is checked against the record before it is used.
  */
-import { DbError, type ErrorCode } from '../errors.js';
+import { DbError, type ErrorCode } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { BLCKSZ } from '../page/constants.js';

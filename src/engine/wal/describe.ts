@@ -2,7 +2,7 @@
  * Describes records as pg_waldump and pg_walinspect print them: every resource manager and record type of
  * PostgreSQL 18.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { btreeDesc } from './desc/btree.js';

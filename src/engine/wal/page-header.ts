@@ -3,7 +3,7 @@
  *   0 xlp_magic u16, 2 xlp_info u16, 4 xlp_tli u32, 8 xlp_pageaddr u64, 16 xlp_rem_len u32, 20 pad 4       = 24 bytes
  *   first page of a segment: 24 xlp_sysid u64, 32 xlp_seg_size u32, 36 xlp_xlog_blcksz u32                 = 40 bytes
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, writeLsn, type Lsn } from '../lsn.js';
 import { majorOf, MAJORS_TEXT, majorWith, type OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';

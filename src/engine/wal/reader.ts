@@ -3,7 +3,7 @@
  * network. A `WalSource` returns bytes by LSN; `WalReader` finds the first record, decodes, and reports where
  * and why the WAL ended.
  */
-import { DbError, errorMessage, isDbError } from '../errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';

@@ -4,7 +4,7 @@
 import { watch, type FSWatcher } from 'node:fs';
 import { open, readdir, type FileHandle } from 'node:fs/promises';
 import path from 'node:path';
-import { DbError, isAbsent } from '../errors.js';
+import { DbError, isAbsent } from '../../base/errors.js';
 import type { Lsn } from '../lsn.js';
 import { MAJORS_TEXT } from '../majors.js';
 import { LONG_PAGE_HEADER } from './format.js';

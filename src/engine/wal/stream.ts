@@ -10,7 +10,7 @@
  * A record is returned when every byte up to its end LSN (padding, and the rest after a SWITCH) has been
  * pushed. So `position` never runs ahead of the bytes received, and a new decoder can start there.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';

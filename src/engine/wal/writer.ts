@@ -3,7 +3,7 @@
  * XLogRecordAssemble, xlog.c CopyXLogRecordToWAL). Used for the records that storage itself adds to a WAL:
  * the checkpoint that a new writer starts from, and LogicalMessage records that carry files.
  */
-import { DbError } from '../errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, writeLsn, type Lsn } from '../lsn.js';
 import { BLCKSZ, XLOG_BLCKSZ } from '../page/constants.js';
 import { recordCrc } from './crc32c.js';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
-import { within } from '../../net/time/waiting.js';
+import { within } from '../../base/time/waiting.js';
 import type { Refusal } from '../../pgwire/startup.js';
 import type { KnownBranch } from '../branch-choice.js';
 import type { BranchRoutes } from '../branch-routes.js';

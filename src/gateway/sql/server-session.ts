@@ -5,8 +5,8 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import pg from 'pg';
-import { errorMessage } from '../../engine/errors.js';
-import { orAfter } from '../../net/time/waiting.js';
+import { errorMessage } from '../../base/errors.js';
+import { orAfter } from '../../base/time/waiting.js';
 import { RelayedConnection } from '../../pgwire/client/server-connection.js';
 import { CANCEL_REQUEST, frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { proveAsLibpq } from '../../pgwire/client/password.js';

@@ -2,7 +2,7 @@
  * Limits the sessions that HTTP requests have on each branch. No session is reused, because nothing but a login
  * shows what a login would give: a login trigger may run any code, and DISCARD ALL leaves libraries as they are.
  */
-import { within } from '../../net/time/waiting.js';
+import { within } from '../../base/time/waiting.js';
 import { refused } from './errors.js';
 import type { Caller } from './logins.js';
 

@@ -11,7 +11,7 @@ import {
 import { restoringReport, type RestoringReport } from '../../cluster/status/restoring.js';
 import { leaseOf } from '../../cluster/status/status.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { formatLsn, parseLsn } from '../../engine/lsn.js';
 import {
   isPageNode,

@@ -2,7 +2,7 @@
  * Decodes a page into plain JSON, down to the columns of heap tuples. `inspect page` prints it, or text made
  * from it.
  */
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, readPageLsn } from '../../engine/lsn.js';
 import { parseBtreePage, type BtreeTuple } from '../../engine/page/btree.js';
 import { BLCKSZ } from '../../engine/page/constants.js';

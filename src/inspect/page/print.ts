@@ -1,5 +1,5 @@
 /** A decoded page in lines of at most 80 columns. */
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import type { BtreeJson, DecodedPage, ItemJson } from './decode.js';
 import type { FactJson, IndexPageJson } from './index-pages.js';
 import type { PageReport } from './report.js';

@@ -1,5 +1,5 @@
 /** The report of `inspect relation`: a relation's forks, and on each node the versions of its pages. */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { hasGroup } from '../../engine/placement/group-mask.js';
 import type { HeldGroups } from '../../engine/placement/held-groups.js';

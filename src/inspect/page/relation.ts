@@ -1,6 +1,6 @@
 /** Resolves a relation to its files. Numbers need no server; a name is looked up in PostgreSQL. */
 import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { Attribute } from './decode.js';
 import { parseRelation } from '../wal/input.js';

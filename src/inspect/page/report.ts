@@ -1,5 +1,5 @@
 /** Fetches a page, its relation's size and its version chain from a volume. */
-import { DbError, isDbError, reworded } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { decodePage, type DecodedPage } from './decode.js';
 import type { InspectedRelation } from './relation.js';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { memberTroubles, moveObstacles } from '../../cluster/spread/obstacles.js';
 import { withNodes } from '../../cluster/connections/node-clients.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import {
   placementReport,
   samplePlacement,

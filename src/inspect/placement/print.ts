@@ -1,5 +1,5 @@
 /** `aurora inspect placement` as text. Its tables leave out their least important columns to fit. */
-import { shellWord } from '../../cluster/shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import {
   paintLines,

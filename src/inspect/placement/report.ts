@@ -4,7 +4,7 @@ import { branchNamer } from '../../cluster/spread/obstacles.js';
 import { takeOverMembers } from '../../cluster/status/sync-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../../cluster/connections/node-clients.js';
 import { askSpread, type PlacementSummary, type Spread } from '../../cluster/status/spread.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import type { GroupCoverage } from '../../engine/placement/coverage.js';
 import { stripesOf } from '../../engine/placement/striping.js';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ExportSource } from '../../cluster/export/source.js';
 import { readUnchanged } from '../../compute/nodes/unchanged.js';
 import { parseDataPath } from '../../compute/pagein/page-path.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { latencies, type Trace, type TraceSummary } from '../../engine/trace/trace.js';
 import type { NodeFetch } from '../../engine/trace/types.js';

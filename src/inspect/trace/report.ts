@@ -1,5 +1,5 @@
 /** What `aurora trace` and `aurora trace show` report, as data and as text. */
-import { printable } from '../../engine/printable.js';
+import { printable } from '../../base/printable.js';
 import { SELECTIONS, type Selection, type Trace, type TraceSummary } from '../../engine/trace/trace.js';
 import type { TraceEvent, TraceHeader } from '../../engine/trace/types.js';
 import { tableText, type Column } from '../../terminal/table.js';

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, promises as fs, readdirSync, readSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent, unlessAbsentNow } from '../../engine/absent-files.js';
+import { unlessAbsent, unlessAbsentNow } from '../../base/absent-files.js';
 import {
   assertSupportedCluster,
   DbState,
@@ -12,7 +12,7 @@ import {
   parseRelationFileName,
   type ControlFile,
 } from '../../engine/control/index.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';

@@ -3,7 +3,7 @@
  * over the network.
  */
 import { parseControlFile, type ControlFile, type ControlState } from '../../engine/control/index.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { vmBlockOf } from '../../engine/page/vm.js';

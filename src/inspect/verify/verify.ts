@@ -3,7 +3,7 @@
  * it.
  */
 import path from 'node:path';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { formatMismatch, MemoryPages, RedoVerifier, type TypeCount } from '../../engine/verify/index.js';
 import { LONG_PAGE_HEADER } from '../../engine/wal/format.js';

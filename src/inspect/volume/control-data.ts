@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { Manifest } from '../../cluster/records/manifest.js';
 import { parseControlFile, type CheckPoint, type ControlState } from '../../engine/control/index.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, readLsn, type Lsn } from '../../engine/lsn.js';
 import { majorWith } from '../../engine/majors.js';
 import { segmentFileName } from '../../engine/wal/segments.js';

@@ -11,7 +11,7 @@ import { isPageNode } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { logDirectory } from '../../storage/directories.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/connections/node-clients.js';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 
 export interface LeaseReport {
   node: string;

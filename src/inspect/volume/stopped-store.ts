@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { PageStore } from '../../engine/pages/store.js';
 import { PAGES_DIRECTORY } from '../../storage/directories.js';
-import { isAlive } from '../../net/daemon/pid-file.js';
+import { isAlive } from '../../base/daemon/pid-file.js';
 
 export interface StoppedStore {
   readonly store: PageStore;

@@ -1,7 +1,7 @@
 /** A cluster's volume as a tool sees it: the storage nodes that answer, and how far the WAL is committed. */
 import { type VolumeInfo } from '../../cluster/records/manifest.js';
 import { computeStatus } from '../../cluster/daemons/control-client.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { holdsGroup } from '../../engine/placement/held-groups.js';
 import { groupOf, isStriped, type Striping } from '../../engine/placement/striping.js';

@@ -1,7 +1,7 @@
 /** Reads WAL, filters it and prints it line by line, as pg_waldump does. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
-import { jsonText, printable } from '../../engine/printable.js';
+import { jsonText, printable } from '../../base/printable.js';
 import { describeRecord, descriptionOf, imageBytes, lineWith } from '../../engine/wal/describe.js';
 import { WalReader, type WalEnd } from '../../engine/wal/reader.js';
 import { forkName } from '../../engine/wal/relation-path.js';

@@ -6,7 +6,7 @@
  */
 import { existsSync, promises as fs, type Stats } from 'node:fs';
 import path from 'node:path';
-import { DbError, errnoWords, isDbError } from '../../engine/errors.js';
+import { DbError, errnoWords, isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { RMGR_RECORD_TYPES, rmgrByName } from '../../engine/wal/describe.js';
 import { LONG_PAGE_HEADER } from '../../engine/wal/format.js';

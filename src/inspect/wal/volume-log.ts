@@ -1,6 +1,6 @@
 /** A running volume's committed WAL as a WAL source, over the network. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { WalSource } from '../../engine/wal/reader.js';
 import type { VolumeTool } from '../volume/volume.js';

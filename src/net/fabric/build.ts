@@ -1,7 +1,7 @@
 /** Finds or compiles the fabric program (program/fabric.h). Only daemons that use remote memory need it. */
 import { execFile, spawnSync } from 'node:child_process';
 import { promisify } from 'node:util';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { compilerCommand, prebuildProgram, usableProgram, type NativeProgram } from '../native-program.js';
 
 const run = promisify(execFile);

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { pause } from '../../engine/timers.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 
 export const SECRET_BYTES = 32;
 const RETRY_MS = { least: 500, most: 30_000 };

@@ -1,7 +1,7 @@
 /** A compute's side of remote memory: keeps a reader of one node's pool running, for the page-in library. */
 import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
-import { unlessAborted } from '../time/waiting.js';
+import { unlessAborted } from '../../base/time/waiting.js';
 import { usableFabric } from './build.js';
 import { keepTrying, runFabric } from './process.js';
 import type { Ticket } from './server.js';

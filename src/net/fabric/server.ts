@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { usableFabric } from './build.js';
 import { keepTrying, runFabric, SECRET_BYTES } from './process.js';
 import { statDisk } from '../disk-space.js';

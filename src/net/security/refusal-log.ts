@@ -1,6 +1,6 @@
 /** Log lines about refused connections and requests, at a bounded rate. */
 import type { Logger } from 'pino';
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 
 export interface RefusalLogOptions {
   /** Lines that may be written at once. */

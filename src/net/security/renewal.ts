@@ -1,5 +1,5 @@
 /** How long the certificates of a cluster's own CA last, and when they are renewed. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 const DEFAULT_DAYS = 365;
 /** Certificates have their dates in whole seconds, and daemons look for new files every five. */

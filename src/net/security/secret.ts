@@ -5,9 +5,9 @@
  */
 import { statSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
-import { DbError, errnoWords } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { readUserText } from '../../engine/user-file.js';
+import { DbError, errnoWords } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { readUserText } from '../../base/user-file.js';
 
 const SECRET_BYTES_MIN = 16;
 const SECRET_BYTES = 32;

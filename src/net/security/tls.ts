@@ -13,8 +13,8 @@ import {
   type SecureContextOptions,
   type TLSSocket,
 } from 'node:tls';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { readUserFile } from '../../engine/user-file.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { readUserFile } from '../../base/user-file.js';
 
 export interface TlsFiles {
   /** The CA certificates that sign the cluster's certificates, in PEM format. */

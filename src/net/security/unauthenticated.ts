@@ -1,6 +1,6 @@
 /** Limits on connections that have not authenticated yet: how many there may be, and for how long. */
 import type { Socket } from 'node:net';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 export interface StrangerLimits {
   /** Maximum number of connections. The oldest is closed to admit a new one. */

@@ -1,6 +1,6 @@
 /** Connects as libpq does: server after server, with and without TLS, until one fits target_session_attrs. */
 import pg from 'pg';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { requireChannelBinding } from './channel-binding.js';
 import { unsupported } from './connection-string.js';
 import type { ConnectionOptions, ResolvedConnection, ServerAddress, SessionWish } from './options.js';

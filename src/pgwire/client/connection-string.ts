@@ -1,5 +1,5 @@
 /** Connection URIs and "key=value" strings, read as libpq reads them. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 /** Keywords of a connection string, each with its environment variable. */
 const ENVIRONMENT = {

@@ -4,8 +4,8 @@
  */
 import os from 'node:os';
 import type pg from 'pg';
-import { DbError } from '../../engine/errors.js';
-import { timerMs } from '../../engine/timers.js';
+import { DbError } from '../../base/errors.js';
+import { timerMs } from '../../base/timers.js';
 import {
   choose,
   parametersFromEnv,

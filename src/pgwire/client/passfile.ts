@@ -1,7 +1,7 @@
 /** ~/.pgpass: a password for each server and user, as libpq looks it up. */
 import fs from 'node:fs';
 import os from 'node:os';
-import { readUserText } from '../../engine/user-file.js';
+import { readUserText } from '../../base/user-file.js';
 
 /**
  * Finds the password of the first line that fits "host:port:database:user"; null without one. `warn` is called for a

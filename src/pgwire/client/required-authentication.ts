@@ -1,6 +1,6 @@
 /** require_auth: the methods with which a server may ask the client to log in. */
 import type pg from 'pg';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { LoginChecks } from './channel-binding.js';
 
 const METHODS = ['password', 'md5', 'gss', 'sspi', 'scram-sha-256', 'oauth', 'none'];

@@ -1,9 +1,9 @@
 /** pg_service.conf: connection parameters under a name, read as libpq reads them. */
 import os from 'node:os';
 import path from 'node:path';
-import { DbError, errnoWords, errorMessage, isAbsent } from '../../engine/errors.js';
+import { DbError, errnoWords, errorMessage, isAbsent } from '../../base/errors.js';
 import { setParameter, type ConnectionParameters } from './connection-string.js';
-import { readUserText } from '../../engine/user-file.js';
+import { readUserText } from '../../base/user-file.js';
 
 /**
  * Where the packages of PostgreSQL keep the one for all users:

@@ -3,9 +3,9 @@ import fs from 'node:fs';
 import os from 'node:os';
 import type { ConnectionOptions as TlsOptions, SecureVersion } from 'node:tls';
 import type pg from 'pg';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { choose, unsupported, type ConnectionParameters } from './connection-string.js';
-import { readUserFile } from '../../engine/user-file.js';
+import { readUserFile } from '../../base/user-file.js';
 
 const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full'] as const;
 export type SslMode = (typeof MODES)[number];

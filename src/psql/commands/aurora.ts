@@ -6,7 +6,7 @@ import { resultTable } from '../print/result.js';
 import { execute, type RowsResult } from '../queries/run.js';
 import type { Session } from '../session.js';
 import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import type { ClusterState } from '../cluster-state.js';
 
 async function runAurora({ session }: SlashContext): Promise<SlashResult> {

@@ -7,7 +7,7 @@ import {
 } from '../../pgwire/client/connection-string.js';
 import pg from 'pg';
 import { localeEncoding } from '../../pgwire/text/encoding.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { tableOf } from '../print/types.js';
 import { afterFailover, openWire } from '../reconnect.js';
 import { execute } from '../queries/run.js';

@@ -1,5 +1,5 @@
 /** Files, the shell and quitting: \i, \o, \copy, \cd, \!, \s, \q, \restrict. */
-import { errnoWords } from '../../engine/errors.js';
+import { errnoWords } from '../../base/errors.js';
 import { expandTilde } from '../io.js';
 import { EXIT_SUCCESS } from '../session.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';

@@ -1,7 +1,7 @@
 /** \lo_import, \lo_export, \lo_unlink, \lo_list: large objects from and to files on this side. */
 import fs from 'node:fs';
 import pg from 'pg';
-import { errnoWords } from '../../engine/errors.js';
+import { errnoWords } from '../../base/errors.js';
 import { expandTilde } from '../io.js';
 import { htmlEscape } from '../print/markup.js';
 import { execute, lookUp } from '../queries/run.js';

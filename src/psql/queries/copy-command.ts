@@ -1,6 +1,6 @@
 /** \copy: COPY with the file, program or stream on this side. */
 import fs from 'node:fs';
-import { errnoWords } from '../../engine/errors.js';
+import { errnoWords } from '../../base/errors.js';
 import { canonicalPath, captureShell, describeStatus, expandTilde, FileSink, PipeSink } from '../io.js';
 import { BufferLines, FileLines } from '../line-source.js';
 import type { SendOptions } from './execution.js';

@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { errnoWords } from '../../engine/errors.js';
+import { errnoWords } from '../../base/errors.js';
 import { canonicalPath, expandTilde, runShell } from '../io.js';
 import type { Session } from '../session.js';
 import { bytesOf } from '../../pgwire/text/text.js';

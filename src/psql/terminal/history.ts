@@ -1,7 +1,7 @@
 /** The input history, in psql's file (~/.psql_history). */
 import fs from 'node:fs';
 import os from 'node:os';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { expandTilde } from '../io.js';
 import type { Session } from '../session.js';
 import { bytesOf, decodeText } from '../../pgwire/text/text.js';

@@ -3,9 +3,9 @@ import { inSession } from '../../cluster/computes/own-session.js';
 import { sql } from '../../cluster/computes/wire-sql.js';
 import { SQL_ASCII_HARM } from '../../cluster/create/initdb-warnings.js';
 import { defaultServer } from '../../cluster/default-server.js';
-import { isDbError, withHint } from '../../engine/errors.js';
-import { pause } from '../../engine/timers.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { isDbError, withHint } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { type Say } from '../output.js';
 
 /** The pause between attempts to read the encodings doubles up to this; then they end. */

@@ -1,7 +1,7 @@
 /** Translates the settings for a new cluster, which are those of PostgreSQL's container image, into options of its creation. */
 import type { CreateOptions } from '../../cluster/create/create.js';
 import { Cluster } from '../../cluster/records/cluster.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { majorOf } from '../../engine/majors.js';
 import type { Say } from '../output.js';
 import type { ServeSettings } from '../settings.js';

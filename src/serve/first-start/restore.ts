@@ -2,7 +2,7 @@
 import { openCatalog } from '../../archive/catalog.js';
 import type { ClusterOptions } from '../../cluster/create/create.js';
 import { restoreCluster } from '../../cluster/create/restore.js';
-import { isDbError, reworded } from '../../engine/errors.js';
+import { isDbError, reworded } from '../../base/errors.js';
 import type { Say } from '../output.js';
 import type { RestoreWish } from '../settings.js';
 

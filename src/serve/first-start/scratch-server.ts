@@ -6,11 +6,11 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
 import type { NewDataDirectory } from '../../cluster/create/create.js';
-import { shellWord } from '../../cluster/shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { credentials } from '../../compute/postgres/install.js';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { DbError, errnoWords, hasErrno } from '../../engine/errors.js';
-import { orAfter } from '../../net/time/waiting.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { DbError, errnoWords, hasErrno } from '../../base/errors.js';
+import { orAfter } from '../../base/time/waiting.js';
 import type { Say } from '../output.js';
 
 /** Only part of the name of a socket in a private directory. */

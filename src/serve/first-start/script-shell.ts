@@ -3,7 +3,7 @@
  * holds for the later ones: variables, functions, options and the working directory.
  */
 import type { Duplex } from 'node:stream';
-import { shellWord } from '../../cluster/shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import type { Say } from '../output.js';
 import type { ScratchServer } from './scratch-server.js';
 

@@ -5,7 +5,7 @@ import { Cluster } from '../../cluster/records/cluster.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/connections/node-clients.js';
 import { storagePid } from '../../cluster/directory/running.js';
 import { DEFAULT_FAILOVER_TIMES, isHeard, primaryOf } from '../../engine/computes/policy.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import { ownDirectory } from './progress.js';
 
 const markOf = (root: string): string => path.join(ownDirectory(root), 'copied');

@@ -8,7 +8,7 @@ import type { IncomingMessage, RequestListener } from 'node:http';
 import https from 'node:https';
 import net from 'node:net';
 import { promisify } from 'node:util';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import { listen } from '../../gateway/gateway.js';
 import type { Endpoint } from '../../net/storage-client.js';
 

@@ -11,10 +11,10 @@ import {
   removeUnfinishedCluster,
 } from '../../cluster/files/new-directory.js';
 import type { HostPart } from '../../cluster/hosts/join/token.js';
-import { readIfThere } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { parseStored, withFields } from '../../engine/stored-json.js';
+import { readIfThere } from '../../base/absent-files.js';
+import { DbError } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { parseStored, withFields } from '../../base/stored-json.js';
 import { removeScratch } from '../first-start/scratch-directory.js';
 
 const OWN_DIRECTORY = 'serve';

@@ -1,6 +1,6 @@
 /** The HTTP API, inside the process of `aurora serve`. */
 import { once } from 'node:events';
-import { daemonLogger } from '../../net/daemon/daemon-log.js';
+import { daemonLogger } from '../../base/daemon/daemon-log.js';
 import type { Output } from '../output.js';
 import type { ApiSettings, ServeSettings } from '../settings.js';
 import type { ClientCertificate } from '../upkeep/client-certificate.js';

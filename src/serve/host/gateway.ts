@@ -6,8 +6,8 @@ import { createInterface } from 'node:readline';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { freePort } from '../../cluster/ports.js';
 import { sslFile } from '../../cluster/tls/ssl-file.js';
-import { DbError } from '../../engine/errors.js';
-import { packageRoot } from '../../engine/package-root.js';
+import { DbError } from '../../base/errors.js';
+import { packageRoot } from '../../base/package-root.js';
 import { GatewayRecord } from '../../gateway/record.js';
 import { servedEnvironment } from '../../gateway/served.js';
 import type { WorkerMessage } from '../../gateway/supervisor.js';
@@ -19,12 +19,12 @@ import {
   RECOVERED_MS,
   restartAfter,
   type Restarts,
-} from '../../net/daemon/restart-policy.js';
+} from '../../base/daemon/restart-policy.js';
 import { addressText } from '../../net/routes.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { Output } from '../output.js';
-import { pause } from '../../engine/timers.js';
+import { pause } from '../../base/timers.js';
 import { isEverywhere, LOOPBACK, type GatewaySettings, type ServeSettings } from '../settings.js';
 
 export class GatewayProcess {

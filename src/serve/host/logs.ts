@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { LogFileTail, logFiles, type LogFile } from '../../cluster/status/log-files.js';
-import { isDbError, withHint } from '../../engine/errors.js';
+import { isDbError, withHint } from '../../base/errors.js';
 import { withoutRepeats, type Output } from '../output.js';
-import { pause } from '../../engine/timers.js';
+import { pause } from '../../base/timers.js';
 
 const ROUND_MS = 250;
 /** New logs are looked for less often, and so are the lines of branches, of which there may be hundreds. */

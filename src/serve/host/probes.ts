@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import http from 'node:http';
 import { text } from 'node:stream/consumers';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { listen } from '../../gateway/gateway.js';
 import type { Endpoint } from '../../net/storage-client.js';
 

@@ -1,7 +1,7 @@
 /** The end of a host: it hands over, its gateway drains, and its daemons stop. */
 import { stopCluster } from '../../cluster/daemons/stop.js';
-import { isDbError } from '../../engine/errors.js';
-import { within } from '../../net/time/waiting.js';
+import { isDbError } from '../../base/errors.js';
+import { within } from '../../base/time/waiting.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { handOverAll } from '../upkeep/hand-over.js';
 

@@ -6,7 +6,7 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { settleAsSameMember } from '../../cluster/files/new-place.js';
 import { computePid, isStorageActive } from '../../cluster/directory/running.js';
 import type { Network } from '../../cluster/network.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { isLoopback } from '../../net/security/tls.js';
 import { markIfCopied } from '../forming/copy.js';
 import type { Say } from '../output.js';

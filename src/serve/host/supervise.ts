@@ -1,6 +1,6 @@
 /**
  * Restarts the daemons of this host that should run and do not, main's and the branches'. Commands record which should
- * (net/daemon/wanted-file.ts). A storage node's own watchdog comes first.
+ * (base/daemon/wanted-file.ts). A storage node's own watchdog comes first.
  */
 import { setImmediate } from 'node:timers/promises';
 import { endDaemon } from '../../cluster/daemons/daemon-process.js';
@@ -9,10 +9,10 @@ import { Cluster } from '../../cluster/records/cluster.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
 import { whileStartingHere } from '../../cluster/files/new-place.js';
 import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
-import { DbError, isDbError, withHint } from '../../engine/errors.js';
-import { pause } from '../../engine/timers.js';
-import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
-import { isWanted, recordUnwanted, recordWanted, wantedIn } from '../../net/daemon/wanted-file.js';
+import { DbError, isDbError, withHint } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
+import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../base/daemon/restart-policy.js';
+import { isWanted, recordUnwanted, recordWanted, wantedIn } from '../../base/daemon/wanted-file.js';
 import { type Say } from '../output.js';
 import { START_MS } from './start.js';
 

@@ -1,6 +1,6 @@
 /** Tells systemd about a service of Type=notify. Node.js has no datagram sockets in the unix domain, so systemd-notify does. */
 import { execFile } from 'node:child_process';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import type { Say } from '../output.js';
 
 const NOTIFY_MS = 10_000;

@@ -7,7 +7,7 @@ import { makeDirectories } from '../../cluster/files/new-directory.js';
 import { realPath } from '../../cluster/directory/place.js';
 import { computePid } from '../../cluster/directory/running.js';
 import { Cluster } from '../../cluster/records/cluster.js';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import type { Say } from '../output.js';
 
 const OPEN_TO_OTHERS = 0o077;

@@ -1,11 +1,11 @@
 /** Applies the backup settings of `aurora serve`, which all hosts do at each start. */
 import { openStore, storePlace } from '../../archive/stores/open.js';
 import { volumesIn } from '../../archive/volumes.js';
-import { shellWord } from '../../cluster/shell-word.js';
+import { shellWord } from '../../base/shell-word.js';
 import { withComputes } from '../../cluster/status/all-computes.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
-import { DbError, isDbError, withHint } from '../../engine/errors.js';
+import { DbError, isDbError, withHint } from '../../base/errors.js';
 import { type Say } from '../output.js';
 import type { BackupWish } from '../settings.js';
 

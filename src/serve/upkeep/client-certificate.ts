@@ -19,10 +19,10 @@ import {
 } from '../../cluster/tls/certificates.js';
 import { sslFile } from '../../cluster/tls/ssl-file.js';
 import { chooseAccount, reachableBy } from '../../compute/postgres/account.js';
-import { readIfThere } from '../../engine/absent-files.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { readIfThere } from '../../base/absent-files.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFile } from '../../base/replace-file.js';
 import type { Say } from '../output.js';
 import type { IssuedCertificate, ServeSettings } from '../settings.js';
 import { readGiven } from './given-certificate.js';

@@ -12,9 +12,9 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { computeDaemonName } from '../../cluster/directory/running.js';
 import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
 import { hostsIn, isRemoved, ownHost, recordOwnHost } from '../../cluster/hosts/record/host-list.js';
-import { isDbError, withHint } from '../../engine/errors.js';
+import { isDbError, withHint } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
-import { recordWanted, wantedIn } from '../../net/daemon/wanted-file.js';
+import { recordWanted, wantedIn } from '../../base/daemon/wanted-file.js';
 import { type Say } from '../output.js';
 
 /** A command that could not announce its change does not tell this process, so it also looks without a cause. */

@@ -1,9 +1,9 @@
 /** Reads the files of --ssl-cert and --ssl-key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../base/errors.js';
 import type { GivenCertificate } from '../settings.js';
-import { readUserText } from '../../engine/user-file.js';
+import { readUserText } from '../../base/user-file.js';
 
 /** Returns the certificate with its chain, and the key. Throws USAGE_TLS. */
 export function readGiven({ certFile, keyFile }: GivenCertificate): string {

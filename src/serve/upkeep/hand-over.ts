@@ -10,9 +10,9 @@ import type { ComputeStatus } from '../../compute/control/status.js';
 import { leavingStep } from '../../engine/computes/leaving.js';
 import { primaryOf } from '../../engine/computes/policy.js';
 import { followedBy, type KnownCompute } from '../../engine/computes/types.js';
-import { errorMessage, isDbError } from '../../engine/errors.js';
-import { inParallel } from '../../net/time/in-parallel.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
+import { inParallel } from '../../base/time/in-parallel.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import type { Say } from '../output.js';
 import { HostComputes, servedHere } from './host-computes.js';
 

@@ -5,7 +5,7 @@ import { Computes } from '../../cluster/status/all-computes.js';
 import { withNodes, type NodeClients } from '../../cluster/connections/node-clients.js';
 import { mergeReports } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { quorumOf } from '../../engine/quorum/index.js';
 
 const ASK_MS = 3000;

@@ -7,12 +7,12 @@ import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/st
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
 import { isDue, renewalCheckMs } from '../../net/security/renewal.js';
 import { addressText } from '../../net/routes.js';
-import { untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../base/time/waiting.js';
 import { warnOfSqlAscii } from '../first-start/encoding.js';
 import { warnOfOtherVersion } from '../first-start/options.js';
-import { withHint } from '../../engine/errors.js';
+import { withHint } from '../../base/errors.js';
 import { withoutRepeats, type Say } from '../output.js';
-import { pause } from '../../engine/timers.js';
+import { pause } from '../../base/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
 import { ClientCertificate } from './client-certificate.js';

@@ -1,7 +1,7 @@
 /** Brings parts of a base backup into one page store: each once, and a bounded number at a time. */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { BaseParts } from '../../archive/base/base-parts.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { BackupPart, Fetcher } from '../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { PageKey } from '../../engine/pages/types.js';

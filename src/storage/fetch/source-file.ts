@@ -6,10 +6,10 @@ import { readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type { BaseManifest } from '../../archive/base/page-index.js';
 import type { StorePlace } from '../../archive/stores/open.js';
-import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
-import { guard } from '../../engine/guards.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
-import { syncPathNow } from '../../engine/sync-path.js';
+import { DbError, errorMessage, isAbsent } from '../../base/errors.js';
+import { guard } from '../../base/guards.js';
+import { replaceFileNow } from '../../base/replace-file.js';
+import { syncPathNow } from '../../base/sync-path.js';
 
 /** fill: the nodes fetch all pages. on-demand: only those that are read, for a cluster that is soon thrown away. */
 export type InstantMode = 'fill' | 'on-demand';

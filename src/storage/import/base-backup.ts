@@ -15,7 +15,7 @@ import {
   withoutChecksums,
   type ControlFile,
 } from '../../engine/control/index.js';
-import type { DbError } from '../../engine/errors.js';
+import type { DbError } from '../../base/errors.js';
 import { formatLsn, lsn, parseLsn, readLsn, type Lsn } from '../../engine/lsn.js';
 import { copiesDatabase } from '../../engine/pages/effects/clusterwide.js';
 import { Ingester } from '../../engine/pages/ingest.js';

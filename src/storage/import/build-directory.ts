@@ -1,7 +1,7 @@
 /** Creates a directory so that a crash leaves all of it or none. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { syncPath } from '../../engine/sync-path.js';
+import { syncPath } from '../../base/sync-path.js';
 import { exists, list, refusal } from './import-source.js';
 
 /**

@@ -5,7 +5,7 @@
 import type { Dirent } from 'node:fs';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../engine/absent-files.js';
+import { unlessAbsent } from '../../base/absent-files.js';
 import {
   assertSupportedCluster,
   DbState,
@@ -15,7 +15,7 @@ import {
   type ControlFile,
 } from '../../engine/control/index.js';
 import { CHECKPOINT_SIZE } from '../../engine/control/checkpoint.js';
-import { DbError, type ErrorCode } from '../../engine/errors.js';
+import { DbError, type ErrorCode } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import {
   MAJORS_TEXT,

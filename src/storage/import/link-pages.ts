@@ -7,7 +7,7 @@ import type { Catalog } from '../../archive/catalog.js';
 import { ancestorsOf, VolumeStore } from '../../archive/format/volume.js';
 import { pinName, writePin } from '../../archive/pins.js';
 import { placeOf } from '../../archive/stores/open.js';
-import { isDbError } from '../../engine/errors.js';
+import { isDbError } from '../../base/errors.js';
 import { finish } from '../../engine/pages/rows/scan.js';
 import { contentsInSteps } from '../../engine/pages/upkeep/base-contents.js';
 import { PageRebuild } from '../../engine/pages/upkeep/rebuild.js';

@@ -7,10 +7,10 @@
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
+import { DbError, errorMessage, isAbsent } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { parsePlacement, type Placement } from '../../engine/placement/placement.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 
 export interface PendingRestore {
   /** The volume's directory in the backup store. Each host reads it with its own credentials. */

@@ -9,7 +9,7 @@ import { endTimeOf } from '../../engine/control/xact-record.js';
 import type { CatalogSource } from '../../engine/copies/catalog.js';
 import { fileMessageRecord, inheritedNotice } from '../../engine/copies/inherited.js';
 import { appendSwitch, historyFile, nextTimeline, timelineOf } from '../../engine/copies/timeline.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { LogClock, newestTime } from '../../engine/log-clock.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';

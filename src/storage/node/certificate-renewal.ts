@@ -6,7 +6,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { isDue, renewalCheckMs } from '../../net/security/renewal.js';
 import { notAfterOf } from '../../net/security/tls.js';
 import type { OwnCommands } from './own-commands.js';

@@ -3,9 +3,9 @@ import { promises as fs } from 'node:fs';
 import { constants, setPriority } from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { unlessAbsent } from '../../engine/absent-files.js';
-import { errorMessage } from '../../engine/errors.js';
-import type { Pace } from '../../net/time/pace.js';
+import { unlessAbsent } from '../../base/absent-files.js';
+import { errorMessage } from '../../base/errors.js';
+import type { Pace } from '../../base/time/pace.js';
 
 /**
  * RocksDB's name for its compacting threads. Flushes, which writes may have to wait for, run in other

@@ -2,9 +2,9 @@
  * Watches a storage node's free disk space, so that its volumes stop accepting WAL before the disk is full.
  */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../engine/errors.js';
+import { errorMessage } from '../../base/errors.js';
 import { shortBelow } from '../../engine/placement/disk-room.js';
-import type { Pace } from '../../net/time/pace.js';
+import type { Pace } from '../../base/time/pace.js';
 import type { DiskConfig } from '../config.js';
 import type { Disk } from '../volume/disk.js';
 import { statDisk } from '../../net/disk-space.js';

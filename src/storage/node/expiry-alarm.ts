@@ -6,9 +6,9 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { readIfThere } from '../../engine/absent-files.js';
-import { errorMessage } from '../../engine/errors.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { readIfThere } from '../../base/absent-files.js';
+import { errorMessage } from '../../base/errors.js';
+import { replaceFileNow } from '../../base/replace-file.js';
 import type { OwnCommands } from './own-commands.js';
 
 const NEVER = 'never';

@@ -2,7 +2,7 @@
  * Invitations to new hosts, left by `aurora token create`: sealed for the holder of the token, in memory
  * only, each given up once. A restarted node has none, but the token's other nodes do (guests.ts).
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 
 const INVITATIONS_MAX = 64;
 const TTL_MS_MAX = 7 * 24 * 3_600_000;

@@ -1,6 +1,6 @@
 /** The delay of the node's event loop: how long a request may have had to wait for its turn. */
-import type { Cancel } from '../../net/time/clock.js';
-import type { Pace } from '../../net/time/pace.js';
+import type { Cancel } from '../../base/time/clock.js';
+import type { Pace } from '../../base/time/pace.js';
 
 /** A delay is measured as the lateness of a timer, so up to one interval of it is missed. */
 const EVERY_MS = 20;

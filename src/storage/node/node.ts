@@ -5,7 +5,7 @@ import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { formatLsn } from '../../engine/lsn.js';
 import type { MainBranchStatus, NodeStatus } from '../../net/node-status.js';
-import { Pace } from '../../net/time/pace.js';
+import { Pace } from '../../base/time/pace.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { wrongVolume, type Session } from '../../net/server.js';
 import { TlsCredentials } from '../../net/security/tls.js';

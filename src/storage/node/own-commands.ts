@@ -5,8 +5,8 @@
  */
 import { execFile, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
-import { errorMessage } from '../../engine/errors.js';
-import { commandProgram } from '../../net/daemon/installation.js';
+import { errorMessage } from '../../base/errors.js';
+import { commandProgram } from '../../base/daemon/installation.js';
 
 const COMMAND_MS = 900_000;
 

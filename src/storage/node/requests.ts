@@ -2,7 +2,7 @@
  * The requests that concern the node as a whole: status, branches, invitations and the placement. Every volume's sessions
  * accept them.
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { groupBlocksInSteps } from '../../engine/pages/upkeep/group-sizes.js';
 import * as m from '../../net/messages.js';
 import { announced } from '../branch-row.js';

@@ -5,9 +5,9 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { readIfThere } from '../../engine/absent-files.js';
-import { errorMessage } from '../../engine/errors.js';
-import { NO_RESTARTS, restartAfter, restartsText, type Restarts } from '../../net/daemon/restart-policy.js';
+import { readIfThere } from '../../base/absent-files.js';
+import { errorMessage } from '../../base/errors.js';
+import { NO_RESTARTS, restartAfter, restartsText, type Restarts } from '../../base/daemon/restart-policy.js';
 
 let restarts = NO_RESTARTS;
 

@@ -1,7 +1,7 @@
 /** Serves the host's page pool as remote memory (src/net/fabric), if the node is configured to. */
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import { FabricServer } from '../../net/fabric/server.js';
 import * as m from '../../net/messages.js';
 import type { StorageConfig } from '../config.js';

@@ -11,8 +11,8 @@ import {
 } from 'node:http';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
-import { DbError, errorMessage } from '../../engine/errors.js';
-import { jsonWithDirectoryNames } from '../../engine/held-paths.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { jsonWithDirectoryNames } from '../../base/held-paths.js';
 import { listenOn } from '../../net/listen.js';
 import { metricsPage } from '../../net/metrics.js';
 import { nodeHealth, nodeProblems } from '../../net/node-problems.js';

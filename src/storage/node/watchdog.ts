@@ -9,12 +9,12 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { renameSync, rmSync } from 'node:fs';
 import type { Logger } from 'pino';
-import { errorMessage, isAbsent } from '../../engine/errors.js';
-import { heldPath } from '../../engine/held-paths.js';
-import { DIRECTORY_VARIABLE, type HeldDirectory } from '../../net/daemon/held-directory.js';
-import { CHOOSE_INSTALLATION } from '../../net/daemon/installation.js';
-import { PID_FILE_VARIABLE, pidIn, watchdogFile, writePid } from '../../net/daemon/pid-file.js';
-import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
+import { errorMessage, isAbsent } from '../../base/errors.js';
+import { heldPath } from '../../base/held-paths.js';
+import { DIRECTORY_VARIABLE, type HeldDirectory } from '../../base/daemon/held-directory.js';
+import { CHOOSE_INSTALLATION } from '../../base/daemon/installation.js';
+import { PID_FILE_VARIABLE, pidIn, watchdogFile, writePid } from '../../base/daemon/pid-file.js';
+import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../base/daemon/restart-policy.js';
 
 const DEATHS_VARIABLE = 'AURORA_DEATHS';
 /** The last line that the node wrote counts. The shell's working directory is the cluster's, wherever that is moved. */

@@ -5,7 +5,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { readIfThere, unlessAbsent } from '../../engine/absent-files.js';
+import { readIfThere, unlessAbsent } from '../../base/absent-files.js';
 import { openFilesProblem } from '../../net/node-problems.js';
 import type { DiskUse } from '../../net/node-status.js';
 import { PAGES_DIRECTORY } from '../directories.js';

@@ -1,5 +1,5 @@
 /** Commands' questions to computes, which may be on any host: the node relays the question and the answer. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { Connection } from '../../net/connection.js';
 import * as m from '../../net/messages.js';
 

@@ -4,7 +4,7 @@
  */
 import { checkSharedStore } from '../../archive/stores/check.js';
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { LogStore } from '../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
@@ -12,9 +12,9 @@ import type { PageStore } from '../../engine/pages/store.js';
 import type { ScrubRun } from '../../engine/pages/upkeep/scrub.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { encodeBaseRows, encodeManifest, slruName } from '../../net/codecs.js';
-import { ownRelease } from '../../engine/package-root.js';
+import { ownRelease } from '../../base/package-root.js';
 import * as m from '../../net/messages.js';
-import type { Pace } from '../../net/time/pace.js';
+import type { Pace } from '../../base/time/pace.js';
 import type { BackupService } from './archive/backup-service.js';
 import type { History } from './history/history.js';
 import type { CommittedLog, CommittedLogReader } from './log/log-reader.js';

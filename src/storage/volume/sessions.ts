@@ -5,7 +5,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../base/errors.js';
 import { newRing } from '../../engine/log/permit.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { AppendAnswer } from '../../engine/quorum/index.js';
@@ -13,7 +13,7 @@ import { gossipIn } from '../../net/codecs.js';
 import type { Connection } from '../../net/connection.js';
 import * as m from '../../net/messages.js';
 import type { Role } from '../../net/node-status.js';
-import type { Pace } from '../../net/time/pace.js';
+import type { Pace } from '../../base/time/pace.js';
 import { RefusalLog } from '../../net/security/refusal-log.js';
 import type { Session } from '../../net/server.js';
 import type { Of, Shape } from '../../net/wire.js';

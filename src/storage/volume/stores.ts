@@ -5,8 +5,8 @@
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { makeWithParents } from '../../engine/absent-files.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { makeWithParents } from '../../base/absent-files.js';
+import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { loadPolicies } from '../../engine/policies/load.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
 import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js';

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { packageRoot } from '../../engine/package-root.js';
+import { packageRoot } from '../../base/package-root.js';
 
 /**
  * Returns a thread's program: the bundle of that name (bin/bundle.js), or a loader for the main.ts beside the module

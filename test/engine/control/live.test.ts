@@ -17,7 +17,7 @@ import {
   parseRelmap,
   twoPhaseFileName,
 } from '../../../src/engine/control/index.js';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { effectsOf } from '../../../src/engine/pages/effects/index.js';
 import { encodeFileMessage } from '../../../src/engine/pages/effects/files.js';

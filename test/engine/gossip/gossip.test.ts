@@ -4,7 +4,7 @@
 // bounds and its own update above all claims about it.
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { digestOf, emptyVector, fitUpdates, isNewer, join } from '../../../src/engine/gossip/members.js';
 import {

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import path from 'node:path';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { FRAME_HEADER, FRAME_OVERHEAD, FRAME_TRAILER, HEADER_AREA } from '../../../src/engine/log/format.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
 import { lsn } from '../../../src/engine/lsn.js';

@@ -5,7 +5,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { nodeFs, type LogFs } from '../../../src/engine/log/index.js';
 import { ReadOnlyLog } from '../../../src/engine/log/read-only.js';
 import { lsn } from '../../../src/engine/lsn.js';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { crc32c } from '@node-rs/crc32';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { HEADER_AREA, fileSalt } from '../../../src/engine/log/format.js';
 import { scanFrames } from '../../../src/engine/log/recover.js';
 import { lsn } from '../../../src/engine/lsn.js';

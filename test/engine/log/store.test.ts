@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { LogStore } from '../../../src/engine/log/store.js';
 import { nodeFs } from '../../../src/engine/log/fs.js';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import type { EpochHistory } from '../../../src/engine/quorum/types.js';
 import { random } from '../../chaos/random.js';

@@ -1,6 +1,6 @@
 /** Compares a store that holds only some groups with the store that holds everything. */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { KeySpace, prefixEnd, spaceKey, versionPageno } from '../../../src/engine/pages/rows/keys.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';

@@ -3,7 +3,7 @@
  * advance by a few steps at a time, so that a test can interleave them.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';

@@ -4,7 +4,7 @@
  * meanwhile. At any LSN it returns the right page or refuses, and it refuses only what it need not have.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { INVALID_LSN, type Lsn } from '../../../src/engine/lsn.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';

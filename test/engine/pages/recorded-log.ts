@@ -4,7 +4,7 @@
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { unlessAbsent } from '../../../src/engine/absent-files.js';
+import { unlessAbsent } from '../../../src/base/absent-files.js';
 import { formatLsn, type Lsn } from '../../../src/engine/lsn.js';
 import type { PoolOptions } from '../../../src/engine/pages/pool/names.js';
 import { PageStore } from '../../../src/engine/pages/store.js';

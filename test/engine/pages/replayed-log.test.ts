@@ -4,7 +4,7 @@
  * crash; and at the end against PostgreSQL's own files.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';

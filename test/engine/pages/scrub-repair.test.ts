@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import { pageInit } from '../../../src/engine/page/items.js';

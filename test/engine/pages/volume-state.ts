@@ -2,7 +2,7 @@
  * All that a store says of one LSN, as a map from each question to a digest of the answer: for comparing
  * stores.
  */
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import type { Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';

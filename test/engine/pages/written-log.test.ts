@@ -3,7 +3,7 @@
  * visibility-map clears, SLRU truncation, origins, chains and their images, imports that were interrupted.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import type { Lsn } from '../../../src/engine/lsn.js';
 import { maxAlign, readPageLsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { pino } from 'pino';
 import { planVote, type VoteInput } from '../../../src/engine/placement/plan-votes.js';
 import { defaultQuorum, type Configuration } from '../../../src/engine/quorum/index.js';
-import { HOST_CLOCK } from '../../../src/net/time/clock.js';
+import { HOST_CLOCK } from '../../../src/base/time/clock.js';
 import type { CommandResult } from '../../../src/storage/node/own-commands.js';
 import { VotePasser } from '../../../src/storage/node/placement/vote-passer.js';
 import type { PeerStatus } from '../../../src/storage/volume/members/peer-status.js';

@@ -1,6 +1,6 @@
 // The storage node's side of the quorum, rule by rule. test/sim tests these rules with many nodes together.
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { INVALID_LSN, lsn } from '../../../src/engine/lsn.js';
 import { Acceptor } from '../../../src/engine/quorum/acceptor.js';
 import type { IdentityRecord, LogState } from '../../../src/engine/quorum/steps.js';

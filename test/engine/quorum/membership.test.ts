@@ -2,7 +2,7 @@
 // writer changes over: it counts only answers of its own generation, and settles it when all that it had
 // committed is committed there, too.
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { INVALID_LSN, lsn } from '../../../src/engine/lsn.js';
 import { Acceptor } from '../../../src/engine/quorum/acceptor.js';
 import { defaultQuorum } from '../../../src/engine/quorum/config.js';

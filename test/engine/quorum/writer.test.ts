@@ -1,7 +1,7 @@
 // The compute's side of the quorum, rule by rule: when it is elected, which WAL it takes over, when WAL
 // counts as committed, when it is fenced.
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { INVALID_LSN, lsn } from '../../../src/engine/lsn.js';
 import { QuorumConfig } from '../../../src/engine/quorum/config.js';
 import type {

@@ -4,7 +4,7 @@
  * coded error.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import {
   BRIN_EVACUATE_PAGE,
   brinFlags,

@@ -4,7 +4,7 @@
  * coded error.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { pageInit, pdLower, setPdLower, setPdUpper } from '../../../src/engine/page/header.js';
 import { applyRecord, assertReplayable } from '../../../src/engine/redo/index.js';
 import { maskPage } from '../../../src/engine/redo/mask.js';

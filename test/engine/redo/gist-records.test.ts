@@ -4,7 +4,7 @@
  * it does not write are refused.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn, writePageLsn } from '../../../src/engine/lsn.js';
 import {
   GIST_DELETED,

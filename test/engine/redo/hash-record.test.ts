@@ -4,7 +4,7 @@
  * and which records are refused.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { readPageLsn } from '../../../src/engine/lsn.js';
 import {
   hashBitmapInit,

@@ -3,7 +3,7 @@
  * error.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { applyRecord, assertReplayable } from '../../../src/engine/redo/index.js';
 import { Rmgr } from '../../../src/engine/wal/types.js';
 import { CTX, fpi, heapPage, insert, record, rowData, START, u16s, u32s } from './support/records.js';

@@ -3,7 +3,7 @@
  * their page when they are; and the one variant that no workload reaches does what spgxlog.c does.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn, readPageLsn, writePageLsn } from '../../../src/engine/lsn.js';
 import { addItem } from '../../../src/engine/page/items.js';
 import {

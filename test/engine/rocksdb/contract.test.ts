@@ -15,7 +15,7 @@ import {
 import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import { loadAddon } from '../../../src/engine/pages/rocksdb/harper-addon.js';
 import { Family } from '../../../src/engine/pages/rocksdb/harper-family.js';

@@ -5,7 +5,7 @@
  * stops ingest right before it, with everything earlier applied; without the check it goes through.
  */
 import assert from 'node:assert/strict';
-import { isDbError, type DbError } from '../../../src/engine/errors.js';
+import { isDbError, type DbError } from '../../../src/base/errors.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import { LiveVerifier, RedoVerifier } from '../../../src/engine/verify/index.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';

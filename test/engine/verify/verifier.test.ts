@@ -3,7 +3,7 @@
  * content is never counted as compared, and cut, dropped and copied relations are right.
  */
 import assert from 'node:assert/strict';
-import type { DbError } from '../../../src/engine/errors.js';
+import type { DbError } from '../../../src/base/errors.js';
 import { lsn, writePageLsn } from '../../../src/engine/lsn.js';
 import { pageInit } from '../../../src/engine/page/header.js';
 import { applyRecord } from '../../../src/engine/redo/index.js';

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { RecordBoundaryScanner } from '../../../src/engine/wal/boundary.js';
 import { XLP_FIRST_IS_OVERWRITE_CONTRECORD } from '../../../src/engine/wal/format.js';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { recordCrc } from '../../../src/engine/wal/crc32c.js';
 import { decodeRecord } from '../../../src/engine/wal/decode.js';

@@ -13,7 +13,7 @@ import {
   rmgrByName,
   rmgrName,
 } from '../../../src/engine/wal/describe.js';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { WalStats } from '../../../src/engine/wal/stats.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { encodeRecord, type RecordToWrite } from '../../../src/engine/wal/writer.js';

@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn } from '../../../src/engine/lsn.js';
 import { decodeRecord } from '../../../src/engine/wal/decode.js';
 import { describeRecord } from '../../../src/engine/wal/describe.js';

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import {
   BKPIMAGE_APPLY,

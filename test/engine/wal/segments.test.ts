@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { WalReader, type WalReaderOptions } from '../../../src/engine/wal/reader.js';
 import { openWalDirectory, parseSegmentFileName, segmentFileName } from '../../../src/engine/wal/segments.js';

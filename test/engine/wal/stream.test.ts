@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { isDbError } from '../../../src/engine/errors.js';
+import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn, maxAlign, writeLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { WalStreamDecoder, type RecordTaker } from '../../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';

@@ -8,7 +8,7 @@ import { freePort } from '../../../src/cluster/ports.js';
 import { newInstance } from '../../../lab/servers/postgres-instance.js';
 import { withSession } from '../../../lab/workloads/target.js';
 import type { AuroraServer, LoadOptions, Server, Workload } from '../../../src/experiment/index.js';
-import { pollUntil } from '../../../src/net/time/waiting.js';
+import { pollUntil } from '../../../src/base/time/waiting.js';
 import { assertCoherent, failure, suiteBench } from '../loads.js';
 
 const SYSBENCH = [

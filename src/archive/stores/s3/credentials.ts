@@ -9,10 +9,10 @@ import { exec } from 'node:child_process';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { DbError, errnoWords, isAbsent } from '../../../engine/errors.js';
+import { DbError, errnoWords, isAbsent } from '../../../base/errors.js';
 import { agentTrusting, exchange, failureOf, type HttpRequest } from './http.js';
 import { textOf } from './answers.js';
-import { readUserText } from '../../../engine/user-file.js';
+import { readUserText } from '../../../base/user-file.js';
 
 export interface S3Access {
   readonly accessKeyId: string;

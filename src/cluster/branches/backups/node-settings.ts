@@ -8,10 +8,10 @@ import {
   withHistory,
   type BackupSettings,
 } from '../../../archive/settings.js';
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
-import { retrying } from '../../../net/time/waiting.js';
+import { retrying } from '../../../base/time/waiting.js';
 import { withLineage } from './lineage.js';
 import { newArchiveForm } from './segment-names.js';
 import {

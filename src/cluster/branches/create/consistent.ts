@@ -6,7 +6,7 @@ import {
   logicalNotice,
   logicalStateOf,
 } from '../../../engine/copies/logical-state.js';
-import { DbError, isDbError, reworded } from '../../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';

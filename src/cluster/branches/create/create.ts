@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { assertNotRefused } from '../../../compute/replication/refusal.js';
 import { copyLocalFiles } from '../../../compute/settings/local-files.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { isoOfMicros, type Moment } from '../../../engine/moment.js';
 import { votersOf } from '../../../engine/quorum/index.js';
@@ -14,7 +14,7 @@ import { assertUnassigned } from '../../records/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { whileChanging } from '../../directory/lock.js';
 import { assertPortFree } from '../../ports.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { takeOverMembers } from '../../status/sync-members.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
 import {

@@ -5,7 +5,7 @@
  * branch before that.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { defaultQuorum, quorumOf, votersOf, type Configuration } from '../../../engine/quorum/index.js';
 import type { NodeStatus } from '../../../net/node-status.js';

@@ -2,11 +2,11 @@
  * The history of a branch from before it was set back: that stays with the branch that the restore has put
  * aside. For main, its history says which one that is.
  */
-import { DbError, isDbError, reworded } from '../../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../../base/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { overlapWarning, periodAt, type MainPeriod } from '../../../engine/main-periods.js';
 import { microsOf, type Moment } from '../../../engine/moment.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { homeOf, nameOfRoot, rootOfBranch } from '../registry/branch-directory.js';
 import { hasCommitBy } from '../registry/main-times.js';
 import { BranchRegistry, isOfLine, MAIN, type Branch } from '../registry/registry.js';

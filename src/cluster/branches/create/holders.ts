@@ -3,7 +3,7 @@
  * with the groups whose history the node has at the branch's LSN. It fills the groups that it received later.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { allGroups } from '../../../engine/placement/group-mask.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import { namedNodes } from '../../../engine/placement/placement.js';

@@ -5,7 +5,7 @@
 import { writeOn } from '../../../compute/primary/write-on.js';
 import { fileMessageRecord } from '../../../engine/copies/inherited.js';
 import { storedUnlogged, unloggedFile } from '../../../engine/copies/unlogged-file.js';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
 import { whileWritten } from '../../computes/own-writer.js';

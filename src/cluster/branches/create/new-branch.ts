@@ -1,7 +1,7 @@
 /** The whole of `branch create`: makes the branch or finds the existing one, and starts its server. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { checkedDestinations } from '../../../compute/outbound.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import { computeStatus } from '../../daemons/control-client.js';
@@ -13,7 +13,7 @@ import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp } from '../../directory/lock.js';
 import { computeDaemonName } from '../../directory/running.js';
 import { dataAgeNotice } from '../../status/data-age.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { accessAt, addressElsewhere, addressHere, runsHere, type Access } from '../access.js';
 import { homeOf, type BranchAt } from '../registry/branch-directory.js';
 import { copyNotice } from '../copy-notice.js';

@@ -1,5 +1,5 @@
 /** What a new branch wants from its parent's primary: the exact values of its sequences, and its dirty buffers in its files. */
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { Cluster } from '../../records/cluster.js';
 import { Computes } from '../../status/all-computes.js';

@@ -7,7 +7,7 @@
  * that volume, so its history begins after them, for every way of reading history.
  */
 import { promises as fs } from 'node:fs';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
@@ -19,7 +19,7 @@ import { Cluster } from '../../records/cluster.js';
 import { assertUnassigned } from '../../records/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { lockSetUp, whileChanging } from '../../directory/lock.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { firstOf, homeOf } from '../registry/branch-directory.js';
 import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { inheritUnlogged } from './inherit-unlogged.js';

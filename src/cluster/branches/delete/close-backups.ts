@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BRIEFLY } from '../../../archive/stores/check.js';
 import { openStore } from '../../../archive/stores/open.js';
 import { amendVolumeFacts, ownerOf } from '../../../archive/ownership.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { whileElected } from '../../computes/own-writer.js';

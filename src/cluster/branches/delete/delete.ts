@@ -4,7 +4,7 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import { writeOn } from '../../../compute/primary/write-on.js';
-import { DbError, errorMessage, isDbError, reworded } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../../base/errors.js';
 import { databaseDrop } from '../../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../../engine/pages/types.js';
 import { Rmgr } from '../../../engine/wal/types.js';
@@ -15,7 +15,7 @@ import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp, whileChanging, whileNaming } from '../../directory/lock.js';
 import { keepSpareSpace, useSpareSpace } from '../../directory/spare-space.js';
 import { configureHistory } from '../../members/history-window.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { withComputes } from '../../status/all-computes.js';
 import { withNodes, type NodeClients } from '../../connections/node-clients.js';
 import { homeOf, nameOfRoot, removeDirectory, stopComputes } from '../registry/branch-directory.js';

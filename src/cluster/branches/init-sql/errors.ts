@@ -3,7 +3,7 @@
  * may not be allowed to see the parent's data. So PostgreSQL's message is passed on only where it is known to
  * quote no row. Pure.
  */
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { ServerMessage } from '../../../pgwire/client/server-message.js';
 
 /**

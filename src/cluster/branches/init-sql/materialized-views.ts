@@ -1,5 +1,5 @@
 /** Refreshes the materialized views of a masked branch, which would keep the values from before its init SQL. */
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { inEachDatabase } from '../../computes/each-database.js';

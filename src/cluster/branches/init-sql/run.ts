@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
 import { sqlstateOf } from '../../../compute/postgres/some-database.js';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
 import { parseLsn, type Lsn } from '../../../engine/lsn.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
 import type { ServerMessage } from '../../../pgwire/client/server-message.js';

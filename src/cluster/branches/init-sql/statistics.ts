@@ -6,7 +6,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { computeDirs } from '../../../compute/dirs.js';
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { inEachDatabase } from '../../computes/each-database.js';

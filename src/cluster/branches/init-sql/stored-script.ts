@@ -5,8 +5,8 @@
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../../../engine/absent-files.js';
-import { DbError } from '../../../engine/errors.js';
+import { readIfThere } from '../../../base/absent-files.js';
+import { DbError } from '../../../base/errors.js';
 
 export const INIT_SQL_BYTES_MAX = 4 * 1024 * 1024;
 

@@ -1,7 +1,7 @@
 /** Quick answers about branches, for callers that ask often: unlike list.ts, they measure no sizes. */
 import { asleepSince } from '../../computes/sleep.js';
 import { Cluster } from '../../records/cluster.js';
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import {
   accessAt,
   addressElsewhere,

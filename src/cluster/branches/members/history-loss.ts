@@ -2,7 +2,7 @@
  * Warns when a storage node that is about to leave has history, of main or of a branch, that no other node has. Nodes
  * copy pages as of one LSN, so no move can save it.
  */
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn } from '../../../engine/lsn.js';
 import { formatMicros } from '../../../engine/moment.js';
 import { historyStart } from '../../../engine/placement/history-start.js';

@@ -2,7 +2,7 @@
  * Branches have the members of their cluster: each is held by the cluster's voting storage nodes. For a spread
  * cluster, see spread/branch-members.ts.
  */
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Configuration } from '../../../engine/quorum/index.js';
 import { whileAwake } from '../../computes/sleep.js';
 import { Cluster } from '../../records/cluster.js';

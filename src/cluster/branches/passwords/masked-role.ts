@@ -1,6 +1,6 @@
 /** The role in the URL of a masked branch. A superuser could read what was masked, so it is one only if the user names it. */
 import pg from 'pg';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { sql } from '../../computes/wire-sql.js';
 import { lineageOf } from '../../records/branch-rules.js';

@@ -1,5 +1,5 @@
 /** Tells whether a URL without a password is of no use yet, as in a new cluster. */
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import { inSession } from '../../computes/own-session.js';
 import { sql } from '../../computes/wire-sql.js';
 import { defaultServer } from '../../default-server.js';

@@ -3,7 +3,7 @@
  * is encrypted with the cluster's secret, which every host has.
  */
 import { randomBytes } from 'node:crypto';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { openSealed, sealContent } from '../../../engine/pages/effects/files.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
 import { Cluster } from '../../records/cluster.js';

@@ -1,7 +1,7 @@
 /** The statements that give a branch its own password. */
 import { createHash } from 'node:crypto';
 import pg from 'pg';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { scramVerifier } from '../../../pgwire/client/password.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { sql } from '../../computes/wire-sql.js';

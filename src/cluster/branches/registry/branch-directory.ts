@@ -9,7 +9,7 @@ import { writeDestinations } from '../../../compute/outbound.js';
 import { copyFirstReads } from '../../../compute/pagein/first-reads.js';
 import { postgresOf } from '../../../compute/postgres/install.js';
 import { copyTried, lastInstall } from '../../../compute/run/tried-postgres.js';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Moment } from '../../../engine/moment.js';
 import { votersOf, type Configuration } from '../../../engine/quorum/index.js';
 import { stopCluster } from '../../daemons/stop.js';

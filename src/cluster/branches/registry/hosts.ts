@@ -3,8 +3,8 @@
  * hosts change at once; the table in cluster.db is this host's copy. A cluster on one host has only that
  * table.
  */
-import { enoughAnswers } from '../../../net/time/waiting.js';
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { enoughAnswers } from '../../../base/time/waiting.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
 import { MainTracker } from '../../../net/main-tracker.js';
 import { checkBranchId } from '../../../storage/branch-row.js';

@@ -1,9 +1,9 @@
 /** The branches of a cluster as a long-running process sees them, with what other hosts have changed. */
 import { statSync } from 'node:fs';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import type { KnownBranch } from '../../../gateway/branch-choice.js';
 import type { Freshness } from '../../../gateway/branch-routes.js';
-import { within } from '../../../net/time/waiting.js';
+import { within } from '../../../base/time/waiting.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { syncBranches } from './hosts.js';

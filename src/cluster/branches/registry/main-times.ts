@@ -1,5 +1,5 @@
 /** The times in main's history. They are compared with those of commits, so the clock of a command must not set them. */
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn, parseLsn } from '../../../engine/lsn.js';
 import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { Moment } from '../../../engine/moment.js';

@@ -1,5 +1,5 @@
 /** The rules for the names of branches. Pure. */
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { MAIN } from '../../../storage/branch-row.js';
 
 /** In UTF-8. It is also the limit of the common Git hosts. */

@@ -3,7 +3,7 @@
  * cluster.db.
  */
 import type Database from 'better-sqlite3';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { MainPeriod, MainReason } from '../../../engine/main-periods.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../../../engine/majors.js';
 import { hasMask } from '../../records/branch-rules.js';
@@ -11,7 +11,7 @@ import { connect } from '../../records/connections.js';
 import { MAIN } from '../../../storage/branch-row.js';
 import type { ComputeOptions, VolumeInfo } from '../../records/cluster-info.js';
 import { branchDirectory, clusterLayout, type ClusterLayout } from '../../directory/layout.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { mainHistory } from './main-history.js';
 import type { PeriodBegin } from './main-times.js';
 import { assertBranchName } from './names.js';

@@ -19,7 +19,7 @@ import {
 } from '../../../engine/copies/timeline.js';
 import { writeOn } from '../../../compute/primary/write-on.js';
 import type { BegunEpoch } from '../../../compute/primary/epoch.js';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf, type Major } from '../../../engine/majors.js';
 import type { DataDirFrame } from '../../../engine/pages/types.js';

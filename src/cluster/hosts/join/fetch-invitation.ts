@@ -4,7 +4,7 @@
  */
 import https from 'node:https';
 import type { TLSSocket } from 'node:tls';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import { INVITATION_BYTES_MAX } from '../../../net/messages.js';
 import { addressText } from '../../../net/routes.js';
 import type { Endpoint } from '../../../net/storage-client.js';

@@ -3,11 +3,11 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { HOLDERS_SUFFIX, holdersText } from '../../../storage/node/invitations.js';
 import { announceBranches } from '../../branches/registry/hosts.js';
 import { Cluster } from '../../records/cluster.js';
-import { shellWord } from '../../shell-word.js';
+import { shellWord } from '../../../base/shell-word.js';
 import { syncMembers } from '../../status/sync-members.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { pendingRestore } from './restore-share.js';

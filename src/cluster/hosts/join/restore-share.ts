@@ -9,10 +9,10 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readManifest } from '../../../archive/base/page-index.js';
 import { openCatalog } from '../../../archive/catalog.js';
-import { DbError, errorMessage, isDbError, reworded } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../../base/errors.js';
 import { namedGroups } from '../../../engine/placement/placement.js';
 import { parseConfiguration, type Member } from '../../../engine/quorum/index.js';
-import { syncPath } from '../../../engine/sync-path.js';
+import { syncPath } from '../../../base/sync-path.js';
 import {
   awaitedNodes,
   loadPendingRestore,

@@ -4,7 +4,7 @@
  * short, the nodes cannot read the invitation, and an attacker cannot replace it.
  */
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Configuration } from '../../../engine/quorum/types.js';
 import { addressText } from '../../../net/routes.js';
 import type { Endpoint } from '../../../net/storage-client.js';

@@ -1,7 +1,7 @@
 /** Tells a long-running process when the storage nodes' document has changed. A real read would make each node sync its disk. */
 import { quorumOf } from '../../../engine/quorum/index.js';
 import { parseDocument, type MembersDocument } from '../../../engine/register/index.js';
-import { enoughAnswers } from '../../../net/time/waiting.js';
+import { enoughAnswers } from '../../../base/time/waiting.js';
 import { Cluster } from '../../records/cluster.js';
 import { adoptDocument } from '../../records/members-document.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../connections/node-clients.js';

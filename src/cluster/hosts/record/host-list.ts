@@ -1,5 +1,5 @@
 /** The cluster's list of hosts, in the document that the storage nodes keep. */
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
 import { Cluster } from '../../records/cluster.js';
 import { addressOfHost, knownHosts, storeKnownHosts, type RecordedHost } from '../../records/known-hosts.js';

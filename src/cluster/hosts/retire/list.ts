@@ -1,5 +1,5 @@
 /** The hosts of a cluster with what runs on each: those of its list, and any others that have a storage node or compute. */
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import { endpointOf } from '../../../storage/config.js';
 import { syncBranches } from '../../branches/registry/hosts.js';
 import { BranchRegistry } from '../../branches/registry/registry.js';

@@ -2,7 +2,7 @@
  * `aurora host remove`: takes a host out of the cluster, whether it runs or is lost. Each step first looks at what is
  * left, so the command can be repeated after an interruption.
  */
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import { withHost } from '../../branches/branch-hosts.js';
 import { rootOfBranch } from '../../branches/registry/branch-directory.js';
 import { changeBranches } from '../../branches/registry/hosts.js';

@@ -1,7 +1,7 @@
 /** Opens sessions with the source and with main, and ends all that belong to one piece of work together. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../../engine/errors.js';
-import { notWaitedFor } from '../../../net/time/waiting.js';
+import { DbError } from '../../../base/errors.js';
+import { notWaitedFor } from '../../../base/time/waiting.js';
 import { resolveConnection, type ResolvedConnection } from '../../../pgwire/client/options.js';
 import {
   OUR_SESSION_SETTINGS,

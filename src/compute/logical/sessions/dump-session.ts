@@ -9,7 +9,7 @@ import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { cstring, HEAD_BYTES, message } from '../../../pgwire/frames.js';
 import { typeOf, acceptClient, type Channel } from '../../../pgwire/channel.js';
 import { type Session } from './session.js';

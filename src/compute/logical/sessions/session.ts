@@ -1,7 +1,7 @@
 /** A session with the source or with main: statements, and COPY from one session into another. */
 import type net from 'node:net';
 import pg from 'pg';
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import { connect } from '../../../pgwire/client/connect.js';
 import type { ResolvedConnection } from '../../../pgwire/client/options.js';
 import { cstring, errorFields, HEAD_BYTES, message, TERMINATE } from '../../../pgwire/frames.js';

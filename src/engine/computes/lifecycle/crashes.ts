@@ -1,5 +1,5 @@
 /** Crash loop detection: a compute gives up when its PostgreSQL cannot stay up. */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 
 /** This many crashes within CRASH_WINDOW_MS indicate a problem that restarting does not fix. */
 const CRASHES_MAX = 5;

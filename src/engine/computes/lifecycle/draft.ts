@@ -1,5 +1,5 @@
 /** A transition of the lifecycle while it is being built, and the moves that both roles share. */
-import { type DbError, errorMessage, isDbError } from '../../errors.js';
+import { type DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { addCrash } from './crashes.js';
 import type { Effect, Lifecycle, Observation, Outcome, Step } from './types.js';
 

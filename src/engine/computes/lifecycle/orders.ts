@@ -1,5 +1,5 @@
 /** Orders to a compute: stop, sleep, promote, switch over, leave a full disk, change the mode, switch to a new main. */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Draft } from './draft.js';
 import { endStandby, SWITCHOVER_STOP_MS } from './replica.js';
 import type { Lifecycle, Order, ShutdownMode } from './types.js';

@@ -1,5 +1,5 @@
 /** The lifecycle of a primary: starting, restarting after a crash, being fenced, and handing over. */
-import { DbError, errorMessage } from '../../errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import { isFence, isOfDisk, isRetryable, type StepDraft } from './draft.js';
 
 /** Begins the next run, unless the daemon is stopping or another compute turns out to be the primary. */

@@ -1,5 +1,5 @@
 /** The lifecycle of a replica: starting, restarting from a newer checkpoint, and promotion. */
-import type { DbError } from '../../errors.js';
+import type { DbError } from '../../../base/errors.js';
 import { isOfDisk, isRetryable, type Draft, type StepDraft } from './draft.js';
 
 /** The longest that a switchover waits for the standby's shutdown. */

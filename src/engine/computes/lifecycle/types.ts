@@ -1,5 +1,5 @@
 /** The states, events and effects of a compute's lifecycle. next.ts explains how they fit together. */
-import type { DbError } from '../../errors.js';
+import type { DbError } from '../../../base/errors.js';
 import type { VolumeMode } from '../../quorum/index.js';
 import type { ComputeRole, Resignation } from '../types.js';
 

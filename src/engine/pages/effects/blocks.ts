@@ -12,7 +12,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { constants, deflateRaw, inflateRawSync } from 'node:zlib';
 import { promisify } from 'node:util';
-import { errorMessage } from '../../errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { ForkNumber, type RelFileLocator } from '../../wal/types.js';
 import type { Effect } from './types.js';

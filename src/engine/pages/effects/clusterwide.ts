@@ -4,7 +4,7 @@
  */
 import { RecordReader, unknownRecord } from '../../control/record-reader.js';
 import { RELMAP_SIZE, sealRelmap } from '../../control/relmap.js';
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { XLR_SPECIAL_REL_UPDATE } from '../../wal/format.js';
 import { Rmgr, type WalRecord } from '../../wal/types.js';
 import type { Effect } from './types.js';

@@ -14,7 +14,7 @@ import {
   timingSafeEqual,
 } from 'node:crypto';
 import { RecordReader, unknownRecord } from '../../control/record-reader.js';
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { WalRecord } from '../../wal/types.js';
 import { BLOCKS_MESSAGE_PREFIX, openBlocksMessage } from './blocks.js';
 import { NO_EFFECTS, type Effect, type EffectContext } from './types.js';

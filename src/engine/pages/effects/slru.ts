@@ -10,7 +10,7 @@
  *   4 MEMBERS     entry, { xid u32, status u8 }...   consecutive members
  *   5 COMMIT_TS   time i64, origin u16, entry...
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { readU16, readU32, writeU16, writeU32 } from '../../page/bytes.js';
 import { xidPrecedes, multiPrecedes, FIRST_NORMAL_XID } from '../../page/xid.js';
 import {

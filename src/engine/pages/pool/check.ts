@@ -4,7 +4,7 @@
  * have compared to one beside it.
  */
 import { appendFileSync, readFileSync } from 'node:fs';
-import { unlessAbsentNow } from '../../absent-files.js';
+import { unlessAbsentNow } from '../../../base/absent-files.js';
 
 /** What computes have compared. */
 export interface Compared {

@@ -8,9 +8,9 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
-import { DbError, errorMessage } from '../../errors.js';
-import { checkPlaces } from '../../held-paths.js';
-import { packageRoot } from '../../package-root.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
+import { checkPlaces } from '../../../base/held-paths.js';
+import { packageRoot } from '../../../base/package-root.js';
 import { closeAllGatesNow } from './gate.js';
 
 /** If a key or value has `start` and `end`, the add-on uses only that part. */

@@ -1,5 +1,5 @@
 /** One column family in Harper's add-on: reads, and atomic writes. */
-import { checkPlaces } from '../../held-paths.js';
+import { checkPlaces } from '../../../base/held-paths.js';
 import { copyBytes } from '../../page/bytes.js';
 import { AFTER_LAST_KEY, FIRST_KEY, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
 import type { Addon, Database, Slice, Transaction } from './harper-addon.js';

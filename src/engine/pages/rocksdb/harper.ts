@@ -17,10 +17,10 @@ import { HiddenRanges } from './harper-ranges.js';
 import { Rewriter } from './harper-rewrite.js';
 import { blobFilesIn, findLeftovers, newerThanManifest, removeFiles, unusedOf } from './leftovers.js';
 import type { RowMemory } from './row-memory.js';
-import { makeWithParents } from '../../absent-files.js';
-import { guard } from '../../guards.js';
-import { checkPlaces } from '../../held-paths.js';
-import { syncPathNow } from '../../sync-path.js';
+import { makeWithParents } from '../../../base/absent-files.js';
+import { guard } from '../../../base/guards.js';
+import { checkPlaces } from '../../../base/held-paths.js';
+import { syncPathNow } from '../../../base/sync-path.js';
 
 /** The column family of HiddenRanges. Existing stores have data under this name. */
 const SECOND_FAMILY = 'needs-a-later-release-of-openaurora';

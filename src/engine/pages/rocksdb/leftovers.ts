@@ -4,8 +4,8 @@
  */
 import { readdirSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../absent-files.js';
-import { checkPlaces } from '../../held-paths.js';
+import { unlessAbsentNow } from '../../../base/absent-files.js';
+import { checkPlaces } from '../../../base/held-paths.js';
 import type { Family } from './harper-family.js';
 
 const isBlobFile = (name: string): boolean => name.endsWith('.blob');

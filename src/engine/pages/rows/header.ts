@@ -2,7 +2,7 @@
  * The rows that describe a store as a whole: its format (of keys.ts and values.ts), its horizon and its
  * marker.
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, INVALID_LSN, readLsn, writeLsn, type Lsn } from '../../lsn.js';
 import { majorOf, type OfMajorVersion } from '../../majors.js';
 import { ChangeList } from './changes.js';

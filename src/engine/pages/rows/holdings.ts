@@ -9,7 +9,7 @@
  * A store that shares pages (versions/origin.ts) relies on the very rows that its parent had of a group. So it
  * records which of the parent's fills they came from, and the group counts as dropping once that one is gone.
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { INVALID_LSN, type Lsn } from '../../lsn.js';
 import { allGroups, maskOf } from '../../placement/group-mask.js';
 import type { HeldGroups } from '../../placement/held-groups.js';

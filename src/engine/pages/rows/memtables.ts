@@ -1,8 +1,8 @@
 /** The sizes of a store's memtables. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../absent-files.js';
-import { availableBytes } from '../../block-units.js';
+import { unlessAbsent } from '../../../base/absent-files.js';
+import { availableBytes } from '../../../base/block-units.js';
 
 /** A flushed memtable is compressed to about half. While the store was small, its memtables were small too. */
 const FILES_PER_BUDGET = 8;

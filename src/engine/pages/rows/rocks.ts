@@ -8,8 +8,8 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../absent-files.js';
-import { DbError, errorMessage, isDbError } from '../../errors.js';
+import { unlessAbsent } from '../../../base/absent-files.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import {
   AFTER_LAST_KEY,
   FIRST_KEY,

@@ -8,7 +8,7 @@
  * Invariant: while the first row exists, a version chain that reaches back to that LSN without a base version is
  * refused, unless the base backup's index says that the page was never written.
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Lsn } from '../../lsn.js';
 import type { PageKey } from '../types.js';
 import type { Holdings } from './holdings.js';

@@ -11,7 +11,7 @@
  *   slruDelta         n times: length u32, bytes for applySlruDelta()
  *   run               see the runs below
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../page/bytes.js';
 import { formatLsn, lsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';

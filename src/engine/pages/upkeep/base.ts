@@ -3,7 +3,7 @@
  * earlier history is removed (before-horizon.ts). Each keeps its original LSN, so that a read at an earlier LSN, say by
  * a compute with an older data directory, gets the same answers from the copy.
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';

@@ -2,7 +2,7 @@
  * Removes groups of pages (rows/holdings.ts) from a store. They are first marked as dropping, which ends reads and
  * ingest for them, and are absent once all their versions are deleted. After a crash the deletion starts over.
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { groupOf, isStriped, type Striping } from '../../placement/striping.js';
 import { deleteFillRows } from '../rows/fill-rows.js';
 import { KeySpace, PAGENO_BYTES, prefixEnd, REL_PREFIX, spaceKey } from '../rows/keys.js';

@@ -8,7 +8,7 @@
  *
  * A store has one fill at a time. It continues after a crash; dropping its groups (drop.ts) abandons it.
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Lsn } from '../../lsn.js';
 import { groupOf, isStriped, stripesOf, type Striping } from '../../placement/striping.js';
 import {

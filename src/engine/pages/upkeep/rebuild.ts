@@ -14,7 +14,7 @@
  *   rebuild 04 zero:4 01     the cursor: JSON of the next position
  */
 import type { ControlState } from '../../control/state.js';
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, type Lsn } from '../../lsn.js';
 import type { Share } from '../../placement/placement.js';
 import { assertVersion, checkBaseRow, type BaseImage, type BaseRow } from './base.js';

@@ -3,7 +3,7 @@
  * the same bytes, so a page as of one LSN is the same everywhere bit for bit, and nothing is masked.
  */
 import { crc32c } from '../../native-crc32c.js';
-import { DbError, isDbError } from '../../errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import { lsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';

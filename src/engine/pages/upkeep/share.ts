@@ -8,7 +8,7 @@
  * (PageStore.sharedFrom).
  */
 import type { ControlState } from '../../control/state.js';
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, type Lsn } from '../../lsn.js';
 import type { SlruName } from '../../page/slru.js';
 import type { RelFileLocator } from '../../wal/types.js';

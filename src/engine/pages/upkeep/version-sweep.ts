@@ -2,7 +2,7 @@
  * Removes versions of relation and SLRU pages that no read at or after the horizon can see, nor one as of a
  * point.
  */
-import { isDbError } from '../../errors.js';
+import { isDbError } from '../../../base/errors.js';
 import type { Lsn } from '../../lsn.js';
 import { ChangeList, COLD_PAGE_DELTAS } from '../rows/changes.js';
 import { rangesHave, type PageRange } from '../rows/facts.js';

@@ -10,7 +10,7 @@
  *   origin    0a zero:4       the point's LSN u64, the last common LSN u64, and the name of the point
  *   origin    0a zero:4 01    empty: forks are read from the parent too (fork-rows.ts)
  */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, lsn, readLsn, writeLsn, type Lsn } from '../../lsn.js';
 import { recordTypeName } from '../../redo/index.js';
 import { decodeRecord } from '../../wal/decode.js';

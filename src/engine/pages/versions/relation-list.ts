@@ -14,7 +14,7 @@
  *
  *   listed    0c zero:4 spc:4 db:4                 empty: the rows of this database are complete, whatever the marker says
  */
-import { isDbError } from '../../errors.js';
+import { isDbError } from '../../../base/errors.js';
 import type { Lsn } from '../../lsn.js';
 import { spaceKey, KeySpace, prefixEnd } from '../rows/keys.js';
 import {

@@ -1,5 +1,5 @@
 /** Applies the versions in a stored row to a page. Records are read where they lie, without an object for each. */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, type Lsn } from '../../lsn.js';
 import { applyRecord } from '../../redo/index.js';
 import type { RedoContext } from '../../redo/types.js';

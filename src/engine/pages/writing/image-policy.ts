@@ -1,5 +1,5 @@
 /** Chooses the policy of a store's page images from its options. */
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { PolicyGuard } from '../../policies/guard.js';
 import { DEFAULT_COALESCE, defaultImages } from '../../policies/images.js';
 import type { CoalescePolicy, ImagesPolicy } from '../../policies/types.js';

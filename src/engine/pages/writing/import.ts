@@ -2,7 +2,7 @@
  * Fills an empty store: everything is a version at one LSN, and the marker, written last, makes it readable.
  */
 import type { ControlState } from '../../control/state.js';
-import { DbError } from '../../errors.js';
+import { DbError } from '../../../base/errors.js';
 import { formatLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';

@@ -7,14 +7,14 @@
  * has changed. So an idle cluster stays in idle mode, and a cluster without a placement does nothing here.
  */
 import type { Logger } from 'pino';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
 import { maskOf, type GroupMask } from '../../../engine/placement/group-mask.js';
 import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
 import { isAway, isOverdue } from '../../../engine/placement/plan-members.js';
 import { planInSteps } from '../../../engine/placement/plan.js';
 import type { Configuration } from '../../../engine/quorum/index.js';
 import type { BalancerStatus } from '../../../net/node-status.js';
-import type { Clock } from '../../../net/time/clock.js';
+import type { Clock } from '../../../base/time/clock.js';
 import { takeSteps } from '../../volume/take-steps.js';
 import type { Volume } from '../../volume/volume.js';
 import { GroupWeights } from './group-weights.js';

@@ -4,7 +4,7 @@
  * differ, all holders are asked and the majority decides; without a majority nothing is stored. A holder that is the
  * only one is believed.
  */
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { INVALID_LSN, type Lsn } from '../../../engine/lsn.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
 import type { FillStep } from '../../../engine/pages/upkeep/fill.js';

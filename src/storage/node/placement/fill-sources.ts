@@ -3,7 +3,7 @@
  * not. Each keeps its history under a lease, so that any can take over from another.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { maskOf } from '../../../engine/placement/group-mask.js';
 import type { HoldingsAnswer } from '../../../engine/placement/moves.js';

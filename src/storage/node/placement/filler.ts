@@ -7,7 +7,7 @@
  * again later.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';

@@ -4,12 +4,12 @@
  * repeated only after WAL was applied, and rarely.
  */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { groupBlocksInSteps } from '../../../engine/pages/upkeep/group-sizes.js';
 import type { Striping } from '../../../engine/placement/striping.js';
-import type { Clock } from '../../../net/time/clock.js';
+import type { Clock } from '../../../base/time/clock.js';
 import { takeSteps } from '../../volume/take-steps.js';
 import type { Volume } from '../../volume/volume.js';
 

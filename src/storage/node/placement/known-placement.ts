@@ -5,7 +5,7 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import type { Placement } from '../../../engine/placement/placement.js';
 import { sameStriping } from '../../../engine/placement/striping.js';
 import type { Memory } from '../../identity.js';

@@ -7,7 +7,7 @@ import { DeadTime } from '../../../engine/placement/plan-dead-time.js';
 import type { PlanMember } from '../../../engine/placement/plan-members.js';
 import { quorumOf, type Configuration, type Member } from '../../../engine/quorum/index.js';
 import { checkNodeStatus, type BalancerStatus, type NodeStatus } from '../../../net/node-status.js';
-import type { Clock } from '../../../net/time/clock.js';
+import type { Clock } from '../../../base/time/clock.js';
 import { peerStatusOf, type PeerStatus } from '../../volume/members/peer-status.js';
 import type { Volume } from '../../volume/volume.js';
 import { unsuspectedPeers } from './proposer.js';

@@ -1,10 +1,10 @@
 /** What the parts of the mover (mover.ts) have in common. */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import type { GroupMask } from '../../../engine/placement/group-mask.js';
 import type { HoldingsAnswer } from '../../../engine/placement/moves.js';
-import type { Pace } from '../../../net/time/pace.js';
+import type { Pace } from '../../../base/time/pace.js';
 import type { Disk } from '../../volume/disk.js';
 import type { ConnectedPeer } from '../../volume/members/peers.js';
 import type { Volume } from '../../volume/volume.js';

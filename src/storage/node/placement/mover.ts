@@ -7,8 +7,8 @@
  * when the placement changes and after each round of gossip, which also tells it what the other nodes hold.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
-import { backoffMs } from '../../../engine/backoff.js';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
 import { groupsIn, type GroupMask } from '../../../engine/placement/group-mask.js';
 import { both, either, without } from '../../../engine/placement/mask-algebra.js';
 import { isInLine, lackingGroups, movesOf, namedMask, type Move } from '../../../engine/placement/moves.js';

@@ -5,7 +5,7 @@
  * not count among the document's `hosts`.
  */
 import { randomUUID } from 'node:crypto';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Placement } from '../../../engine/placement/placement.js';
 import { quorumOf, type Configuration } from '../../../engine/quorum/index.js';
 import {

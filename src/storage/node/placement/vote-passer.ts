@@ -12,7 +12,7 @@ import { planVote, type Vote, type VoteMember } from '../../../engine/placement/
 import { votersOf, type Configuration } from '../../../engine/quorum/index.js';
 import { stillPassing, type MembersDocument } from '../../../engine/register/index.js';
 import type { BalancerStatus } from '../../../net/node-status.js';
-import type { Clock } from '../../../net/time/clock.js';
+import type { Clock } from '../../../base/time/clock.js';
 import type { OwnCommands } from '../own-commands.js';
 import type { SeenMember } from './member-watch.js';
 

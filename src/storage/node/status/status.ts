@@ -12,7 +12,7 @@ import type { Balancer } from '../placement/balancer.js';
 import type { Mover } from '../placement/mover.js';
 import { ownRestarts } from '../restart-count.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
-import { ownRelease } from '../../../engine/package-root.js';
+import { ownRelease } from '../../../base/package-root.js';
 
 const RELEASE = ownRelease();
 

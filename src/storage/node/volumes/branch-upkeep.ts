@@ -6,11 +6,11 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
 import { votersOf } from '../../../engine/quorum/membership.js';
 import { lacksData } from '../../../engine/repair/condition.js';
-import type { Cancel } from '../../../net/time/clock.js';
-import type { Pace } from '../../../net/time/pace.js';
+import type { Cancel } from '../../../base/time/clock.js';
+import type { Pace } from '../../../base/time/pace.js';
 import { isGone, parseAnnounced, type BranchRow } from '../../branch-row.js';
 import type { ScrubConfig } from '../../config.js';
 import type { BranchMemory } from '../../identity.js';

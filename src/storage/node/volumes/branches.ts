@@ -6,8 +6,8 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
-import { isThere } from '../../../engine/absent-files.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { isThere } from '../../../base/absent-files.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import type { Recovered } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../../engine/lsn.js';
 import {
@@ -19,7 +19,7 @@ import {
 import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { sameConfiguration, type Configuration } from '../../../engine/quorum/index.js';
 import { WHOLE, type Condition } from '../../../engine/repair/condition.js';
-import { syncPath } from '../../../engine/sync-path.js';
+import { syncPath } from '../../../base/sync-path.js';
 import type { BranchStatus } from '../../../net/node-status.js';
 import { wrongVolume } from '../../../net/server.js';
 import { checkBranchId, digestOf, isForgotten, isGone, type BranchRow } from '../../branch-row.js';

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { lastSegmentAt } from '../../../engine/control/state.js';
 import { LogStore, type Recovered } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { retainPoint, shareFrom, type Point } from '../../../engine/pages/upkeep/share.js';
 import { PageStore } from '../../../engine/pages/store.js';
 import type { HeldGroups } from '../../../engine/placement/held-groups.js';
@@ -18,7 +18,7 @@ import { takeSteps } from '../../volume/take-steps.js';
 import { assertWalPresent } from '../../wal-directory.js';
 import { SMALL_STORE } from './open-branch.js';
 import type { Volume } from '../../volume/volume.js';
-import { syncPath } from '../../../engine/sync-path.js';
+import { syncPath } from '../../../base/sync-path.js';
 
 const READ_BYTES = 4 * 1024 * 1024;
 

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../../engine/absent-files.js';
+import { unlessAbsent } from '../../../base/absent-files.js';
 
 /** Returns a hash of the names and sizes of all files in and below the directories, which need not exist. */
 export async function listingOf(directories: readonly string[]): Promise<string> {

@@ -1,6 +1,6 @@
 /** Gives up the oldest history of a node's volumes, open or closed, when their disk is about to be full. */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import type { GcService, SpareHistory } from '../../volume/history/gc-service.js';
 import { RESUME_RESERVES, type DiskGuard } from '../disk-guard.js';
 import type { Branch, Branches } from './branches.js';

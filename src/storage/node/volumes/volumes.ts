@@ -3,7 +3,7 @@
  * it, after its parent, and closed when it is idle. Main stays open and has the full budget.
  */
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import { wrongVolume, type Session } from '../../../net/server.js';
 import type { Volume } from '../../volume/volume.js';
 import type { KnownCompute } from '../../../engine/computes/types.js';

@@ -3,7 +3,7 @@
  * as of the base backup's LSN, or the base backup fails: a node refuses what it lacks (engine/pages/rows/holdings.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { formatLsn, type Lsn } from '../../../engine/lsn.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';

@@ -4,9 +4,9 @@
  */
 import { readFileSync, realpathSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../../engine/absent-files.js';
+import { unlessAbsentNow } from '../../../base/absent-files.js';
 import type { Lsn } from '../../../engine/lsn.js';
-import { replaceFileNow } from '../../../engine/replace-file.js';
+import { replaceFileNow } from '../../../base/replace-file.js';
 
 /** The backup settings in a volume's directory. Only the file's owner can read it. */
 export const SETTINGS_FILE = 'backup.json';

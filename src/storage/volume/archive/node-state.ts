@@ -4,7 +4,7 @@
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { BaseSource } from '../../../archive/base/base-writer.js';
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { baseRowsInSteps, type BaseImage, type BaseRow } from '../../../engine/pages/upkeep/base.js';
 import { contentsInSteps } from '../../../engine/pages/upkeep/base-contents.js';
@@ -12,7 +12,7 @@ import type { RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { isStriped, stripesOf } from '../../../engine/placement/striping.js';
 import type { PageRun } from '../../../net/storage-client.js';
-import { retrying } from '../../../net/time/waiting.js';
+import { retrying } from '../../../base/time/waiting.js';
 import type { BaseService } from '../pages/page-service.js';
 import { clientReads } from '../giving-way.js';
 import { takeSteps } from '../take-steps.js';

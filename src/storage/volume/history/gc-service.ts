@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { lastSegmentAt } from '../../../engine/control/state.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import { StepSize } from '../../../engine/pages/rocksdb/step-size.js';
@@ -14,7 +14,7 @@ import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector, STEP_KEYS } from '../../../engine/pages/upkeep/garbage-collector.js';
 import { modeOf } from '../../../engine/quorum/index.js';
-import { pause } from '../../../engine/timers.js';
+import { pause } from '../../../base/timers.js';
 import {
   keepsNoHistory,
   type DiskUse,
@@ -22,7 +22,7 @@ import {
   type GcStatus,
   type WalHolder,
 } from '../../../net/node-status.js';
-import type { Pace } from '../../../net/time/pace.js';
+import type { Pace } from '../../../base/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
 import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
 import { Rests } from '../giving-way.js';

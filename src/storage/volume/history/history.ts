@@ -5,7 +5,7 @@
 import type { Logger } from 'pino';
 import { heldByFollowers, heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
-import type { Pace } from '../../../net/time/pace.js';
+import type { Pace } from '../../../base/time/pace.js';
 import type { StorageConfig } from '../../config.js';
 import type { Disk } from '../disk.js';
 import type { CommittedLogReader } from '../log/log-reader.js';

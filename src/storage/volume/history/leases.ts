@@ -1,5 +1,5 @@
 /** The leases that computes and tools hold on a storage node's history. */
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
 
 /** A reader's claim on history: a compute's, or that of a long-running tool. */

@@ -6,7 +6,7 @@
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { endTimeOf } from '../../../engine/control/xact-record.js';
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import { clockWarning, newestTime, readTime } from '../../../engine/log-clock.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
@@ -25,7 +25,7 @@ import {
 } from '../../../engine/pages/upkeep/retention.js';
 import { pageHeaderSize } from '../../../engine/wal/page-header.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
-import { orAfter } from '../../../net/time/waiting.js';
+import { orAfter } from '../../../base/time/waiting.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
 import { firstWithLog } from './start-log.js';
 

@@ -1,6 +1,6 @@
 /** The part of a volume's history window that a node has given up for lack of disk space. */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../../engine/lsn.js';
 import type { Memory, Shortened } from '../../identity.js';
 

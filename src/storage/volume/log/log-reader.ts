@@ -5,7 +5,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { advance } from '../../../engine/control/advance.js';
 import type { ControlState } from '../../../engine/control/state.js';
-import { DbError, isDbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../base/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';

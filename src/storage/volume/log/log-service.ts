@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { Permit, type Written } from '../../../engine/log/permit.js';
 import { SyncTimes } from '../../../engine/log/sync-times.js';

@@ -8,7 +8,7 @@ import {
   type Configuration,
   type EpochHistory,
 } from '../../../engine/quorum/index.js';
-import { pause } from '../../../engine/timers.js';
+import { pause } from '../../../base/timers.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import type { Identity } from '../../identity.js';
 

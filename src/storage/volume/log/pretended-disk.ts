@@ -3,7 +3,7 @@
  */
 import { nodeFs, type LogFs } from '../../../engine/log/index.js';
 import type { StorageSwitches } from '../../../engine/lab/switches.js';
-import { DelayLine } from '../../../net/time/delay-line.js';
+import { DelayLine } from '../../../base/time/delay-line.js';
 
 const ZEROS = Buffer.alloc(1024 * 1024);
 

@@ -1,6 +1,6 @@
 /** A storage node's part in the document about the volume's members (engine/register). */
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
 import {
   RegisterAcceptor,

@@ -4,7 +4,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import type { Logger } from 'pino';
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import {
   firstIncarnation,
   Gossip,
@@ -21,10 +21,10 @@ import {
   type Outgoing,
   type Seed,
 } from '../../../engine/gossip/index.js';
-import type { Cancel } from '../../../net/time/clock.js';
+import type { Cancel } from '../../../base/time/clock.js';
 import { gossipBody } from '../../../net/codecs.js';
 import * as m from '../../../net/messages.js';
-import { AWAKE_MS, type Pace } from '../../../net/time/pace.js';
+import { AWAKE_MS, type Pace } from '../../../base/time/pace.js';
 import type { Peers } from './peers.js';
 
 const TICKS_PER_ROUND = 5;

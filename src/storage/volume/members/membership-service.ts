@@ -1,8 +1,8 @@
 /** The volume's configuration on one storage node: the members, and whether this node is one of them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { backoffMs } from '../../../engine/backoff.js';
-import { errorMessage } from '../../../engine/errors.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { errorMessage } from '../../../base/errors.js';
 import {
   parseConfiguration,
   quorumOf,

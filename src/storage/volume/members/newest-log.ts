@@ -2,7 +2,7 @@
  * Questions about a volume's WAL that only the other nodes can answer: its newest end, and the times of old
  * commits.
  */
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { Peer } from './peers.js';
 

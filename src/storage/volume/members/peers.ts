@@ -10,7 +10,7 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import {
   suspicionRounds,
   type GossipMessage,
@@ -19,7 +19,7 @@ import {
 } from '../../../engine/gossip/index.js';
 import { ConnectionKeeper, levelOfRefusal } from '../../../net/connection-keeper.js';
 import { checkNodeStatus } from '../../../net/node-status.js';
-import type { Pace } from '../../../net/time/pace.js';
+import type { Pace } from '../../../base/time/pace.js';
 import type { StorageClient } from '../../../net/storage-client.js';
 import type { TlsCredentials } from '../../../net/security/tls.js';
 import type { PeerConfig } from '../../config.js';

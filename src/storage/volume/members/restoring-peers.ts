@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage } from '../../../base/errors.js';
 import type { RestoringPeer } from '../../../net/node-status.js';
 import type { Memory } from '../../identity.js';
 import type { Peers } from './peers.js';

@@ -5,7 +5,7 @@
 import { randomInt } from 'node:crypto';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
@@ -18,7 +18,7 @@ import { WalStreamDecoder } from '../../../engine/wal/stream.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { loadFileSecret } from '../../../net/security/secret.js';
-import { orAfter } from '../../../net/time/waiting.js';
+import { orAfter } from '../../../base/time/waiting.js';
 import type { StorageConfig } from '../../config.js';
 import { clientReads, Rests, type ClientReads } from '../giving-way.js';
 import { needsAllPages } from '../../fetch/source-file.js';

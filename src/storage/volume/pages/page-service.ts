@@ -3,7 +3,7 @@
  * that are rebuilt.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { SlruName } from '../../../engine/page/slru.js';

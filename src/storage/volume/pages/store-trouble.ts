@@ -3,11 +3,11 @@
  * store works again and has read its state from the disk. All other work then continues from that state, too.
  */
 import type { Logger } from 'pino';
-import { errorMessage, isDbError, type DbError } from '../../../engine/errors.js';
+import { errorMessage, isDbError, type DbError } from '../../../base/errors.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { StoreFault } from '../../../engine/pages/types.js';
-import { pause } from '../../../engine/timers.js';
-import { pauseSeconds } from '../../../net/daemon/restart-policy.js';
+import { pause } from '../../../base/timers.js';
+import { pauseSeconds } from '../../../base/daemon/restart-policy.js';
 import type { Disk } from '../disk.js';
 import type { IngestLoop } from './ingest-loop.js';
 

@@ -5,8 +5,8 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { backoffMs } from '../../../engine/backoff.js';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { commonPoint, type Acceptor } from '../../../engine/quorum/index.js';

@@ -1,6 +1,6 @@
 /** The copying of page images in a rebuild (rebuild.ts): several fetches at a time, at a limited rate. */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../../engine/errors.js';
+import { DbError } from '../../../base/errors.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
 import type { PageRebuild, RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
 import type { RebuildSource } from './rebuild-source.js';

@@ -1,6 +1,6 @@
 /** Chooses the peers from which a storage node copies pages when its own are missing or damaged. */
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import type { ControlState } from '../../../engine/control/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BaseImage, BaseRow } from '../../../engine/pages/upkeep/base.js';

@@ -28,8 +28,8 @@
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { backoffMs } from '../../../engine/backoff.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
 import { lastSegmentAt, type ControlState } from '../../../engine/control/state.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';

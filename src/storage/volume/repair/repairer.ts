@@ -4,8 +4,8 @@
  */
 import type { Logger } from 'pino';
 import { lastSegmentAt } from '../../../engine/control/state.js';
-import { errorMessage, isDbError } from '../../../engine/errors.js';
-import { guard } from '../../../engine/guards.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
+import { guard } from '../../../base/guards.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { PageStore } from '../../../engine/pages/store.js';

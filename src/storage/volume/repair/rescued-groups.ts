@@ -2,7 +2,7 @@
  * The groups that a rebuild in a spread cluster copies together with the common part, because only damaged peers hold
  * them (groupsOfDamagedOnly). The node has no pages at all meanwhile, so it does without them if the copy keeps failing.
  */
-import { isDbError } from '../../../engine/errors.js';
+import { isDbError } from '../../../base/errors.js';
 import { INVALID_LSN } from '../../../engine/lsn.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { groupsOfDamagedOnly, type OtherCopy } from '../../../engine/placement/last-copies.js';

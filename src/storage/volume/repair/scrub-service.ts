@@ -1,7 +1,7 @@
 /** The regular comparison of a storage node's pages with those of its peers, and the repair of wrong ones. */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError, errorMessage } from '../../../engine/errors.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { StepSize } from '../../../engine/pages/rocksdb/step-size.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
@@ -22,7 +22,7 @@ import type { Prefetcher } from '../pages/prefetch/prefetcher.js';
 import { takeSteps } from '../take-steps.js';
 import type { ScrubConfig } from '../../config.js';
 import type { LastScrub, Memory } from '../../identity.js';
-import { pause } from '../../../engine/timers.js';
+import { pause } from '../../../base/timers.js';
 
 export interface ScrubParts extends ScrubScopeParts {
   readonly memory: Memory<LastScrub, never>;

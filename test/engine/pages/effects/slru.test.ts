@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { advance } from '../../../../src/engine/control/advance.js';
 import type { ControlState } from '../../../../src/engine/control/state.js';
 import { nextXidPast, fullXidNear, xidPrecedes } from '../../../../src/engine/page/xid.js';
-import { isDbError } from '../../../../src/engine/errors.js';
+import { isDbError } from '../../../../src/base/errors.js';
 import type { Lsn } from '../../../../src/engine/lsn.js';
 import {
   applySlruDelta,

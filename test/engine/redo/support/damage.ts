@@ -3,7 +3,7 @@
  * the damage, redo must answer with a coded error or a page.
  */
 import assert from 'node:assert/strict';
-import { isDbError } from '../../../../src/engine/errors.js';
+import { isDbError } from '../../../../src/base/errors.js';
 import { formatLsn } from '../../../../src/engine/lsn.js';
 import { applyRecord, assertReplayable } from '../../../../src/engine/redo/index.js';
 import { decodeRecord } from '../../../../src/engine/wal/decode.js';

@@ -1,6 +1,6 @@
 /*
  * The activator's directory and installation, either of which may go away while a compute sleeps. The rules
- * are those of net/daemon/held-directory.ts and net/daemon/installation.ts.
+ * are those of base/daemon/held-directory.ts and base/daemon/installation.ts.
  */
 #ifndef OPENAURORA_ACTIVATOR_PLACE_H
 #define OPENAURORA_ACTIVATOR_PLACE_H

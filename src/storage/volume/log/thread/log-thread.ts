@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../../engine/errors.js';
+import { errorMessage } from '../../../../base/errors.js';
 import type { PermitTerms } from '../../../../engine/log/permit.js';
 import {
   TICKET_ID_BYTES,

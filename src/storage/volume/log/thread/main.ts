@@ -10,7 +10,7 @@ import { closeSync, fdatasyncSync, openSync, writevSync } from 'node:fs';
 import { Socket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
 import { createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { parentPort } from 'node:worker_threads';
-import { errorMessage } from '../../../../engine/errors.js';
+import { errorMessage } from '../../../../base/errors.js';
 import { PermittedEnd, type PermitDisk, type PermitTerms } from '../../../../engine/log/permit.js';
 import type { Lsn } from '../../../../engine/lsn.js';
 import {

@@ -6,8 +6,8 @@
 import { promises as fs, readlinkSync } from 'node:fs';
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { unlessAbsentNow } from '../../../../engine/absent-files.js';
-import { errorMessage } from '../../../../engine/errors.js';
+import { unlessAbsentNow } from '../../../../base/absent-files.js';
+import { errorMessage } from '../../../../base/errors.js';
 import { usableProgram, type NativeProgram } from '../../../../net/native-program.js';
 import type { PageRun } from '../../../../net/storage-client.js';
 

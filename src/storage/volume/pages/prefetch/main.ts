@@ -3,7 +3,7 @@
  * then in the kernel's cache, so the main thread does not wait for the disk. No page depends on what is read here.
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import { errorMessage } from '../../../../engine/errors.js';
+import { errorMessage } from '../../../../base/errors.js';
 import { UNLIMITED } from '../../../../engine/pages/rocksdb/binding.js';
 import {
   enter,

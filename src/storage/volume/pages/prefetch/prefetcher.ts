@@ -3,7 +3,7 @@
  * a read to another thread costs more than one from memory does. So a volume's pages are read on the main thread until
  * it has been kept waiting. From then on a read thread reads their rows first, until those threads no longer wait.
  */
-import { isDbError } from '../../../../engine/errors.js';
+import { isDbError } from '../../../../base/errors.js';
 import type { Lsn } from '../../../../engine/lsn.js';
 import { isPoolable } from '../../../../engine/pages/pooled-pages.js';
 import type { PageStore } from '../../../../engine/pages/store.js';

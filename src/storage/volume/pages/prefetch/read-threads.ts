@@ -4,7 +4,7 @@
  */
 import { Worker } from 'node:worker_threads';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../../engine/errors.js';
+import { errorMessage } from '../../../../base/errors.js';
 import { leaveAllGates } from '../../../../engine/pages/rocksdb/gate.js';
 import { addonFile } from '../../../../engine/pages/rocksdb/harper-addon.js';
 import { threadSource } from '../../thread-source.js';

@@ -3,7 +3,7 @@
  * the processor's caches cold. So ticks fall on multiples of their interval, and all that are due share one
  * timer.
  */
-import { timerMs } from '../../engine/timers.js';
+import { timerMs } from '../timers.js';
 
 /** Cancels a timer or a listener. Idempotent. */
 export type Cancel = () => void;

@@ -1,5 +1,5 @@
 /** The policy for restarting storage nodes and gateways after a crash. */
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../errors.js';
 
 /** Restarts of a daemon since it was last started on purpose. */
 export interface Restarts {

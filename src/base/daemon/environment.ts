@@ -1,5 +1,5 @@
 /** The daemons' environment: settings from variables, and the variables that must not reach PostgreSQL. */
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../errors.js';
 
 /**
  * A daemon's settings that an environment variable holds as a JSON object; {} without it. Throws

@@ -5,9 +5,9 @@
  */
 import { fstatSync, openSync, readlinkSync, statSync, watch, type BigIntStats } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { errorMessage, hasErrno } from '../../engine/errors.js';
-import { addPlaceCheck, recordHeld } from '../../engine/held-paths.js';
+import { unlessAbsentNow } from '../absent-files.js';
+import { errorMessage, hasErrno } from '../errors.js';
+import { addPlaceCheck, recordHeld } from '../held-paths.js';
 import { everyTick, type Cancel } from '../time/clock.js';
 
 /** A command starts a daemon inside the directory of its cluster or branch, and names that directory here. */

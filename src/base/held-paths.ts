@@ -1,5 +1,5 @@
 /**
- * Translates between the names of the directories that this process holds open (net/daemon/held-directory.ts) and
+ * Translates between the names of the directories that this process holds open (base/daemon/held-directory.ts) and
  * their paths in /proc, which lead to them wherever they are moved. Files are written by the path, and users see the name.
  */
 import path from 'node:path';

@@ -2,8 +2,8 @@
  * Files that name a daemon's process, and checks whether it is alive. Both the starting command and the
  * daemon write the file, because either may end before the other gets to it.
  */
-import { readIfThere } from '../../engine/absent-files.js';
-import { replaceFileNow } from '../../engine/replace-file.js';
+import { readIfThere } from '../absent-files.js';
+import { replaceFileNow } from '../replace-file.js';
 
 /** The variable that names the file for a daemon's pid. Unset if no `aurora` command started the daemon. */
 export const PID_FILE_VARIABLE = 'AURORA_PID_FILE';

@@ -5,9 +5,9 @@
  */
 import { existsSync, readlinkSync, realpathSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../engine/absent-files.js';
-import { hasErrno } from '../../engine/errors.js';
-import { packageRoot } from '../../engine/package-root.js';
+import { unlessAbsentNow } from '../absent-files.js';
+import { hasErrno } from '../errors.js';
+import { packageRoot } from '../package-root.js';
 
 /** Names the directory of the links, for a daemon, its watchdog and its activator. */
 export const INSTALLATION_VARIABLE = 'AURORA_INSTALLATION';

@@ -10,9 +10,9 @@ import {
   writeSync,
 } from 'node:fs';
 import path from 'node:path';
-import { heldPath, jsonWithDirectoryNames } from '../../engine/held-paths.js';
+import { heldPath, jsonWithDirectoryNames } from '../held-paths.js';
 import pino, { type DestinationStream, type Logger } from 'pino';
-import { isOfPolicy } from '../../engine/policies/stray-errors.js';
+import { isOfPolicy } from '../stray-errors.js';
 import { LOG_FILE_VARIABLE } from './pid-file.js';
 
 /**

@@ -1,6 +1,6 @@
 /** Waiting with a limit: until a signal fires, a time has passed, or enough nodes have answered. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError } from '../../engine/errors.js';
+import { DbError } from '../errors.js';
 
 /** How long to wait for the last nodes once enough have answered. */
 const GRACE_MS = 200;

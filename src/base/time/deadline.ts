@@ -3,7 +3,7 @@
  * clearing a Node.js timer for each is a notable part of a page read's cost. So all deadlines share one timer,
  * which is left running when they are cleared.
  */
-import { timerMs } from '../../engine/timers.js';
+import { timerMs } from '../timers.js';
 
 /** It keeps no process alive. */
 export class Deadline {
