@@ -14,7 +14,7 @@ const has = (name) => existsSync(path.join(ROOT, name));
 const onlyRuns = process.env.npm_command === 'exec' && has('oclif.manifest.json');
 // Without TypeScript, the compilers were left out on purpose (npm ci --omit=dev).
 if (!onlyRuns && has('node_modules/typescript')) {
-  const { platformProblem } = await import('../src/compute/postgres/platform.js');
+  const { platformProblem } = await import('../src/postgres/platform.js');
   const problem = platformProblem();
   // The client commands and the library also work on macOS, and on a Linux that cannot run a cluster.
   const isRefused = process.platform !== 'linux' && process.platform !== 'darwin';

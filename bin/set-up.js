@@ -13,8 +13,8 @@ import {
   installedPostgres,
   lacksPostgres,
   onPath,
-} from '../src/compute/postgres/machine.js';
-import { platformProblem } from '../src/compute/postgres/platform.js';
+} from '../src/postgres/machine.js';
+import { platformProblem } from '../src/postgres/platform.js';
 import { dependenciesComplete, INSTALL, SQLITE_NEEDS_SCRIPT, sqliteWorks } from './dependencies.js';
 
 const ROOT = path.dirname(import.meta.dirname);

@@ -159,7 +159,7 @@ function need(program) {
  * tests. Some systems have them elsewhere: then those on PATH are taken. Only what was built can tell.
  */
 async function clientsFirst() {
-  const { findPostgres } = await import('../dist/src/compute/postgres/install.js');
+  const { findPostgres } = await import('../dist/src/postgres/install.js');
   try {
     const { bindir, version } = await findPostgres({ progress: console.log });
     console.log(`\n== PostgreSQL ${version} in ${bindir}`);

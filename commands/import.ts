@@ -11,7 +11,7 @@ import {
   surveyServer,
   type ImportSurvey,
 } from '../src/cluster/create/import-survey.js';
-import { findPostgres, type PgInstall } from '../src/compute/postgres/install.js';
+import { findPostgres, type PgInstall } from '../src/postgres/install.js';
 import { printable } from '../src/base/printable.js';
 import { isConnectionString } from '../src/pgwire/client/connection-string.js';
 import { resolveConnection } from '../src/pgwire/client/options.js';

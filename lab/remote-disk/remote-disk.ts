@@ -11,7 +11,7 @@ import net from 'node:net';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
-import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
+import { findPostgres, giveTo } from '../../src/postgres/install.js';
 import { DbError, errorMessage, isAbsent } from '../../src/base/errors.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import type { DiskCounts, RemoteDiskOptions, Settings } from '../../src/experiment/index.js';

@@ -2,7 +2,7 @@
 import { closeSync, fsyncSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { findPostgres, type PgInstall } from '../../src/compute/postgres/install.js';
+import { findPostgres, type PgInstall } from '../../src/postgres/install.js';
 import { readIfThere } from '../../src/base/absent-files.js';
 import { isDbError } from '../../src/base/errors.js';
 import { TMPFS } from '../servers/postgres-instance.js';

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import type pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport, ComputeReport } from '../../src/cluster/status/status.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { DbError } from '../../src/base/errors.js';
 import type { DaemonSettings, Settings } from '../../src/experiment/index.js';
 import { gone, signalTo } from '../../src/base/daemon/pid-file.js';

@@ -12,9 +12,9 @@ import { computePid, storageDaemonName, storagePid } from '../../src/cluster/dir
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { dataDirs } from '../../src/compute/dirs.js';
-import { freeSharedMemory, postmasterOf } from '../../src/compute/postgres/former.js';
-import { postgresOf } from '../../src/compute/postgres/install.js';
-import type { StopMode } from '../../src/compute/postgres/process.js';
+import { freeSharedMemory, postmasterOf } from '../../src/postgres/former.js';
+import { postgresOf } from '../../src/postgres/install.js';
+import type { StopMode } from '../../src/postgres/process.js';
 import { unlessAbsent } from '../../src/base/absent-files.js';
 import { DbError, errorMessage } from '../../src/base/errors.js';
 import type { Settings } from '../../src/experiment/index.js';

@@ -6,7 +6,7 @@ import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { storagePid } from '../../src/cluster/directory/running.js';
-import { postmasterOf } from '../../src/compute/postgres/former.js';
+import { postmasterOf } from '../../src/postgres/former.js';
 import { readIfThere } from '../../src/base/absent-files.js';
 import { errorMessage, isDbError } from '../../src/base/errors.js';
 import { gone, isAlive, signalTo } from '../../src/base/daemon/pid-file.js';

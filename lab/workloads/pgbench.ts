@@ -1,7 +1,7 @@
 /** Runs pgbench, PostgreSQL's load generator, and parses its output. */
 import path from 'node:path';
-import { findPostgres } from '../../src/compute/postgres/install.js';
-import { isProgram, onPath } from '../../src/compute/postgres/machine.js';
+import { findPostgres } from '../../src/postgres/install.js';
+import { isProgram, onPath } from '../../src/postgres/machine.js';
 import { DbError } from '../../src/base/errors.js';
 import type { LoadResult } from '../../src/experiment/index.js';
 import type { Load } from './options.js';

@@ -1,7 +1,7 @@
 /** Runs sysbench's OLTP tests, and parses their output. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { onPath } from '../../src/compute/postgres/machine.js';
+import { onPath } from '../../src/postgres/machine.js';
 import { DbError } from '../../src/base/errors.js';
 import type { LoadResult } from '../../src/experiment/index.js';
 import { recordedFill, recordFill } from './filled.js';

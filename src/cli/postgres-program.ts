@@ -4,7 +4,7 @@
 import path from 'node:path';
 import { defaultServer } from '../cluster/default-server.js';
 import { findProgram } from '../cluster/client-program.js';
-import { installedPostgres } from '../compute/postgres/machine.js';
+import { installedPostgres } from '../postgres/machine.js';
 import { DbError } from '../base/errors.js';
 import { AuroraCommand, branchFlag } from './command.js';
 import { runToItsEnd } from './run-program.js';

@@ -1,7 +1,7 @@
 /** Finds PostgreSQL's client programs, such as pg_dump, for a cluster. */
 import path from 'node:path';
-import { findPostgres, postgresOf } from '../compute/postgres/install.js';
-import { installAdvice, isProgram } from '../compute/postgres/machine.js';
+import { findPostgres, postgresOf } from '../postgres/install.js';
+import { installAdvice, isProgram } from '../postgres/machine.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../base/errors.js';
 import { Cluster } from './records/cluster.js';

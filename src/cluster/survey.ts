@@ -2,7 +2,7 @@
  * The survey of a running PostgreSQL server, with which an import, a first copy and an upgrade begin. It only reads:
  * first what all databases share, then each database. Its callers add their own questions, and judge the answers.
  */
-import { collationLocales, databaseLocales, type Query, type UsedLocale } from '../compute/postgres/needs.js';
+import { collationLocales, databaseLocales, type Query, type UsedLocale } from '../postgres/needs.js';
 import type { Role } from '../engine/copies/superuser.js';
 import { isDbError } from '../base/errors.js';
 import { majorWith, type Major } from '../engine/majors.js';

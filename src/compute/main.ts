@@ -19,7 +19,7 @@ import { loadComputeConfig, unknownComputeSettings, type ComputeConfig } from '.
 import type { ComputeDaemon } from './daemon.js';
 import { endRemovals } from './dirs.js';
 import type { PointInTimeDaemon } from './point-in-time-daemon.js';
-import { endPostgresNow } from './postgres/former.js';
+import { endPostgresNow } from '../postgres/former.js';
 import { Activator } from './sleep/activator.js';
 
 const EXIT_FAILED = 1;

@@ -11,7 +11,7 @@ import { ControlServer } from './control/server.js';
 import { ConfigurationWatch } from './nodes/watches.js';
 import { endReasonFile, type EndReason } from './point-in-time/end-reason.js';
 import { PointInTimeRun } from './point-in-time/run.js';
-import type { StopMode } from './postgres/process.js';
+import type { StopMode } from '../postgres/process.js';
 import type { RunContext } from './run/context.js';
 import { CrashCount } from './run/postgres-run.js';
 import { makeContext } from './run/make-context.js';

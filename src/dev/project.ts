@@ -9,7 +9,7 @@ import path from 'node:path';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { developmentLock, isHeld, whileDeveloping } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/files/new-directory.js';
-import { userData } from '../compute/postgres/machine.js';
+import { userData } from '../postgres/machine.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
 import { DbError } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';

@@ -11,7 +11,7 @@ import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { STAMP_FETCHED, stampAt, STAMPED_MAP_BYTES, writeStamp } from '../../src/compute/pagein/stamps.js';
-import type { PgInstall } from '../../src/compute/postgres/install.js';
+import type { PgInstall } from '../../src/postgres/install.js';
 import { Adoption } from '../../src/compute/warm/adoption.js';
 import { Changes } from '../../src/compute/warm/changes.js';
 import { findCache, keepCache, keptFileOf } from '../../src/compute/warm/kept-cache.js';

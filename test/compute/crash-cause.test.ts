@@ -1,5 +1,5 @@
 import { strict as assert } from 'node:assert';
-import { crashCause } from '../../src/compute/postgres/crash-cause.js';
+import { crashCause } from '../../src/postgres/crash-cause.js';
 
 const logOf = (...lines: string[]): string =>
   lines.map((line) => (line.startsWith('\t') ? line : `2026-01-01 00:00:00.000 UTC [7] ${line}`)).join('\n');

@@ -11,7 +11,7 @@ import {
   refuseCustomRmgrs,
   type PreloadProbe,
 } from '../../src/compute/postgres/custom-rmgr.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { checkServerSettings } from '../../src/compute/settings/check.js';
 import { isDbError } from '../../src/base/errors.js';
 import { formatLsn, parseLsn } from '../../src/engine/lsn.js';

@@ -7,16 +7,16 @@ import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { whereReachable } from '../../src/compute/postgres/caches.js';
-import { makeEnvironment } from '../../src/compute/postgres/conda.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
-import { condaTool, environmentIn, systemDirectories } from '../../src/compute/postgres/machine.js';
-import { firstPostgres } from '../../src/compute/postgres/search.js';
+import { whereReachable } from '../../src/postgres/caches.js';
+import { makeEnvironment } from '../../src/postgres/conda.js';
+import { findPostgres } from '../../src/postgres/install.js';
+import { condaTool, environmentIn, systemDirectories } from '../../src/postgres/machine.js';
+import { firstPostgres } from '../../src/postgres/search.js';
 import { isDbError } from '../../src/base/errors.js';
 import { LOADER } from '../helpers/loader.js';
 
 const run = promisify(execFile);
-const CONDA = fileURLToPath(new URL('../../src/compute/postgres/conda.ts', import.meta.url));
+const CONDA = fileURLToPath(new URL('../../src/postgres/conda.ts', import.meta.url));
 const SOMEBODY = { name: 'somebody', uid: 65_533, gid: 65_533 };
 
 describe('PostgreSQL', function () {

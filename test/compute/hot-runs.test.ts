@@ -4,7 +4,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { RemoteFiles } from '../../src/compute/pagein/files.js';
-import type { PgInstall } from '../../src/compute/postgres/install.js';
+import type { PgInstall } from '../../src/postgres/install.js';
 import { hotRuns, listHotBlocks, type Prewarmer } from '../../src/compute/warm/prewarm.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';

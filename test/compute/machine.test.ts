@@ -1,12 +1,7 @@
 /** A machine that lacks PostgreSQL 18 or a C compiler is given one command that installs them, before anything else. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import {
-  environmentIn,
-  installCommand,
-  parseRelease,
-  type System,
-} from '../../src/compute/postgres/machine.js';
+import { environmentIn, installCommand, parseRelease, type System } from '../../src/postgres/machine.js';
 import { DEFAULT_MAJOR } from '../../src/engine/majors.js';
 
 const BOTH = { postgres: true, compiler: true };

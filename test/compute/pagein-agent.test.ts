@@ -11,7 +11,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
 import { activatorProgram, ensurePagein, probePagein } from '../../src/compute/pagein/build.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { ReadAhead } from '../../src/compute/pagein/readahead.js';
 import { MapFiles, RemoteFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
 import { VolumeSource } from '../../src/compute/pagein/volume-source.js';

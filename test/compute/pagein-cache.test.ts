@@ -28,7 +28,7 @@ import { DiskCache, type CachedVolume } from '../../src/compute/pagein/disk-cach
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
 import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import type { Progress } from '../../src/compute/pagein/sweeper.js';
-import type { PgInstall } from '../../src/compute/postgres/install.js';
+import type { PgInstall } from '../../src/postgres/install.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 
 const run = promisify(execFile);

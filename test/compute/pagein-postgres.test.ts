@@ -10,7 +10,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { defaultReadAhead } from '../../src/engine/policies/read-ahead.js';
-import { credentials, giveTo } from '../../src/compute/postgres/install.js';
+import { credentials, giveTo } from '../../src/postgres/install.js';
 import { probePagein } from '../../src/compute/pagein/build.js';
 import { DbError } from '../../src/base/errors.js';
 import { WalGate } from '../../src/compute/shipping/back-pressure.js';

@@ -5,8 +5,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { execFileSync } from 'node:child_process';
 import pino from 'pino';
-import { otherGroups } from '../../src/compute/postgres/account.js';
-import { findPostgres, serverCommand } from '../../src/compute/postgres/install.js';
+import { otherGroups } from '../../src/postgres/account.js';
+import { findPostgres, serverCommand } from '../../src/postgres/install.js';
 import {
   copyTried,
   forgetTried,

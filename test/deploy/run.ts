@@ -11,7 +11,7 @@ import { once } from 'node:events';
 import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { condaTool, onPath } from '../../src/compute/postgres/machine.js';
+import { condaTool, onPath } from '../../src/postgres/machine.js';
 import { CACHE, ROOT, sh } from './shell.js';
 
 const COMMON = ['catatonit', 'ip', 'curl', 'psql', 'openssl'];

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { ROOT_CACHES } from '../../src/compute/postgres/machine.js';
+import { ROOT_CACHES } from '../../src/postgres/machine.js';
 import { eventually } from '../helpers/cluster.js';
 
 export const ROOT = path.resolve(import.meta.dirname, '../..');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { condaTool } from '../../src/compute/postgres/machine.js';
+import { condaTool } from '../../src/postgres/machine.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
 import { COMMIT, developer, sql } from './shell.js';
 

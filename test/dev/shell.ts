@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { lastingDir } from '../../src/compute/postgres/caches.js';
-import { condaTool } from '../../src/compute/postgres/machine.js';
+import { lastingDir } from '../../src/postgres/caches.js';
+import { condaTool } from '../../src/postgres/machine.js';
 import { testPostgres } from '../helpers/major.js';
 import { UserCluster } from '../mishaps/user-cluster.js';
 

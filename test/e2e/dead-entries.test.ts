@@ -11,7 +11,7 @@ import type pg from 'pg';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { exportCluster } from '../../src/cluster/export/export.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';

@@ -8,7 +8,7 @@ import path from 'node:path';
 import pg from 'pg';
 import type { FollowOptions } from '../../src/cluster/manager/follow.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { errorMessage } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import type { TopReport } from '../../src/inspect/live/top.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { surveyDirectory, surveyServer } from '../../src/cluster/create/import-survey.js';
 import { TYPE_VERSIONS_FILE } from '../../src/compute/files/volume-files.js';
-import { firstWithVersions } from '../../src/compute/postgres/type-versions.js';
+import { firstWithVersions } from '../../src/postgres/type-versions.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../src/engine/pages/effects/files.js';
 import { loadFileSecret } from '../../src/net/security/secret.js';
 import { TestCluster } from '../helpers/cluster.js';

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { whileWritten } from '../../src/cluster/computes/own-writer.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
-import type { StopMode } from '../../src/compute/postgres/process.js';
+import type { StopMode } from '../../src/postgres/process.js';
 import { millisecondsOf } from '../../src/compute/replica/apply-delay.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { isAlive } from '../../src/base/daemon/pid-file.js';

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { removeLastPrimary } from '../../src/compute/failover/last-primary.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { DEFAULT_FAILOVER_TIMES } from '../../src/engine/computes/policy.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { thorough, thoroughSuite } from '../helpers/thorough.js';

@@ -24,7 +24,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
-import type { StopMode } from '../../src/compute/postgres/process.js';
+import type { StopMode } from '../../src/postgres/process.js';
 
 describe('e2e: on stop and start,', function () {
   this.timeout(300_000);

@@ -6,7 +6,7 @@ import path from 'node:path';
 import type { Replacement } from '../../src/cluster/restore/journal.js';
 import type { Upgraded } from '../../src/cluster/upgrade/upgrade.js';
 import { aurora } from '../commands/cli.js';
-import { credentials, giveTo } from '../../src/compute/postgres/install.js';
+import { credentials, giveTo } from '../../src/postgres/install.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { eventually, PATIENCE_MS, TestCluster, type TestClusterOptions } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';

@@ -10,7 +10,7 @@ import { promote } from '../../src/cluster/computes/promote.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import type { CacheStatus } from '../../src/compute/control/status.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
-import { childrenOf } from '../../src/compute/postgres/children.js';
+import { childrenOf } from '../../src/postgres/children.js';
 import { bufferListOf } from '../../src/compute/warm/sudden-end.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';

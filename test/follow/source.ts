@@ -7,7 +7,7 @@ import { Instance } from '../../lab/servers/postgres-instance.js';
 import { Sessions } from '../../lab/servers/sessions.js';
 import type { FollowOptions } from '../../src/cluster/manager/follow.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { storedMinimalWal, writeRefusal } from '../../src/compute/replication/refusal.js';
 import type { FollowStatus } from '../../src/compute/follow/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';

@@ -4,7 +4,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { startPlainPostgres, type PlainOptions, type PlainPostgres } from './plain-postgres.js';
 
 /** It needs quoting wherever it goes. */

@@ -13,7 +13,7 @@ import { type RunDirs, spreadDirectories } from '../../src/compute/dirs.js';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
-import { giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
+import { giveTo, type PgInstall } from '../../src/postgres/install.js';
 import { MapFiles } from '../../src/compute/pagein/files.js';
 import {
   EarlyLog,
@@ -21,7 +21,7 @@ import {
   startSegments,
   type ReadLog,
 } from '../../src/compute/primary/start-point.js';
-import { PostgresProcess } from '../../src/compute/postgres/process.js';
+import { PostgresProcess } from '../../src/postgres/process.js';
 import type { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { contentsOf, synthesizeDataDir } from '../../src/compute/run/data-dir.js';
 import { serversDir, testedLibrary } from './cold-postgres.js';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import path from 'node:path';
 import { say } from '../../lab/benchmarks/benchmark.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { eventually } from '../helpers/cluster.js';
 import { PASSWORD, statusOn } from './cluster.js';
 import type { Hosts } from './network.js';

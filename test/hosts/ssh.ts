@@ -9,7 +9,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../lab/servers/waiting.js';
 import { shellWord } from '../../src/base/shell-word.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { unlessAbsentNow } from '../../src/base/absent-files.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { Hosts } from './network.js';

@@ -8,7 +8,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { errorMessage } from '../../src/base/errors.js';
 import { ownRelease } from '../../src/base/package-root.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';

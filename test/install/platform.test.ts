@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { platformProblem, thisPlatform, type Platform } from '../../src/compute/postgres/platform.js';
+import { platformProblem, thisPlatform, type Platform } from '../../src/postgres/platform.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const DEBIAN: Platform = {

@@ -7,7 +7,7 @@ import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { installCommand, onPath } from '../../src/compute/postgres/machine.js';
+import { installCommand, onPath } from '../../src/postgres/machine.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');

@@ -5,7 +5,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { findPostgres } from '../../src/postgres/install.js';
 import { runTranscript, type Shell } from './transcript.js';
 
 const run = promisify(execFile);

@@ -8,7 +8,7 @@ import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { condaTool } from '../../src/compute/postgres/machine.js';
+import { condaTool } from '../../src/postgres/machine.js';
 import { tempDirectory } from '../commands/cli.js';
 import { mainJob, ordinaryUser, releaseOf, ROOT, sqliteWithoutCompiling } from './user.js';
 

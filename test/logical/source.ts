@@ -1,9 +1,9 @@
 /** A PostgreSQL that imitates a managed service: its user is no superuser, and has only the rights that the service documents. */
 import { existsSync } from 'node:fs';
 import { guardStatements } from '../../src/compute/logical/source/publication.js';
-import { keptDir } from '../../src/compute/postgres/caches.js';
-import { makeEnvironment } from '../../src/compute/postgres/conda.js';
-import { condaTool, environmentIn } from '../../src/compute/postgres/machine.js';
+import { keptDir } from '../../src/postgres/caches.js';
+import { makeEnvironment } from '../../src/postgres/conda.js';
+import { condaTool, environmentIn } from '../../src/postgres/machine.js';
 import { PASSWORD, startFollowedServer, type FollowedServer } from '../helpers/followed-server.js';
 import { testPostgres } from '../helpers/major.js';
 

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
+import { findPostgres, giveTo } from '../../src/postgres/install.js';
 import { aurora } from '../commands/cli.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { baseEnv, runOurs, runReal } from './harness.js';

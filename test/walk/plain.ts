@@ -5,7 +5,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { giveTo } from '../../src/compute/postgres/install.js';
+import { giveTo } from '../../src/postgres/install.js';
 import { startPlainPostgres, type PlainOptions, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { sessionAt } from './session.js';
 import type { Session } from './state.js';

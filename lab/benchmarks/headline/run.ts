@@ -9,7 +9,7 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
-import { findPostgres } from '../../../src/compute/postgres/install.js';
+import { findPostgres } from '../../../src/postgres/install.js';
 import { ownRelease, packageRoot } from '../../../src/base/package-root.js';
 import { machine } from '../../results/machine.js';
 import { SHARED_SETTINGS } from '../../servers/postgres-instance.js';

@@ -1,7 +1,7 @@
 /** Flags and arguments that several commands share, and parsers for their sizes and durations. */
 import { Args, Flags, type Interfaces } from '@oclif/core';
 import { CACHE_BYTES_MIN, isCacheSize } from '../../compute/cache-size.js';
-import type { StopMode } from '../../compute/postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import { requestedMajor } from '../../engine/majors.js';
 import { timerMs } from '../../base/timers.js';
 

@@ -3,8 +3,8 @@
  * that `aurora config` has changed in a branch are also in its registry entry, and are set again in each new
  * volume.
  */
-import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
-import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../postgres/some-database.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection } from '../../pgwire/client/options.js';

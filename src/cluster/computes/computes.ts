@@ -23,7 +23,7 @@ import { certificateCopyPath } from '../../compute/dirs.js';
 import { removeFromRoster } from '../../compute/failover/roster.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 import { wakeComputes, wakeHere } from './sleep.js';
-import type { StopMode } from '../../compute/postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 
 const ASK_MS = 10_000;

@@ -3,8 +3,8 @@ import {
   sessionOptions,
   SUPERUSER_SESSION_SETTINGS,
   WITH_USERS_NAMES,
-} from '../../compute/postgres/session-settings.js';
-import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
+} from '../../postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../postgres/some-database.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
 import { takeOver, Wire } from '../../pgwire/client/wire.js';

@@ -1,7 +1,7 @@
 /** The SQL session in which settings are read and changed. It must work even when a bad setting is in effect. */
 import type pg from 'pg';
-import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
-import { inSomeDatabase, openDatabase, sqlstateOf } from '../../compute/postgres/some-database.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
+import { inSomeDatabase, openDatabase, sqlstateOf } from '../../postgres/some-database.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';

@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type pg from 'pg';
-import { giveTo, postgresOf } from '../../compute/postgres/install.js';
+import { giveTo, postgresOf } from '../../postgres/install.js';
 import { settingAtStart } from '../../compute/settings/check.js';
 import { recordResets } from '../../compute/settings/pending-resets.js';
 import { DbError, isDbError } from '../../base/errors.js';

@@ -10,13 +10,8 @@ import { namedFiles } from '../../compute/files/named-files.js';
 import { bundlesOf } from '../../compute/files/volume-bundles.js';
 import { assertPageinAvailable, usablePagein } from '../../compute/pagein/build.js';
 import { refuseCustomRmgrs } from '../../compute/postgres/custom-rmgr.js';
-import { createFirstDatabase, runInitdb } from '../../compute/postgres/initdb.js';
-import {
-  assertSupportedPlatform,
-  findPostgres,
-  giveTo,
-  type PgInstall,
-} from '../../compute/postgres/install.js';
+import { createFirstDatabase, runInitdb } from '../../postgres/initdb.js';
+import { assertSupportedPlatform, findPostgres, giveTo, type PgInstall } from '../../postgres/install.js';
 import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';

@@ -5,7 +5,7 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { checkServerSettings } from '../../compute/settings/check.js';
-import type { PgInstall } from '../../compute/postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { PG_AUTHID } from '../../engine/copies/superuser.js';
 import { DbError, isDbError } from '../../base/errors.js';
 import { CatalogFiles } from './catalog-files.js';

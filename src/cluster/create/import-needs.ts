@@ -1,14 +1,14 @@
 /** Checks whether this host has what the server of a data directory needs, from its catalog files and settings. */
 import { settingValues } from '../../compute/files/named-files.js';
-import type { PgInstall } from '../../compute/postgres/install.js';
-import { LIBC_LOCALE } from '../../compute/postgres/inventory.js';
+import type { PgInstall } from '../../postgres/install.js';
+import { LIBC_LOCALE } from '../../postgres/inventory.js';
 import {
   checkNeeds,
   needsOfRoleSetting,
   needsOfSetting,
   type Findings,
   type Need,
-} from '../../compute/postgres/needs.js';
+} from '../../postgres/needs.js';
 import { PG_AUTHID, roleAmong, superuserObstacles } from '../../engine/copies/superuser.js';
 import { CatalogFiles, type NamedRow } from './catalog-files.js';
 

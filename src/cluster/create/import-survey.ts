@@ -9,7 +9,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import type pg from 'pg';
 import { namedFiles, type PlacedValue } from '../../compute/files/named-files.js';
-import { giveTo, type PgInstall } from '../../compute/postgres/install.js';
+import { giveTo, type PgInstall } from '../../postgres/install.js';
 import {
   checkNeeds,
   refuseFor,
@@ -18,9 +18,9 @@ import {
   type Need,
   type Query,
   type UsedLocale,
-} from '../../compute/postgres/needs.js';
+} from '../../postgres/needs.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
-import { versionedColumns, versionObstacles } from '../../compute/postgres/type-versions.js';
+import { versionedColumns, versionObstacles } from '../../postgres/type-versions.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
 import { superuserObstacles } from '../../engine/copies/superuser.js';

@@ -1,7 +1,7 @@
 /** Reads the extensions, unlogged relations and composite columns of a data directory from its catalog files. */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { firstWithVersions, VERSION_OPTION, versionObstacles } from '../../compute/postgres/type-versions.js';
+import { firstWithVersions, VERSION_OPTION, versionObstacles } from '../../postgres/type-versions.js';
 import { majorOf, type Major } from '../../engine/majors.js';
 import { list, type SourceCluster } from '../../storage/import/import-source.js';
 import { CLASS_AT as AT, quoted, unloggedNames } from '../../engine/copies/unlogged.js';

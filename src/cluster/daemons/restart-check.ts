@@ -2,7 +2,7 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
 import { assertPageinAvailable } from '../../compute/pagein/build.js';
-import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
+import { postgresOf, type PgInstall } from '../../postgres/install.js';
 import { AT_LEAST_ONE } from '../../compute/run/start-settings.js';
 import { lastInstall } from '../../compute/run/tried-postgres.js';
 import { checkServerSettings } from '../../compute/settings/check.js';

@@ -1,6 +1,6 @@
 /** What a start needs besides its options: PostgreSQL's programs, and files that it can write. */
 import path from 'node:path';
-import { findPostgres, hasPostgres, postgresOf, type PgInstall } from '../../compute/postgres/install.js';
+import { findPostgres, hasPostgres, postgresOf, type PgInstall } from '../../postgres/install.js';
 import type { DbError } from '../../base/errors.js';
 import { unwritableIn } from '../files/file-trouble.js';
 import type { ClusterLayout } from '../directory/layout.js';

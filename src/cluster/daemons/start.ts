@@ -4,7 +4,7 @@ import { finishStop, storesUnlogged } from './stop-progress.js';
 import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
 import { writeDestinations } from '../../compute/outbound.js';
-import { evictFormerPostgres } from '../../compute/postgres/former.js';
+import { evictFormerPostgres } from '../../postgres/former.js';
 import { DbError, isDbError, withHint } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';

@@ -40,7 +40,7 @@ import { Cluster } from '../records/cluster.js';
 import { stopUnlisted } from './unlisted.js';
 import { FULL_BYTES, hasLessFree, useSpareSpace } from '../directory/spare-space.js';
 import { untilComputeGone } from './stop-progress.js';
-import type { StopMode } from '../../compute/postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 
 const ASK_MS = 10_000;
 const ASK_IMMEDIATE_MS = 2000;

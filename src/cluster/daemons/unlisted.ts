@@ -2,7 +2,7 @@
 import { DbError } from '../../base/errors.js';
 import { gone, isAlive, signalTo } from '../../base/daemon/pid-file.js';
 import { killDaemons, type FoundDaemon } from '../files/find-daemons.js';
-import type { StopMode } from '../../compute/postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 
 /** Returns false if none of them runs any more. Throws CLUSTER_TIMEOUT. */
 export async function stopUnlisted(

@@ -14,7 +14,7 @@ import {
   rmSync,
 } from 'node:fs';
 import path from 'node:path';
-import type { RunAs } from '../../compute/postgres/account.js';
+import type { RunAs } from '../../postgres/account.js';
 import { unlessAbsentNow } from '../../base/absent-files.js';
 import { syncPath } from '../../base/sync-path.js';
 import { makeDirectories, removeEmpty } from '../files/new-directory.js';

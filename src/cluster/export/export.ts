@@ -1,9 +1,9 @@
 /** Exports a volume as of one LSN into the data directory of a plain PostgreSQL. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { reachableBy } from '../../compute/postgres/account.js';
+import { reachableBy } from '../../postgres/account.js';
 import { creationAsLsn, inHistory } from '../branches/create/former.js';
-import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
+import { postgresOf, type PgInstall } from '../../postgres/install.js';
 import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data-dir.js';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
 import { resumeInDirectory } from '../../compute/logical/copies.js';

@@ -4,7 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import type { RunAs } from '../../compute/postgres/account.js';
+import type { RunAs } from '../../postgres/account.js';
 import { slruFiles, unloggedAmong, type FrameInput } from '../../compute/run/data-dir.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { setChecksum } from '../../engine/page/checksum.js';

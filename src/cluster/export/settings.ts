@@ -6,7 +6,7 @@ import { openBundle } from '../../compute/files/named-bundles.js';
 import { outlivesCrash } from '../../compute/files/kept-files.js';
 import { singleFiles } from '../../compute/files/volume-bundles.js';
 import { ALTERED_FILE, KEPT_FILES, NAMED_FILES } from '../../compute/files/volume-files.js';
-import type { PgInstall } from '../../compute/postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { FIXED_SETTINGS, refusedSetting } from '../../compute/postgres/refused-settings.js';
 import { settingAtStart } from '../../compute/settings/check.js';
 import { errorMessage } from '../../base/errors.js';

@@ -7,13 +7,8 @@ import path from 'node:path';
 import { settingValues, type PlacedValue } from '../../compute/files/named-files.js';
 import { isWithin } from '../../compute/files/read-inside.js';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
-import type { PgInstall } from '../../compute/postgres/install.js';
-import {
-  LIBRARY_SETTINGS,
-  librarySearch,
-  listedLibraries,
-  searchedAs,
-} from '../../compute/postgres/needs.js';
+import type { PgInstall } from '../../postgres/install.js';
+import { LIBRARY_SETTINGS, librarySearch, listedLibraries, searchedAs } from '../../postgres/needs.js';
 import {
   isTaken,
   leftOutLine,

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import path from 'node:path';
-import type { PgInstall } from '../../compute/postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { DbError } from '../../base/errors.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
 import { connectionString, parseConnectionString } from '../../pgwire/client/connection-string.js';

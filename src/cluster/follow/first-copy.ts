@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { bundlesOf } from '../../compute/files/volume-bundles.js';
-import type { PgInstall } from '../../compute/postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { connectToPrimary, sourceName, writeSource, type Source } from '../../compute/replication/source.js';
 import { runningSettings } from '../../compute/settings/source-settings.js';
 import { errorMessage } from '../../base/errors.js';

@@ -1,7 +1,7 @@
 /** The checks of a source before its first copy. They only read, in ordinary sessions of the replication role. */
 import type pg from 'pg';
-import { findPostgres, type FindOptions } from '../../compute/postgres/install.js';
-import { needsOfSetting, refuseFor } from '../../compute/postgres/needs.js';
+import { findPostgres, type FindOptions } from '../../postgres/install.js';
+import { needsOfSetting, refuseFor } from '../../postgres/needs.js';
 import { openSession } from '../../compute/settings/source-session.js';
 import { runningSettings, type RunningSettings } from '../../compute/settings/source-settings.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';

@@ -3,7 +3,7 @@
  * that name an existing compute can throw CLUSTER_NO_COMPUTE.
  */
 import { isDbError } from '../../base/errors.js';
-import type { StopMode } from '../../compute/postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
 import type { ComputeInfo, ComputeOptions } from '../records/manifest.js';
 import type { StartedPointInTime } from '../point-in-time/start.js';

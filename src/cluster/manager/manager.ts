@@ -16,7 +16,7 @@
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import type { StopMode } from '../../compute/postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import { isDbError, reworded } from '../../base/errors.js';
 import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
 import type { RestoredCluster, RestoreOptions } from '../create/restore.js';

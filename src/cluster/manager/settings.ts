@@ -66,7 +66,7 @@ export class Settings {
   async set(changes: readonly SettingChange[], options: SettingsOptions = {}): Promise<SettingsChanged> {
     const session = await this.session(options);
     const { warn = () => undefined } = options;
-    const { OUR_SESSION_SETTINGS } = await import('../../compute/postgres/session-settings.js');
+    const { OUR_SESSION_SETTINGS } = await import('../../postgres/session-settings.js');
     const { recordSettings } = await import('../branches/settings.js');
     const { reloadReplicas } = await import('../computes/reload.js');
     const { restartAdvice } = await import('../computes/restart-advice.js');

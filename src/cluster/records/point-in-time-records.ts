@@ -7,7 +7,7 @@ import path from 'node:path';
 import { endReasonFile, type EndReason } from '../../compute/point-in-time/end-reason.js';
 import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
-import { evictFormerPostgres } from '../../compute/postgres/former.js';
+import { evictFormerPostgres } from '../../postgres/former.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../../base/absent-files.js';
 import { clearUpReaders } from './backup-readers.js';
 import type { ClusterLayout } from '../directory/layout.js';

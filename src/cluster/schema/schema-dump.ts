@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { constants } from 'node:buffer';
 import { promisify } from 'node:util';
-import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
 import { DbError, errorMessage } from '../../base/errors.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';

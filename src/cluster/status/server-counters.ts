@@ -1,7 +1,7 @@
 /** PostgreSQL's own counters, for `aurora top` and `aurora status`. */
 import type pg from 'pg';
-import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
-import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../postgres/some-database.js';
 import { errorMessage } from '../../base/errors.js';
 import { shellWord } from '../../base/shell-word.js';
 import type { ClusterReport, ComputeReport } from './status.js';

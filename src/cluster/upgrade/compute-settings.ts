@@ -1,5 +1,5 @@
 /** The settings that this host's computes have beside the volume's: their own, and those of `start -o`. */
-import type { PgInstall } from '../../compute/postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { refusalOf } from '../../compute/settings/refusal.js';
 import { lastStartOf } from '../daemons/last-start.js';
 import { Cluster } from '../records/cluster.js';

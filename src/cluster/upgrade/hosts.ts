@@ -1,5 +1,5 @@
 /** Asks the hosts of main's computes whether they could run it on another major version. */
-import type { Inventory } from '../../compute/postgres/inventory.js';
+import type { Inventory } from '../../postgres/inventory.js';
 import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { withComputes } from '../status/all-computes.js';

@@ -6,7 +6,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { serverCommand, type PgInstall } from '../../compute/postgres/install.js';
+import { serverCommand, type PgInstall } from '../../postgres/install.js';
 import { DbError, errorMessage } from '../../base/errors.js';
 import type { Major } from '../../engine/majors.js';
 import type { Wire } from '../../pgwire/client/wire.js';

@@ -1,8 +1,8 @@
 /** The reasons for which a database cannot be upgraded, each with what to do about it. Pure. */
 import { isUtf8 } from 'node:buffer';
-import type { Inventory } from '../../compute/postgres/inventory.js';
-import { refuseFor } from '../../compute/postgres/needs.js';
-import { firstWithVersions } from '../../compute/postgres/type-versions.js';
+import type { Inventory } from '../../postgres/inventory.js';
+import { refuseFor } from '../../postgres/needs.js';
+import { firstWithVersions } from '../../postgres/type-versions.js';
 import { bytesOf } from '../../pgwire/text/text.js';
 import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';

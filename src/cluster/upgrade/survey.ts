@@ -1,7 +1,7 @@
 /** What an upgrade must know of the old database. It asks a private server on a copy, so main need not be awake. */
-import { LIBC_LOCALE, libraryName } from '../../compute/postgres/inventory.js';
-import type { Query, UsedLocale } from '../../compute/postgres/needs.js';
-import { HAS_VERSIONS } from '../../compute/postgres/type-versions.js';
+import { LIBC_LOCALE, libraryName } from '../../postgres/inventory.js';
+import type { Query, UsedLocale } from '../../postgres/needs.js';
+import { HAS_VERSIONS } from '../../postgres/type-versions.js';
 import type { Major } from '../../engine/majors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';

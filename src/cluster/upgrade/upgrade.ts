@@ -4,7 +4,7 @@
  * stopped, after a rehearsal that has shown it to work.
  */
 import { randomBytes } from 'node:crypto';
-import { postgresOf } from '../../compute/postgres/install.js';
+import { postgresOf } from '../../postgres/install.js';
 import { DbError } from '../../base/errors.js';
 import { majorOf, requestedMajor } from '../../engine/majors.js';
 import { newestCommit } from '../branches/create/create.js';

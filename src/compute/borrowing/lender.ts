@@ -7,7 +7,7 @@ import type { Lsn } from '../../engine/lsn.js';
 import { unlessAborted } from '../../base/time/waiting.js';
 import type { RunDirs } from '../dirs.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
-import { sqlstateOf } from '../postgres/some-database.js';
+import { sqlstateOf } from '../../postgres/some-database.js';
 import { staleDatabasesOf } from '../warm/sudden-end.js';
 
 /** CREATE DATABASE and DROP DATABASE wait 5 s for a session to end, and then fail. */

@@ -10,11 +10,11 @@ import type { BlockRun } from '../../engine/pages/pooled-pages.js';
 import { listenOn } from '../../net/listen.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { Lender } from '../borrowing/lender.js';
 import { isIdleTime } from '../config.js';
 import type { PromotionTerms } from '../follow/mode-change.js';
-import type { Inventory } from '../postgres/inventory.js';
+import type { Inventory } from '../../postgres/inventory.js';
 import type { TraceService } from '../trace/trace-service.js';
 import type { Activity, ComputeStatus } from './status.js';
 

@@ -17,7 +17,7 @@ import {
   TYPE_VERSIONS_FILE,
   USED_FEATURES_FILE,
 } from './volume-files.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 
 /** Files that no data directory has under their names. */
 const APART: readonly string[] = [

@@ -11,7 +11,7 @@ import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { saysSomething } from '../files/named-files.js';
 import { catalogsAt } from '../nodes/catalogs.js';
 import { anyApplied } from '../nodes/waits.js';
-import { LIBC_LOCALE } from '../postgres/inventory.js';
+import { LIBC_LOCALE } from '../../postgres/inventory.js';
 import {
   collationLocales,
   databaseLocales,
@@ -24,10 +24,10 @@ import {
   type Findings,
   type Query,
   type UsedLocale,
-} from '../postgres/needs.js';
+} from '../../postgres/needs.js';
 import { VolumeSessions } from '../postgres/sessions.js';
-import { sqlstateOf } from '../postgres/some-database.js';
-import { firstWithVersions, versionedColumns, versionObstacles } from '../postgres/type-versions.js';
+import { sqlstateOf } from '../../postgres/some-database.js';
+import { firstWithVersions, versionedColumns, versionObstacles } from '../../postgres/type-versions.js';
 import type { Source } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { readContents } from '../run/data-dir.js';

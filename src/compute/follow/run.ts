@@ -8,7 +8,7 @@ import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import { findMoment } from '../run/moment.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import { beginEmptyEpoch, type EmptyEpoch } from '../primary/epoch.js';
 import { ReplicaRun } from '../replica/run.js';
 import { newestFiles } from '../replica/settings-files.js';

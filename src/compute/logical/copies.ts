@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { keptGuards, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../base/errors.js';
-import { serverCommand, type PgInstall } from '../postgres/install.js';
+import { serverCommand, type PgInstall } from '../../postgres/install.js';
 import { RESUME_CHECKS } from './checks.js';
 import { isRefusal, type Session } from './sessions/session.js';
 

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { DbError, errorMessage } from '../../base/errors.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
 import { connectionString } from '../../pgwire/client/connection-string.js';
-import { sessionOptions } from '../postgres/session-settings.js';
+import { sessionOptions } from '../../postgres/session-settings.js';
 import { readArchive, type Entry } from './archive.js';
 import type { Scope } from './source/catalog.js';
 import { AT_MAIN, MAIN_SESSIONS, type Connections } from './sessions/connections.js';

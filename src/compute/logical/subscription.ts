@@ -12,7 +12,7 @@ import { INVALID_LSN, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { within } from '../../base/time/waiting.js';
 import { HEAD_BYTES } from '../../pgwire/frames.js';
 import { backend, parseStandbyMessage } from '../../pgwire/replication.js';
-import { giveTo, type PgInstall } from '../postgres/install.js';
+import { giveTo, type PgInstall } from '../../postgres/install.js';
 import { typeOf, acceptClient, COPY_DATA, type Channel } from '../../pgwire/channel.js';
 import { identifier, textArray, type Session } from './sessions/session.js';
 import { COMPUTING_SETTINGS } from './sessions/settings.js';

@@ -11,15 +11,15 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { isThere } from '../../base/absent-files.js';
 import { DbError, errorMessage, isDbError, isAbsent } from '../../base/errors.js';
-import { keptDir } from '../postgres/caches.js';
-import { credentials, type PgInstall } from '../postgres/install.js';
+import { keptDir } from '../../postgres/caches.js';
+import { credentials, type PgInstall } from '../../postgres/install.js';
 import {
   compilerCommand,
   compilerProblem,
   installAdvice,
   keptDirs,
   lacksPostgres,
-} from '../postgres/machine.js';
+} from '../../postgres/machine.js';
 
 const run = promisify(execFile);
 

@@ -14,7 +14,7 @@ import type { Cancel } from '../../base/time/clock.js';
 import type { Pace } from '../../base/time/pace.js';
 import { orAfter } from '../../base/time/waiting.js';
 import type { ReadTiming } from '../nodes/read-timing.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import type { PageinEnvironment } from './build.js';
 import type { PageSource } from './page-agent.js';
 import { Eviction } from './eviction.js';

@@ -15,7 +15,7 @@ import { PoolFile } from '../../engine/pages/pool/pool-file.js';
 import { isPoolable } from '../../engine/pages/pooled-pages.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { NamedRegion } from '../../net/storage-client.js';
-import { reachableBy } from '../postgres/account.js';
+import { reachableBy } from '../../postgres/account.js';
 import type { FileOwner } from './files.js';
 import { NameFile, RECORDS } from './name-file.js';
 import { parseDataPath } from './page-path.js';

@@ -9,7 +9,7 @@ import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { Blocks, Victim } from '../../engine/policies/types.js';
-import { credentials, type PgInstall } from '../postgres/install.js';
+import { credentials, type PgInstall } from '../../postgres/install.js';
 import { pageinEnvironment, type PageinEnvironment } from './build.js';
 
 /** Words that an answer's last line begins with. */

@@ -1,7 +1,7 @@
 /** A run of a point-in-time compute, as its daemon sees it. */
 import { errorMessage, type DbError } from '../../base/errors.js';
 import type { PointInTimeConfig } from '../config.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { RunContext } from '../run/context.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import { startPointInTime, type PointInTimeParts } from './start.js';

@@ -26,7 +26,7 @@ import type { CachedVolume, DiskCache } from '../pagein/disk-cache.js';
 import { FirstReads } from '../pagein/first-reads.js';
 import type { PageAgent, PageSource } from '../pagein/page-agent.js';
 import { VolumeSource } from '../pagein/volume-source.js';
-import type { PostgresProcess } from '../postgres/process.js';
+import type { PostgresProcess } from '../../postgres/process.js';
 import { postgresSettings, standbySettings, writeManagedFiles } from '../postgres/settings.js';
 import { limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { writeBareLog } from '../primary/write-on.js';

@@ -10,7 +10,7 @@ import path from 'node:path';
 import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
-import { credentials, giveTo, type PgInstall } from './install.js';
+import { credentials, giveTo, type PgInstall } from '../../postgres/install.js';
 
 const PROBE_MS = 20_000;
 export const PRELOAD = 'shared_preload_libraries';

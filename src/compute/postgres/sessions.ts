@@ -8,8 +8,8 @@ import pg from 'pg';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
-import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from './session-settings.js';
-import { inSomeDatabase, openDatabase, sqlstateOf } from './some-database.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
+import { inSomeDatabase, openDatabase, sqlstateOf } from '../../postgres/some-database.js';
 
 const CONNECT_MS = 30_000;
 /** Settings of our sessions, which override those of a role or database. */

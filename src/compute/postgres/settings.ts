@@ -6,7 +6,7 @@ import type { Logger } from 'pino';
 import type { ComputeDirs, RunDirs } from '../dirs.js';
 import { restoreDirectory } from '../restore-directory.js';
 import type { ComputeConfig } from '../config.js';
-import type { PgInstall } from './install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
 import { limitSettings, type Limits } from './standby-limits.js';
 

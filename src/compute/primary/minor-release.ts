@@ -6,8 +6,8 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import { readOnlyMarker, type RunDirs } from '../dirs.js';
 import { TYPE_VERSIONS_FILE } from '../files/volume-files.js';
 import { VolumeSessions } from '../postgres/sessions.js';
-import { sqlstateOf } from '../postgres/some-database.js';
-import { firstWithVersions, versionedColumns, versionObstacles } from '../postgres/type-versions.js';
+import { sqlstateOf } from '../../postgres/some-database.js';
+import { firstWithVersions, versionedColumns, versionObstacles } from '../../postgres/type-versions.js';
 import type { RunContext } from '../run/context.js';
 import { allowWrites } from './read-only.js';
 

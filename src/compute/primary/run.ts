@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { errorMessage, type DbError } from '../../base/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import { logExactSequences } from './running-sequences.js';
 import { startPrimaryRun, type RunParts } from './start.js';
 import { VolumeSessions } from '../postgres/sessions.js';

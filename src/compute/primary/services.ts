@@ -17,7 +17,7 @@ import { onDisk, type OnFailure } from '../run/start-steps.js';
 import { makeDiskCache, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
 import { cachedVolume, progressOfWriting } from '../run/cache-progress.js';
-import type { PostgresProcess } from '../postgres/process.js';
+import type { PostgresProcess } from '../../postgres/process.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { PrimarySource } from '../pagein/primary-source.js';

@@ -12,7 +12,7 @@ import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import { writePageHeader } from '../../engine/wal/page-header.js';
 import { recordStartAt, type PlacedRecord } from '../../engine/wal/writer.js';
-import type { RunAs } from '../postgres/account.js';
+import type { RunAs } from '../../postgres/account.js';
 import type { BegunEpoch } from './epoch.js';
 import { makeStartPoint, type StartPoint } from './start-point.js';
 

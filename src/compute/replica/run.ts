@@ -16,7 +16,7 @@ import type { ReplicaPoint } from './start-point.js';
 import { startReplica, type ReplicaParts, type ReplicaStartOptions } from './start.js';
 import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { lacking, readControlFile } from '../postgres/standby-limits.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import { addBundle } from '../files/volume-bundles.js';
 import { NAMED_FILES } from '../files/volume-files.js';
 import { VolumeSessions } from '../postgres/sessions.js';

@@ -34,7 +34,7 @@ import { ReadLsn } from '../pagein/read-lsn.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
 import { cachedVolume, progressOfReplay } from '../run/cache-progress.js';
-import type { PostgresProcess } from '../postgres/process.js';
+import type { PostgresProcess } from '../../postgres/process.js';
 import { readContents, synthesizeDataDir } from '../run/data-dir.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';

@@ -12,7 +12,7 @@ import { formatLsn, parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engi
 import { writeNow } from '../../net/write-now.js';
 import { Channel, typeOf, type Row } from '../../pgwire/channel.js';
 import { cstring, errorFields, HEAD_BYTES, message as frameOf, startupMessage } from '../../pgwire/frames.js';
-import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../postgres/session-settings.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
 import { encodeFeedback, PG_EPOCH_MS, type HotStandbyFeedback } from '../../pgwire/replication.js';
 
 export interface ReplicationOptions {

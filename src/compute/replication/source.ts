@@ -18,8 +18,8 @@ import { addressText } from '../../net/routes.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
 import { sourceFileIn } from '../dirs.js';
-import { sessionOptions } from '../postgres/session-settings.js';
-import { sqlstateOf } from '../postgres/some-database.js';
+import { sessionOptions } from '../../postgres/session-settings.js';
+import { sqlstateOf } from '../../postgres/some-database.js';
 import { ReplicationClient } from './client.js';
 
 /** The follower's application_name. */

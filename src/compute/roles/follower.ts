@@ -5,7 +5,7 @@ import type { Present } from '../control/report.js';
 import { IsolationWatch } from '../failover/isolation.js';
 import type { Follower } from '../follow/follower.js';
 import type { FollowingRun } from '../follow/run.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { ReplicaRun } from '../replica/run.js';
 import type { AfterStop, RoleRun, RunOwner } from './role-run.js';
 

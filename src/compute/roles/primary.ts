@@ -4,7 +4,7 @@ import type { Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
 import { IsolationWatch } from '../failover/isolation.js';
 import type { LogicalFollower } from '../logical/follower.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import { PrimaryDuties } from '../primary/duties.js';
 import { PrimaryRun } from '../primary/run.js';
 import type { AfterStop, RoleRun, RunOwner } from './role-run.js';

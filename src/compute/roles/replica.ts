@@ -2,7 +2,7 @@
 import type { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { ReplicaRun } from '../replica/run.js';
 import type { AfterStop, RoleRun, RunOwner } from './role-run.js';
 

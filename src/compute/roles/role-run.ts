@@ -3,7 +3,7 @@ import type { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { Present } from '../control/report.js';
 import type { Beacon } from '../failover/beacon.js';
-import type { StopMode } from '../postgres/process.js';
+import type { StopMode } from '../../postgres/process.js';
 import type { PrimaryRun } from '../primary/run.js';
 import type { ReplicaRun } from '../replica/run.js';
 import type { RunContext } from '../run/context.js';

@@ -2,7 +2,7 @@
 import type { Logger } from 'pino';
 import type { ComputeConfig } from '../config.js';
 import type { ComputeDirs } from '../dirs.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import type { Distances } from '../nodes/distances.js';
 import type { StorageLinks } from '../nodes/links.js';
 import type { ReadRouter } from '../nodes/read-router.js';

@@ -28,7 +28,7 @@ import {
 } from '../pagein/database-directories.js';
 import { LocalFiles, RemoteFiles } from '../pagein/files.js';
 import { slruSegmentPath } from '../pagein/page-path.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { RunContext } from './context.js';
 

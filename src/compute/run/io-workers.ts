@@ -9,8 +9,8 @@ import { readIfThere } from '../../base/absent-files.js';
 import type { Pace } from '../../base/time/pace.js';
 import { namedFiles, type NamedFiles } from '../files/named-files.js';
 import { CONFIG_FILES } from '../files/volume-files.js';
-import { childrenOf, titleOf } from '../postgres/children.js';
-import type { PostgresProcess } from '../postgres/process.js';
+import { childrenOf, titleOf } from '../../postgres/children.js';
+import type { PostgresProcess } from '../../postgres/process.js';
 
 type Settings = Readonly<Record<string, string>>;
 

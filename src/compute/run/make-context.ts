@@ -12,7 +12,7 @@ import { Distances } from '../nodes/distances.js';
 import { linkedRouter } from '../nodes/linked-router.js';
 import { StorageLinks } from '../nodes/links.js';
 import { RestoringNodes } from '../nodes/restoring-nodes.js';
-import { evictFormerPostgres } from '../postgres/former.js';
+import { evictFormerPostgres } from '../../postgres/former.js';
 import { StandbyLimits } from '../postgres/standby-limits.js';
 import { SettingsWarnings } from '../settings/trial.js';
 import { Tracing } from '../trace/tracing.js';

@@ -2,7 +2,7 @@
 import { addCrash } from '../../engine/computes/lifecycle/crashes.js';
 import { DbError, errorMessage } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
-import type { PostgresProcess, StopMode } from '../postgres/process.js';
+import type { PostgresProcess, StopMode } from '../../postgres/process.js';
 import type { RunContext } from './context.js';
 import { EXIT_FILES_LOST, filesLost, FileWatch } from './file-watch.js';
 import { blameDisk } from './start-steps.js';

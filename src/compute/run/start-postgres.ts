@@ -8,7 +8,7 @@ import { pageinEnvironment, probePagein } from '../pagein/build.js';
 import { createSweepCounter, type DiskCache } from '../pagein/disk-cache.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import { hasUsualWorkers, startWithOneWorker } from './io-workers.js';
-import { PostgresProcess } from '../postgres/process.js';
+import { PostgresProcess } from '../../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
 import { withoutEffect } from '../settings/without-effect.js';
 import { untilStopped } from '../../base/time/waiting.js';

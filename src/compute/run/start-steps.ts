@@ -13,7 +13,7 @@ import {
   removeOtherRuns,
   type RunDirs,
 } from '../dirs.js';
-import { freeSharedMemory } from '../postgres/former.js';
+import { freeSharedMemory } from '../../postgres/former.js';
 import type { RunContext } from './context.js';
 import { diskShortage } from './disk-shortage.js';
 import { restoreComputeDirectory, restoreSocketDirectory } from './places.js';

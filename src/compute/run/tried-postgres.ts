@@ -13,7 +13,7 @@ import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { replaceFile } from '../../base/replace-file.js';
 import type { ComputeConfig } from '../config.js';
 import { isBuilt, usablePagein } from '../pagein/build.js';
-import { hasPostgres, postgresOf, type PgInstall } from '../postgres/install.js';
+import { hasPostgres, postgresOf, type PgInstall } from '../../postgres/install.js';
 
 interface Tried {
   /** The program that ran the test, and its settings. */

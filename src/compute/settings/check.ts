@@ -5,7 +5,7 @@ import path from 'node:path';
 import { DbError } from '../../base/errors.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
 import { namedFiles, type NamedFile, type NamedFiles } from '../files/named-files.js';
-import { serverCommand, type PgInstall } from '../postgres/install.js';
+import { serverCommand, type PgInstall } from '../../postgres/install.js';
 import { readInside } from '../files/read-inside.js';
 import { trySettings, type Trial, type TriedServer } from './trial.js';
 import { CONFIG_FILES, isConf } from '../files/volume-files.js';

@@ -7,7 +7,7 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { writeFiles } from '../files/file-bundle.js';
 import { confEntries, isInclude, namedFiles, quotedValue } from '../files/named-files.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 
 export const MAIN_FILE = 'postgresql.conf';
 export const FALLBACK_FILE = 'postgresql.fallback.conf';

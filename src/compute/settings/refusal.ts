@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { isDbError } from '../../base/errors.js';
-import { giveTo, type PgInstall } from '../postgres/install.js';
+import { giveTo, type PgInstall } from '../../postgres/install.js';
 import { settingAtStart } from './check.js';
 
 /** Why it refuses a name or a value, in its words; null if it does not. No library is loaded. */

@@ -2,7 +2,7 @@
 import type pg from 'pg';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection } from '../../pgwire/client/options.js';
-import { sessionOptions } from '../postgres/session-settings.js';
+import { sessionOptions } from '../../postgres/session-settings.js';
 import type { Source } from '../replication/source.js';
 
 const SESSION = ['search_path=pg_catalog', 'default_transaction_read_only=on'];

@@ -9,7 +9,7 @@ import { listed, unpackFiles } from '../files/file-bundle.js';
 import { packNamed } from '../files/named-bundles.js';
 import { readInside } from '../files/read-inside.js';
 import { PRELOAD, refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
 import { digest, isEmptied, knownContents, writeBaseline, type KnownContent } from './edits.js';

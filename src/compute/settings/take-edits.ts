@@ -11,7 +11,7 @@ import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { settingValues } from '../files/named-files.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf } from '../files/volume-files.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
 import { copyEdits, editCopies } from './edit-copies.js';

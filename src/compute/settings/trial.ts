@@ -13,7 +13,7 @@ import { clearing } from '../dirs.js';
 import { confEntries, quotedValue, type NamedFile } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { registrations, type CustomRmgr } from '../postgres/custom-rmgr.js';
-import { giveTo, serverCommand, type PgInstall } from '../postgres/install.js';
+import { giveTo, serverCommand, type PgInstall } from '../../postgres/install.js';
 import type { EditCopy } from './edit-copies.js';
 import { writeFallback, type Replacements } from './flattened.js';
 

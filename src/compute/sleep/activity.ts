@@ -4,7 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import type { Activity } from '../control/status.js';
-import { childrenOf } from '../postgres/children.js';
+import { childrenOf } from '../../postgres/children.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';
 

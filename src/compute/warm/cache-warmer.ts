@@ -17,7 +17,7 @@ import type { PageinEnvironment } from '../pagein/build.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { PageAgent } from '../pagein/page-agent.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import type { Adoption } from './adoption.js';
 import { keepCache, recordRun, type StartingVolume } from './kept-cache.js';
 import { MissedRegions } from './missed-regions.js';

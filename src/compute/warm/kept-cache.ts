@@ -9,7 +9,7 @@ import type { Lsn } from '../../engine/lsn.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
 import { replaceFileNow } from '../../base/replace-file.js';
-import { helpersHaveEnded, whileSessionsEnd } from '../postgres/former.js';
+import { helpersHaveEnded, whileSessionsEnd } from '../../postgres/former.js';
 import { addChangesIn, Changes, type ReadWal } from './changes.js';
 import {
   doubtAboutFiles,

@@ -14,7 +14,7 @@ import { BLCKSZ } from '../../engine/page/constants.js';
 import { isPoolable, type BlockRun } from '../../engine/pages/pooled-pages.js';
 import { pageinEnvironment, type PageinEnvironment } from '../pagein/build.js';
 import { parseDataPath } from '../pagein/page-path.js';
-import { credentials, type PgInstall } from '../postgres/install.js';
+import { credentials, type PgInstall } from '../../postgres/install.js';
 
 /** A file of a main fork, the first block, and the number of blocks. */
 const LINE = /^(?:global|base\/\d+|pg_tblspc\/\d+\/PG_\w+\/\d+)\/\d+(?:\.\d+)? \d{1,6} \d{1,2}$/;

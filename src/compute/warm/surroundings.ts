@@ -2,7 +2,7 @@
 import { closeSync, openSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { ownRelease } from '../../base/package-root.js';
-import type { PgInstall } from '../postgres/install.js';
+import type { PgInstall } from '../../postgres/install.js';
 import type { HostIdentity } from './rule.js';
 
 /** These have a directory in sysfs for each mounted device. Its inode number is new at each mount. */

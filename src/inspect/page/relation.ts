@@ -4,7 +4,7 @@ import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { Attribute } from './decode.js';
 import { parseRelation } from '../wal/input.js';
-import { sessionOptions, WITH_USERS_NAMES } from '../../compute/postgres/session-settings.js';
+import { sessionOptions, WITH_USERS_NAMES } from '../../postgres/session-settings.js';
 import { connect } from '../../pgwire/client/connect.js';
 
 export interface InspectedRelation {

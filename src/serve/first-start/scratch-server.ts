@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
 import type { NewDataDirectory } from '../../cluster/create/create.js';
 import { shellWord } from '../../base/shell-word.js';
-import { credentials } from '../../compute/postgres/install.js';
+import { credentials } from '../../postgres/install.js';
 import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError, errnoWords, hasErrno } from '../../base/errors.js';
 import { orAfter } from '../../base/time/waiting.js';

@@ -8,7 +8,7 @@ import { createReadStream, promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { NewDataDirectory } from '../../cluster/create/create.js';
 import { shellWord } from '../../base/shell-word.js';
-import { giveTo } from '../../compute/postgres/install.js';
+import { giveTo } from '../../postgres/install.js';
 import { DbError, errnoWords } from '../../base/errors.js';
 import { asUtf8, ENCODING_BYTES, wideEncodingOf } from '../../base/user-file.js';
 import type { Say } from '../output.js';

@@ -18,7 +18,7 @@ import {
   serves,
 } from '../../cluster/tls/certificates.js';
 import { sslFile } from '../../cluster/tls/ssl-file.js';
-import { chooseAccount, reachableBy } from '../../compute/postgres/account.js';
+import { chooseAccount, reachableBy } from '../../postgres/account.js';
 import { readIfThere } from '../../base/absent-files.js';
 import { DbError, isDbError } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';

@@ -19,7 +19,7 @@ import {
 } from '../../../src/engine/control/index.js';
 import { parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { encodeRecord, placeRecord, recordStartAt } from '../../../src/engine/wal/writer.js';
-import { giveTo } from '../../../src/compute/postgres/install.js';
+import { giveTo } from '../../../src/postgres/install.js';
 import { openSourceCluster } from '../../../src/storage/import/import.js';
 import { startPlainPostgres, type PlainPostgres } from '../../helpers/plain-postgres.js';
 import { Fold, readSlrus } from './fold.js';

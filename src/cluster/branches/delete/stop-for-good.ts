@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { computeDirs } from '../../../compute/dirs.js';
-import { childrenOf, titleOf } from '../../../compute/postgres/children.js';
+import { childrenOf, titleOf } from '../../../postgres/children.js';
 import { pidIn } from '../../../base/daemon/pid-file.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';

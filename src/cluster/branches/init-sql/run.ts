@@ -1,7 +1,7 @@
 /** Runs a branch's init SQL, as the superuser, up to the first error. */
 import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
-import { sqlstateOf } from '../../../compute/postgres/some-database.js';
+import { sqlstateOf } from '../../../postgres/some-database.js';
 import { errorMessage, isDbError } from '../../../base/errors.js';
 import { parseLsn, type Lsn } from '../../../engine/lsn.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { spreadDirectories } from '../../../compute/dirs.js';
 import { writeDestinations } from '../../../compute/outbound.js';
 import { copyFirstReads } from '../../../compute/pagein/first-reads.js';
-import { postgresOf } from '../../../compute/postgres/install.js';
+import { postgresOf } from '../../../postgres/install.js';
 import { copyTried, lastInstall } from '../../../compute/run/tried-postgres.js';
 import { DbError } from '../../../base/errors.js';
 import type { Moment } from '../../../engine/moment.js';

@@ -6,7 +6,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findPostgres } from '../../../compute/postgres/install.js';
+import { findPostgres } from '../../../postgres/install.js';
 import { DbError, isDbError } from '../../../base/errors.js';
 import { majorOf } from '../../../engine/majors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';

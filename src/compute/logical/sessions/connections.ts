@@ -7,7 +7,7 @@ import {
   OUR_SESSION_SETTINGS,
   sessionOptions,
   SUPERUSER_SESSION_SETTINGS,
-} from '../../postgres/session-settings.js';
+} from '../../../postgres/session-settings.js';
 import { literal, Session, type Side } from './session.js';
 import { COMPUTING_SETTINGS } from './settings.js';
 

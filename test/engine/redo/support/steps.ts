@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
-import { giveTo } from '../../../../src/compute/postgres/install.js';
+import { giveTo } from '../../../../src/postgres/install.js';
 import { formatLsn, parseLsn, type Lsn } from '../../../../src/engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../../../src/engine/page/constants.js';
 import { WalReader } from '../../../../src/engine/wal/reader.js';

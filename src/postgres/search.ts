@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { realpathSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { DEFAULT_MAJOR } from '../../engine/majors.js';
+import { DEFAULT_MAJOR } from '../engine/majors.js';
 import { isProgram } from './machine.js';
 import { reachableBy, type RunAs } from './account.js';
 import { isBoundToPlace } from './caches.js';

@@ -1,8 +1,8 @@
 /** The account that runs PostgreSQL when we are root. */
 import { constants, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../../base/absent-files.js';
-import { DbError } from '../../base/errors.js';
+import { readIfThere } from '../base/absent-files.js';
+import { DbError } from '../base/errors.js';
 
 /** The operating-system account that PostgreSQL runs as. */
 export interface RunAs {

@@ -8,10 +8,10 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
-import { readIfThere } from '../../base/absent-files.js';
-import { DbError, errorMessage } from '../../base/errors.js';
-import { isAlive, signalTo } from '../../base/daemon/pid-file.js';
-import { retrying } from '../../base/time/waiting.js';
+import { readIfThere } from '../base/absent-files.js';
+import { DbError, errorMessage } from '../base/errors.js';
+import { isAlive, signalTo } from '../base/daemon/pid-file.js';
+import { retrying } from '../base/time/waiting.js';
 import { titleOf } from './children.js';
 import { serverCommand, type PgInstall } from './install.js';
 

@@ -4,7 +4,7 @@
  * continues at the next primary.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { signalTo } from '../../base/daemon/pid-file.js';
+import { signalTo } from '../base/daemon/pid-file.js';
 import { childrenOf, titleOf } from './children.js';
 
 /** How long a shutdown waits for replication clients, before its checkpoint and again after it. */

@@ -4,7 +4,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { DbError } from '../../base/errors.js';
+import { DbError } from '../base/errors.js';
 import { runInitdb } from './initdb.js';
 import { giveTo, serverCommand, type PgInstall } from './install.js';
 

@@ -1,15 +1,9 @@
 /** The PostgreSQL that a compute uses: how it is chosen, and how its server is started. */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isDbError, reworded } from '../../base/errors.js';
-import {
-  DEFAULT_MAJOR,
-  majorOf,
-  majorWith,
-  notYetSupported,
-  type OfMajorVersion,
-} from '../../engine/majors.js';
-import { serverEnvironment } from '../../base/daemon/environment.js';
+import { DbError, errorMessage, isDbError, reworded } from '../base/errors.js';
+import { DEFAULT_MAJOR, majorOf, majorWith, notYetSupported, type OfMajorVersion } from '../engine/majors.js';
+import { serverEnvironment } from '../base/daemon/environment.js';
 import { chooseAccount, otherGroups, type RunAs } from './account.js';
 import { lastingDir, whereReachable } from './caches.js';
 import { makeEnvironment } from './conda.js';

@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, type ErrorCode } from '../../base/errors.js';
+import { DbError, type ErrorCode } from '../base/errors.js';
 import type { PgInstall } from './install.js';
 import { inventoryOf, LIBC_LOCALE, libraryDirectory } from './inventory.js';
 

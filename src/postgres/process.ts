@@ -2,11 +2,11 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import path from 'node:path';
-import { readIfThere } from '../../base/absent-files.js';
-import { DbError, errorMessage } from '../../base/errors.js';
-import { heldPath } from '../../base/held-paths.js';
-import { mustReopen } from '../../base/daemon/daemon-log.js';
-import { notWaitedFor } from '../../base/time/waiting.js';
+import { readIfThere } from '../base/absent-files.js';
+import { DbError, errorMessage } from '../base/errors.js';
+import { heldPath } from '../base/held-paths.js';
+import { mustReopen } from '../base/daemon/daemon-log.js';
+import { notWaitedFor } from '../base/time/waiting.js';
 import { crashCause } from './crash-cause.js';
 import { serverCommand, type PgInstall } from './install.js';
 import { endLateSenders } from './late-senders.js';

@@ -3,7 +3,7 @@
  * sessions.
  */
 import { promises as fs } from 'node:fs';
-import { readIfThere } from '../../base/absent-files.js';
+import { readIfThere } from '../base/absent-files.js';
 
 export async function childrenOf(parent: number): Promise<number[]> {
   const listed = readIfThere(`/proc/${parent}/task/${parent}/children`);

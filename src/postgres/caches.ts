@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError } from '../../base/errors.js';
+import { DbError } from '../base/errors.js';
 import { isOurs, ROOT_CACHES, homelessCache, userCache, userData } from './machine.js';
 import { reachableBy, type RunAs } from './account.js';
 

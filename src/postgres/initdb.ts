@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import os from 'node:os';
 import path from 'node:path';
-import { DbError } from '../../base/errors.js';
-import { serverEnvironment } from '../../base/daemon/environment.js';
+import { DbError } from '../base/errors.js';
+import { serverEnvironment } from '../base/daemon/environment.js';
 import { credentials, type PgInstall } from './install.js';
 
 /** Runs initdb. Throws CLUSTER_INITDB with its message. */

@@ -7,9 +7,9 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync, promises as fs, readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
-import { DbError } from '../../base/errors.js';
-import { DEFAULT_MAJOR } from '../../engine/majors.js';
-import { isAlive } from '../../base/daemon/pid-file.js';
+import { DbError } from '../base/errors.js';
+import { DEFAULT_MAJOR } from '../engine/majors.js';
+import { isAlive } from '../base/daemon/pid-file.js';
 import { environmentLink } from './machine.js';
 
 /** Marks a complete environment. Clusters may run from it even when the link is gone. */
