@@ -211,7 +211,7 @@ async function removeEntries(directory: string, goes: (name: string) => boolean)
  */
 export const MAX_SOCKET_DIR = 107 - '/.s.agent-'.length - 32;
 
-/** If a run starts with this file, applications cannot write (pagein/library/calls/read-only.h). */
+/** If a run starts with this file, applications cannot write (preload/calls/read-only.h). */
 export function readOnlyMarker({ data }: RunDirs): string {
   return path.join(path.dirname(data), 'read-only');
 }

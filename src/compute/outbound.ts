@@ -1,6 +1,6 @@
 /**
  * The destinations that the server of a copy may connect to: their syntax, and how the page-in library, which enforces
- * the rule (pagein/library/calls/outbound.h), learns of them.
+ * the rule (preload/calls/outbound.h), learns of them.
  */
 import { isIPv6 } from 'node:net';
 import path from 'node:path';

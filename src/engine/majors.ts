@@ -1,6 +1,6 @@
 /**
  * The major versions of PostgreSQL that this release serves, and all that differs between them. The page-in library has
- * its own part of this table, in library/base/layouts.h.
+ * its own part of this table, in preload/base/layouts.h.
  *
  * A volume's major version is part of its control state, so branches, repairs and base backups inherit it. One storage
  * node serves volumes of several.

@@ -1,6 +1,6 @@
 /**
  * A gateway without a certificate of its own shows that of main's PostgreSQL, which keeps a copy for it
- * (compute/pagein/library/clients/certificate.h). So it offers TLS whenever main does.
+ * (preload/clients/certificate.h). So it offers TLS whenever main does.
  */
 import { lstatSync } from 'node:fs';
 import { errorMessage } from '../base/errors.js';

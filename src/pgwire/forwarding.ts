@@ -1,6 +1,6 @@
 /**
  * The exchange in which a gateway tells a compute's PostgreSQL the address of its client. It comes before the
- * client's first packet; compute/pagein/library/clients/forwarded.c is the other side. Pure.
+ * client's first packet; preload/clients/forwarded.c is the other side. Pure.
  *
  *   request     i32 length, i32 code, 16 random bytes, 40 bytes that name the client's application
  *   challenge   'F', i32 length, u8 whether the server offers TLS, 16 random bytes, proof

@@ -17,7 +17,7 @@ export const PING_WORDS: Readonly<Record<PingResult, string>> = {
 export const ASLEEP = 'asleep, ready to wake';
 type Answer = PingResult | typeof ASLEEP;
 
-/** The activator's SQLSTATE (compute/pagein/library/activator/clients.c). */
+/** The activator's SQLSTATE (preload/activator/clients.c). */
 export const ASLEEP_STATE = '57S01';
 /** ERRCODE_CANNOT_CONNECT_NOW: starting up, shutting down. */
 const CANNOT_CONNECT_NOW = '57P03';

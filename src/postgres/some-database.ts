@@ -43,7 +43,7 @@ export async function inSomeDatabase<T>(
 
 /**
  * Asks a physical WAL sender, which needs no database itself, for one that accepts connections
- * (pagein/library/clients/logins.c). Throws PostgreSQL's error.
+ * (preload/clients/logins.c). Throws PostgreSQL's error.
  */
 export async function openDatabase(server: pg.ClientConfig): Promise<string> {
   const { default: driver } = await import('pg');

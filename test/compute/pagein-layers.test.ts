@@ -7,8 +7,8 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { circles } from '../helpers/imports.js';
 
-const LIBRARY = fileURLToPath(new URL('../../src/compute/pagein/library', import.meta.url));
-const POOL_READER = '../../../engine/pages/pool/reader';
+const LIBRARY = fileURLToPath(new URL('../../src/preload', import.meta.url));
+const POOL_READER = '../engine/pages/pool/reader';
 /** From the top; "." has layers.h. */
 const LAYERS = [
   'activator',

@@ -1,5 +1,5 @@
 /**
- * Checks what the page-in library copies from PostgreSQL's headers (library/base/layouts.h and server.h) by
+ * Checks what the page-in library copies from PostgreSQL's headers (preload/base/layouts.h and server.h) by
  * compiling static assertions against the real headers.
  */
 import assert from 'node:assert/strict';
@@ -10,7 +10,7 @@ import path from 'node:path';
 import { MAJORS } from '../../src/engine/majors.js';
 import { testPostgres } from '../helpers/major.js';
 
-const BASE = path.join(import.meta.dirname, '../../src/compute/pagein/library/base');
+const BASE = path.join(import.meta.dirname, '../../src/preload/base');
 
 const HEADERS = `postgres access/genam access/htup_details access/nbtree access/table access/xact access/xlog
   access/xlog_internal access/xloginsert catalog/objectaccess catalog/pg_control catalog/pg_database

@@ -12,7 +12,7 @@ import { everyTick, type Cancel } from '../time/clock.js';
 
 /** A command starts a daemon inside the directory of its cluster or branch, and names that directory here. */
 export const DIRECTORY_VARIABLE = 'AURORA_DAEMON_DIRECTORY';
-/** The activator (pagein/library/activator/place.c) has the same list and interval. */
+/** The activator (preload/activator/place.c) has the same list and interval. */
 const CLUSTER_ENTRIES = ['cluster.db', 'run'];
 const CHECK_MS = 2000;
 

@@ -113,7 +113,7 @@ export class Lender {
     return { runDir, isPrimary, buffersFile, staleDatabases };
   }
 
-  /** See pagein/library/buffers/lending.h. Returns the process id of the session. */
+  /** See preload/buffers/lending.h. Returns the process id of the session. */
   private async order(channel: string, argument: number): Promise<number> {
     const sessions = new VolumeSessions(this.server);
     const sql = `set statement_timeout = ${ORDER_MS}; notify "${channel}", '${argument}'; select pg_backend_pid() as pid`;

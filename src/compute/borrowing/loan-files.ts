@@ -11,7 +11,7 @@ const LOANS = 'loans';
 const REPORT = 'borrowed';
 const KEPT_AT = 8;
 const CHECKED_AT = 16;
-/** See struct loan in library/files/loan.c. */
+/** See struct loan in preload/files/loan.c. */
 const RUN_AT = 24;
 const PATH_MAX = 4096;
 

@@ -7,10 +7,10 @@ import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { isThere } from '../../base/absent-files.js';
 import { DbError, errorMessage, isDbError, isAbsent } from '../../base/errors.js';
+import { packageRoot } from '../../base/package-root.js';
 import { keptDir } from '../../postgres/caches.js';
 import { credentials, type PgInstall } from '../../postgres/install.js';
 import {
@@ -26,7 +26,7 @@ const run = promisify(execFile);
 /** The file by which the source directory is recognized. */
 const LANDMARK = 'layers.h';
 /** The pool's format, which the fabric program shares; relative to the source directory. */
-const POOL_READER = '../../../engine/pages/pool/reader';
+const POOL_READER = '../engine/pages/pool/reader';
 const FLAGS = ['-O2', '-Wall', '-Wextra'];
 /** Where the package has the files that were compiled when it was built. */
 const PREBUILT_DIR = 'dist/pagein';
@@ -135,7 +135,7 @@ async function packagedPagein(cacheDir: string): Promise<string | null> {
 async function packagedFile(): Promise<string | null> {
   if (process.platform !== 'linux' || process.env['CC']) return null;
   const sourceDir = await findSources();
-  const packaged = path.join(sourceDir, '..', '..', '..', '..', PREBUILT_DIR, await prebuiltName(sourceDir));
+  const packaged = path.join(packageRoot(), PREBUILT_DIR, await prebuiltName(sourceDir));
   return isBuilt(packaged) ? packaged : null;
 }
 
@@ -295,24 +295,13 @@ function requireLinux(): void {
   );
 }
 
-/** The C sources are not compiled into dist/: they are found from there in the package's src/ directory. */
+/** The C sources are not compiled into dist/, so the package has them in its src/ directory. */
 async function findSources(): Promise<string> {
-  const here = path.dirname(fileURLToPath(import.meta.url));
-  for (let dir = here; ; dir = path.dirname(dir)) {
-    for (const candidate of [
-      path.join(dir, 'library'),
-      path.join(dir, 'src', 'compute', 'pagein', 'library'),
-    ])
-      if (await isThere(path.join(candidate, LANDMARK))) return candidate;
-    if (dir === path.dirname(dir)) break;
-  }
-  throw new DbError(
-    'CLUSTER_PAGEIN_BUILD',
-    `the page-in library's source is missing from the package (looked above ${here})`,
-    {
-      hint: 'Reinstall the package.',
-    },
-  );
+  const sources = path.join(packageRoot(), 'src', 'preload');
+  if (await isThere(path.join(sources, LANDMARK))) return sources;
+  throw new DbError('CLUSTER_PAGEIN_BUILD', `the page-in library's source is missing from "${sources}"`, {
+    hint: 'Reinstall the package.',
+  });
 }
 
 async function compile(target: Target, sourceDir: string, output: string): Promise<void> {

@@ -1,7 +1,7 @@
 /**
  * Database directories, which are created when PostgreSQL first uses them, so that a start lists only the
  * databases and not their relations. The page-in library requests a directory that it finds on the list
- * (library/files/databases.c), and the page agent forwards the request here.
+ * (preload/files/databases.c), and the page agent forwards the request here.
  *
  * Nothing in a directory can have changed before that, because every change goes through its files. So it is
  * always created as of the data directory's LSN.

@@ -1,6 +1,6 @@
 /**
  * Keeps the compute's disk, which is a cache, within its limit by evicting blocks that storage has. That
- * includes changed blocks, once storage has applied the WAL that changed them. library/cache/page-rule.h has
+ * includes changed blocks, once storage has applied the WAL that changed them. preload/cache/page-rule.h has
  * the rule that makes this safe.
  */
 import { chownSync, writeFileSync } from 'node:fs';

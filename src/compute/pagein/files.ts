@@ -299,7 +299,7 @@ export class MapFiles implements RemoteMaps {
   }
 }
 
-/** See library/cache/marks.h. */
+/** See preload/cache/marks.h. */
 export const REMOTE = 0;
 export const PRESENT = 2;
 export const CHANGED = 3;

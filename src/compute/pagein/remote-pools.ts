@@ -51,7 +51,7 @@ export class RemotePools {
   }
 
   /**
-   * Returns the number by which the library finds the node's pool (library/pool/remote.h), or null while it cannot
+   * Returns the number by which the library finds the node's pool (preload/pool/remote.h), or null while it cannot
    * be read. The first call starts a reader. `hasLocal`: this host has a pool, which is enough unless the pages
    * are spread.
    */

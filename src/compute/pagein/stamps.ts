@@ -1,5 +1,5 @@
 /**
- * The stamps and checksums of a file's blocks, in the format of library/cache/stamps.h. The daemon uses them only
+ * The stamps and checksums of a file's blocks, in the format of preload/cache/stamps.h. The daemon uses them only
  * while no process can write the file. docs/architecture/stamps.md explains them.
  */
 import fs from 'node:fs';

@@ -1,5 +1,5 @@
 /**
- * The process that evicts blocks and returns their space to the file system (pagein/library/cache/sweep.c),
+ * The process that evicts blocks and returns their space to the file system (preload/cache/sweep.c),
  * and its commands.
  */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';

@@ -54,7 +54,7 @@ export class VolumeSessions {
   }
 
   /**
-   * Logs a message that no replication slot decodes (pagein/library/wal/messages.h), and returns its end once
+   * Logs a message that no replication slot decodes (preload/wal/messages.h), and returns its end once
    * a write quorum has it. Throws as run().
    */
   logMessage(prefix: `aurora.${string}`, content: Buffer): Promise<Lsn> {

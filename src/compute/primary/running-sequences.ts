@@ -51,7 +51,7 @@ async function logIn(client: pg.Client, database: number, files: readonly number
   for (let i = 0; i < sequences.length; i += LOCKS_MAX) {
     const wanted = sequences.slice(i, i + LOCKS_MAX).map(({ oid }) => oid);
     // One query, so that the locks never wait for this process. A commit would become the volume's newest.
-    // An unused sequence has no last value, and is exact. See pagein/library/wal/sequence-locks.h for the NOTIFY.
+    // An unused sequence has no last value, and is exact. See preload/wal/sequence-locks.h for the NOTIFY.
     const [, , set, after] = (await client.query(
       `begin;
        notify "aurora lock", '${wanted.join(' ')}';

@@ -1,6 +1,6 @@
 /**
  * Notices that something else has removed, replaced or emptied a file that a run cannot do without. The page-in
- * library does the same for relation files and WAL, before PostgreSQL can act on them (library/files/expected.h).
+ * library does the same for relation files and WAL, before PostgreSQL can act on them (preload/files/expected.h).
  * Either way the run ends, and the next one is made from storage.
  */
 import { statSync, type Stats } from 'node:fs';
@@ -11,7 +11,7 @@ import { SUBDIRS, activatorSocketPath, relaySocketDir, type RunDirs } from '../d
 import { CONFIG_FILES } from '../files/volume-files.js';
 import type { RunContext } from './context.js';
 
-/** The exit status with which the library ends the postmaster (library/base/lost.c). */
+/** The exit status with which the library ends the postmaster (preload/base/lost.c). */
 export const EXIT_FILES_LOST = 74;
 
 const CHECK_MS = 1000;

@@ -1,4 +1,4 @@
-/** Tells the page-in library for how long pages may come from backups (pagein/library/calls/own-reads.h). */
+/** Tells the page-in library for how long pages may come from backups (preload/calls/own-reads.h). */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { errorMessage } from '../../base/errors.js';

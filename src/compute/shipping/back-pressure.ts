@@ -4,7 +4,7 @@
  * applied to pages.
  *
  * BulkLoadLimit acts first. The page-in library holds bulk loads to its window and rate
- * (pagein/library/wal/bulk-load-limit.c), at points where they block no other session. If that is not enough,
+ * (preload/wal/bulk-load-limit.c), at points where they block no other session. If that is not enough,
  * StreamLimit slows the whole WAL stream. WalGate stops PostgreSQL's writes when it is too far ahead of the
  * stream.
  */
@@ -182,7 +182,7 @@ const SLOTS_AT = 64;
 
 /**
  * The WAL gate: a small file with the LSN up to which PostgreSQL may write WAL, some distance ahead of the
- * received stream. The page-in library waits at that limit (pagein/library/wal/walgate.c). It bounds the
+ * received stream. The page-in library waits at that limit (preload/wal/walgate.c). It bounds the
  * local WAL of a bulk load that no commit holds up.
  *
  * Only flushed WAL can be received, and that reaches at least to the beginning of the segment being written.
@@ -226,7 +226,7 @@ export class WalGate implements BulkLoadBounds {
 
   /**
    * Records that a write quorum has all records that end at or before `end`. WAL senders to other clients may
-   * send that far (pagein/library/wal/senders.c), and the window of bulk loads starts there.
+   * send that far (preload/wal/senders.c), and the window of bulk loads starts there.
    */
   durable(end: Lsn): void {
     if (this.closed || end <= this.durableEnd) return;

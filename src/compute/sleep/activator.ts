@@ -1,5 +1,5 @@
 /**
- * The daemon's side of the activator (pagein/library/activator/activator.h), the small process that holds a
+ * The daemon's side of the activator (preload/activator/activator.h), the small process that holds a
  * sleeping compute's port and starts the next daemon. A compute gets its activator when it is first told to
  * sleep, and keeps it until it stops.
  */

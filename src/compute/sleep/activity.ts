@@ -51,7 +51,7 @@ const QUERY = `with others as (
     array(select pid from pg_catalog.pg_stat_activity except
       select pid from others where is_starting or backend_type = 'client backend' and query_start is null) as settled`;
 
-/** The files by which sessions show their state (pagein/library/sleep/session-state.h). */
+/** The files by which sessions show their state (preload/sleep/session-state.h). */
 const SESSION_MARK = /^session\.(\d+)\.(listen|cursor)$/;
 
 interface Row {

@@ -1,6 +1,6 @@
 /**
  * Stores a primary's replication slots in the volume. The page-in library reports every save and drop of a
- * slot before it takes effect (library/wal/slots.c), gets WAL records from here, and writes them to
+ * slot before it takes effect (preload/wal/slots.c), gets WAL records from here, and writes them to
  * PostgreSQL's WAL itself. So they are ordered with everything that depends on them, and no session is
  * needed.
  */

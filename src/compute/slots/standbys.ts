@@ -1,7 +1,7 @@
 /**
  * Decides whether a primary logs full-page images. An ordinary standby needs them from its base backup on, also while
  * it is away. So they begin with the first base backup or stream, and end when PostgreSQL itself would have removed the
- * WAL that such a client needs. A client that comes back later is refused (library/wal/standbys.c).
+ * WAL that such a client needs. A client that comes back later is refused (preload/wal/standbys.c).
  */
 import {
   FOLLOWER_SLOT_PREFIX,

@@ -1,6 +1,6 @@
 /**
  * The list of the blocks that a run had in use, and their fetch after a cold start. Both are done by the
- * prewarmer (pagein/library/calls/prewarm.c), because only the library may fill a file. The list is a hint:
+ * prewarmer (preload/calls/prewarm.c), because only the library may fill a file. The list is a hint:
  * whatever it names, the blocks come from storage as they would for any reader.
  */
 import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';

@@ -41,7 +41,7 @@ export function bufferListOf(dataDir: string): string {
   return path.join(path.dirname(dataDir), 'maps', 'last-buffers');
 }
 
-/** The databases whose files may lack changes (pagein/library/buffers/discards.h). Throws the file system's error. */
+/** The databases whose files may lack changes (preload/buffers/discards.h). Throws the file system's error. */
 export function staleDatabasesOf(dataDir: string): number[] {
   const names = readdirSync(path.join(path.dirname(dataDir), 'maps'));
   return names.flatMap((name) => /^stale-(\d+)$/.exec(name)?.[1] ?? []).map(Number);

@@ -18,7 +18,7 @@ const PLAIN_WORDS = /^[A-Za-z_ ]+$/;
 const ABOUT_NAME =
   /^(?:[a-z]+ ){1,3}"([^"]+)"(?: of relation "([^"]+)")? (?:does not exist|already exists|is not currently accepting connections)$/;
 
-/** As compute/pagein/library/calls/outbound.c words it. */
+/** As preload/calls/outbound.c words it. */
 const NO_CONNECTIONS = 'a branch may not connect to other servers';
 
 export function scriptError(line: number, problem: string, hint?: string): DbError {

@@ -36,7 +36,7 @@ const COMMON = [
 ];
 /** Autovacuum gives up its lock after a second. */
 const AT_SOURCE = [...OUR_SESSION_SETTINGS, ...COMMON, 'lock_timeout=3s', 'wal_sender_timeout=60s'];
-/** The role "replica" fires no triggers, and may write (pagein/library/calls/read-only.h). */
+/** The role "replica" fires no triggers, and may write (preload/calls/read-only.h). */
 export const AT_MAIN = [
   ...SUPERUSER_SESSION_SETTINGS,
   ...COMMON,

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "../../../../engine/pages/pool/reader/format.h"
+#include "../../engine/pages/pool/reader/format.h"
 #include "../cache/page-rule.h"
 #include "../pool/pool.h"
 

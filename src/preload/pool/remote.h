@@ -5,7 +5,7 @@
 #ifndef OPENAURORA_PAGEIN_POOL_REMOTE_H
 #define OPENAURORA_PAGEIN_POOL_REMOTE_H
 
-#include "../../../../engine/pages/pool/reader/requests.h"
+#include "../../engine/pages/pool/reader/requests.h"
 
 #pragma GCC visibility push(hidden)
 

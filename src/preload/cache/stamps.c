@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "../../../../engine/pages/pool/reader/format.h"
+#include "../../engine/pages/pool/reader/format.h"
 #include "page-rule.h"
 
 _Static_assert(sizeof(struct stamp) == 16, "stamps are addressed by block number");

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "../../../../engine/pages/pool/reader/format.h"
+#include "../../engine/pages/pool/reader/format.h"
 #include "../agent/agent.h"
 #include "../base/paths.h"
 #include "../base/real.h"
