@@ -6,6 +6,6 @@
  *   node bin/make-performance.js      (after npm run build)
  */
 import path from 'node:path';
-import { publish } from '../dist/lab/benchmarks/headline/manual.js';
+import { publish } from '../dist/bench/headline/manual.js';
 
 console.log(`Wrote ${publish(path.dirname(import.meta.dirname)).join(', ')}.`);

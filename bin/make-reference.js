@@ -53,7 +53,7 @@ function settings(file, type, defaults) {
 /** Throws when the table of variables is not that of the sources. */
 function environment() {
   const variables = valueOf(declared('VARIABLES', treeOf(VARIABLES_FILE)).initializer);
-  const text = filesIn(['commands', 'lab', 'src'], /\.(?:tsx?|js|c|h)$/)
+  const text = filesIn(['bench', 'commands', 'lab', 'src'], /\.(?:tsx?|js|c|h)$/)
     .flatMap(([file, content]) => (file === VARIABLES_FILE ? [] : content))
     .join('\n');
   const read = new Set([...text.matchAll(/(?:['"]|\benv\.)([A-Z][A-Z0-9_]+)\b/g)].map((match) => match[1]));

@@ -129,7 +129,7 @@ export const SOAKS = {
   warm: { minutes: 15, ...tests('e2e/warm-crashes.test') },
 };
 
-const HEADLINE = { program: 'lab/benchmarks/headline/run.ts', needsSysbench: true };
+const HEADLINE = { program: 'bench/headline/run.ts', needsSysbench: true };
 
 /** All that `npm run test:long -- NAME` can run alone. */
 export const JOBS = {
@@ -248,15 +248,15 @@ export function stepsOf(parts, { night, scale = 1, piece = 1, pieces = 1 }) {
 
 export const BENCHMARKS = {
   headline: HEADLINE,
-  large: { program: 'lab/benchmarks/headline/large.ts' },
-  everyday: { program: 'lab/benchmarks/everyday/run.ts' },
+  large: { program: 'bench/headline/large.ts' },
+  everyday: { program: 'bench/everyday/run.ts' },
   ...Object.fromEntries(
     `beside borrowing cold-read commits follow logical pages pool releases restore scale serverless size steady tracing upgrade`
       .split(' ')
       .map((name) => [
         name,
         {
-          program: `lab/benchmarks/${name}.ts`,
+          program: `bench/${name}.ts`,
           needsSysbench: ['commits', 'pool', 'releases', 'steady'].includes(name),
         },
       ]),

@@ -5,7 +5,7 @@
  * event). POLICIES=1, as in `npm run soak -- policies`, gives the daemons random-policies.mjs with each seed.
  */
 import { fileURLToPath } from 'node:url';
-import { numberSetting } from '../../lab/benchmarks/benchmark.js';
+import { numberSetting } from '../../bench/benchmark.js';
 import { hash, Random } from '../chaos/random.js';
 import { assertSamePages } from '../helpers/same-pages.js';
 import { soak, type Episode, type Plan, type Trail } from '../soak/walker.js';

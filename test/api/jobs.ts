@@ -10,7 +10,7 @@ import { promises as fs, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { load } from 'js-yaml';
-import { listSetting, numberSetting } from '../../lab/benchmarks/benchmark.js';
+import { listSetting, numberSetting } from '../../bench/benchmark.js';
 import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
 import { processesWith } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';

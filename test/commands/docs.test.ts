@@ -9,7 +9,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../..');
-const FILES = ['docs', 'src', 'commands', 'lab', 'bin', 'templates', 'examples', 'test'].flatMap(
+const FILES = ['docs', 'src', 'commands', 'lab', 'bench', 'bin', 'templates', 'examples', 'test'].flatMap(
   (directory) =>
     readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' })
       .map((name) => `${directory}/${name}`)

@@ -18,7 +18,7 @@ function copyWithPage(text: string): string {
   const root = mkdtempSync(path.join(os.tmpdir(), 'oa-reference-'));
   cpSync(path.join(ROOT, 'bin'), path.join(root, 'bin'), { recursive: true });
   cpSync(path.join(ROOT, 'package.json'), path.join(root, 'package.json'));
-  for (const name of ['src', 'commands', 'lab', 'node_modules'])
+  for (const name of ['src', 'commands', 'lab', 'bench', 'node_modules'])
     symlinkSync(path.join(ROOT, name), path.join(root, name));
   mkdirSync(path.dirname(path.join(root, PAGE)), { recursive: true });
   writeFileSync(path.join(root, PAGE), text);

@@ -9,8 +9,9 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
  * The map of docs/ARCHITECTURE.md, lowest layer first: a directory imports only from layers below its own.
  */
 const FLOORS = [
+  ['src/base'],
   ['src/engine'],
-  ['src/pgwire', 'src/migrations'],
+  ['src/pgwire', 'src/postgres', 'src/migrations'],
   ['src/net', 'src/terminal'],
   ['src/archive'],
   // psql is beside the daemons, so that none of them can import it.
@@ -21,6 +22,7 @@ const FLOORS = [
   ['src/index.ts'],
   ['src/cli'],
   ['lab'],
+  ['bench'],
   ['commands'],
 ];
 
@@ -30,7 +32,7 @@ const FLOORS = [
  */
 const BESIDE_FACADE = new Set([
   // Parsing and printing.
-  ...['HOST_PARTS', 'MAIN', 'networkOf', 'shellWord', 'localTime', 'aboutMoment', 'warningsOf'],
+  ...['HOST_PARTS', 'MAIN', 'networkOf', 'localTime', 'aboutMoment', 'warningsOf'],
   ...['clusterDenied', 'Interrupt', 'INIT_SQL_BYTES_MAX', 'otherHostAddress', 'clusterLayout'],
   'rebuildParagraphs',
   // Commands that are clients of PostgreSQL.
@@ -42,8 +44,20 @@ const BESIDE_FACADE = new Set([
 /** The gateway is a daemon that runs in the foreground. It reads the cluster's directory as other daemons do. */
 const isGateway = (file: string): boolean => /^(commands|src\/cli)\/gateway\b/.test(file);
 
+/** Turns each import into one between the two entries of the directory in which the paths of its files part. */
+function roomsOf(arrows: readonly (readonly [from: string, to: string])[]): Map<string, Set<string>> {
+  const rooms = new Map<string, Set<string>>();
+  for (const arrow of arrows) {
+    const [from, to] = arrow.map((file) => file.split('/')) as [string[], string[]];
+    const depth = 1 + from.findIndex((name, i) => name !== to[i]);
+    const room = from.slice(0, depth).join('/');
+    rooms.set(room, (rooms.get(room) ?? new Set()).add(to.slice(0, depth).join('/')));
+  }
+  return rooms;
+}
+
 describe('the sources', () => {
-  const imports = importsOf(ROOT, ['src', 'commands', 'lab']);
+  const imports = importsOf(ROOT, ['src', 'commands', 'lab', 'bench']);
   const files = [...imports.keys()];
   const arrows = [...imports].flatMap(([from, all]) => all.map((to) => [from, to] as const));
 
@@ -52,16 +66,7 @@ describe('the sources', () => {
     assert.deepEqual(circles(imports), []);
   });
 
-  it('have no import cycle between directories', () => {
-    const directories = new Set(files.map((file) => path.dirname(file)));
-    const isParent = (directory: string): boolean =>
-      [...directories].some((one) => one.startsWith(`${directory}/`));
-    /** A file beside directories stands for itself: it may join what is in them, or be what they share. */
-    const room = (file: string): string => (isParent(path.dirname(file)) ? file : path.dirname(file));
-    const rooms = new Map<string, Set<string>>(files.map((file) => [room(file), new Set()]));
-    for (const [from, to] of arrows) if (room(from) !== room(to)) rooms.get(room(from))!.add(room(to));
-    assert.deepEqual(circles(rooms), []);
-  });
+  it('have no import cycle between directories', () => assert.deepEqual(circles(roomsOf(arrows)), []));
 
   it('import only from lower layers', () => {
     const floor = (file: string): number =>
@@ -69,7 +74,10 @@ describe('the sources', () => {
         directories.some((directory) => file === directory || file.startsWith(`${directory}/`)),
       );
     const home = (file: string): string =>
-      file.startsWith('lab/') ? 'lab' : file.split('/').slice(0, 2).join('/');
+      file
+        .split('/')
+        .slice(0, file.startsWith('src/') ? 2 : 1)
+        .join('/');
     assert.deepEqual(
       files.filter((file) => floor(file) < 0),
       [],
@@ -110,7 +118,7 @@ describe('the sources', () => {
   });
 
   it('mention only existing files in their comments', () => {
-    const all = ['src', 'commands', 'lab', 'test', 'docs', 'bin'].flatMap((directory) =>
+    const all = ['src', 'commands', 'lab', 'bench', 'test', 'docs', 'bin'].flatMap((directory) =>
       readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' }).map(
         (name) => `${directory}/${name}`,
       ),
@@ -134,5 +142,10 @@ describe('the sources', () => {
       ['d', ['b']],
     ]);
     assert.deepEqual(circles(made), ['b -> d -> b']);
+    const crosswise = roomsOf([
+      ['a/x/1.ts', 'b/y/1.ts'],
+      ['b/z/1.ts', 'a/w/1.ts'],
+    ]);
+    assert.deepEqual(circles(crosswise), ['a -> b -> a']);
   });
 });

@@ -74,7 +74,7 @@ describe('the tiers of tests', () => {
   });
 
   it('reach every file: it is run, imported, or started by name from one that is', () => {
-    const imports = importsOf(ROOT, ['test', 'lab']);
+    const imports = importsOf(ROOT, ['test', 'lab', 'bench']);
     const files = [...imports.keys()].filter((file) => file.startsWith('test/'));
     const reached = new Set([
       ...tiers.first,

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
-import { buildCommit } from '../../lab/benchmarks/builds.js';
+import { buildCommit } from '../../bench/builds.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
 import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import path from 'node:path';
-import { say } from '../../lab/benchmarks/benchmark.js';
+import { say } from '../../bench/benchmark.js';
 import { findPostgres } from '../../src/postgres/install.js';
 import { eventually } from '../helpers/cluster.js';
 import { PASSWORD, statusOn } from './cluster.js';

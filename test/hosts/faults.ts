@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { timed } from '../../lab/benchmarks/benchmark.js';
+import { timed } from '../../bench/benchmark.js';
 import { buildFaultIo, FaultIo } from '../chaos/fault-io.js';
 import { PORT, statusOn } from './cluster.js';
 import type { Hosts } from './network.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { numberSetting, say, timed } from '../../lab/benchmarks/benchmark.js';
+import { numberSetting, say, timed } from '../../bench/benchmark.js';
 import { median } from '../../lab/statistics.js';
 import { join, statusOn } from './cluster.js';
 import {

@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { appendFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { numberSetting, print, say, table, timed } from '../../lab/benchmarks/benchmark.js';
+import { numberSetting, print, say, table, timed } from '../../bench/benchmark.js';
 import type { Promoted } from '../../src/cluster/follow/mode-change.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
 import { eventually } from '../helpers/cluster.js';

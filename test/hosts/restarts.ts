@@ -1,7 +1,7 @@
 /** Scenarios of planned work: stopping and starting all hosts, and a setting that needs a restart. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { timed } from '../../lab/benchmarks/benchmark.js';
+import { timed } from '../../bench/benchmark.js';
 import type { Hosts } from './network.js';
 import {
   byRole,

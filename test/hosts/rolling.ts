@@ -13,7 +13,7 @@ import {
   table,
   timed,
   type Goal,
-} from '../../lab/benchmarks/benchmark.js';
+} from '../../bench/benchmark.js';
 import { median } from '../../lab/statistics.js';
 import { statusOn, Writer } from './cluster.js';
 import { whyNoHosts } from './network.js';

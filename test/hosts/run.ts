@@ -4,7 +4,7 @@
  * Fails when an acknowledged row is missing, or a line that a command proposes does not work. `npm run soak -- hosts` takes
  * as many scenarios as fit into its time.
  */
-import { print, say, timed } from '../../lab/benchmarks/benchmark.js';
+import { print, say, timed } from '../../bench/benchmark.js';
 import { median } from '../../lab/statistics.js';
 import { gateways, scraping } from './clients.js';
 import { clusterOn } from './cluster.js';

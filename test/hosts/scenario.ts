@@ -1,6 +1,6 @@
 /** The parts that all scenarios of `npm run test:long -- hosts` share: the hosts' roles, an operator's commands, and waits. */
 import assert from 'node:assert/strict';
-import { say } from '../../lab/benchmarks/benchmark.js';
+import { say } from '../../bench/benchmark.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { eventually } from '../helpers/cluster.js';
 import { missingRows, statusOn, Writer, type Written } from './cluster.js';

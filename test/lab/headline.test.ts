@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { blocksOf, manualFor } from '../../lab/benchmarks/headline/manual.js';
+import { blocksOf, manualFor } from '../../bench/headline/manual.js';
 import {
   ALONE,
   EARLIER,
@@ -12,7 +12,7 @@ import {
   STANDBYS,
   type LargeResults,
   type Results,
-} from '../../lab/benchmarks/headline/results.js';
+} from '../../bench/headline/results.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');

@@ -5,7 +5,7 @@
  * memory: once with two synchronous standbys, and once alone. Each of the two
  * takes half of the time. SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown.
  */
-import { numberSetting, onBench, print, say, table } from '../../lab/benchmarks/benchmark.js';
+import { numberSetting, onBench, print, say, table } from '../../bench/benchmark.js';
 import { load, pgbench } from '../../lab/workloads/pgbench.js';
 import { databaseBytes, sql } from '../../lab/servers/sessions.js';
 import { median } from '../../lab/statistics.js';
