@@ -49,7 +49,7 @@ export interface Ready extends Found {
 /** Null unless nothing is left to do about the database. */
 export function readyDatabase({ commonDir, head }: Checkout, choices: Choices): Ready | null {
   const project = findProject(commonDir);
-  if (project?.commonDir !== commonDir || project.awaitsRecords || !hasCluster(project)) return null;
+  if (project?.commonDir !== commonDir || !project.hasRecords || !hasCluster(project)) return null;
   if (isBeingChanged(project) || !hasStorage(clusterOf(project)) || abandonedCopies(project).length > 0)
     return null;
   const found =

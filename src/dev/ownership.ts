@@ -10,7 +10,7 @@ import { branchNameOf, gitBranchOf, type Head } from './names.js';
 import { settled, type Claim } from './owners.js';
 import { clusterOf, prefixOf, saveProject, type Project, type Say } from './project.js';
 import { readClaims, settingOf, valueOf, writeClaim } from './records.js';
-import { originOf } from './reflog.js';
+import { formerNames, originOf } from './reflog.js';
 
 /** The project as it is after settle(). */
 export interface Ownership {
@@ -21,7 +21,7 @@ export interface Ownership {
 
 /** The caller holds the project's lock. Each step may be repeated after a crash. Throws USAGE_GIT. */
 export async function settle(stored: Project, say: Say): Promise<Ownership> {
-  let project = stored.awaitsRecords ? await recordByName(stored) : stored;
+  let project = stored.hasRecords ? stored : await recordByName(stored);
   const heads = allHeads(project.commonDir);
   const keys = [
     null,
@@ -66,16 +66,22 @@ async function recordByName(project: Project): Promise<Project> {
   const [home, branches] = [clusterOf(project), branchesOf(project)];
   const keyOf = (name: string | null): string | undefined =>
     branches.find(({ entry }) => entry.name === name)?.key;
-  for (const head of allHeads(project.commonDir)) {
-    const key =
-      head === project.defaultBranch && !project.source ? MAIN : keyOf(branchNameOf(prefixOf(project), head));
-    if (key === undefined) continue;
+  const [heads, lines] = [allHeads(project.commonDir), reflogLines(project.commonDir)];
+  const keyFor = (head: Head): string | undefined =>
+    head === project.defaultBranch && !project.source ? MAIN : keyOf(branchNameOf(prefixOf(project), head));
+  for (const head of heads) {
+    // That release followed a rename only at its next command.
+    const writtenFor = [head, ...formerNames(lines, head).filter((name) => !heads.includes(name))].find(
+      keyFor,
+    );
+    if (writtenFor === undefined) continue;
+    const key = keyFor(writtenFor)!;
     const { entry } = lookUp(home, key) ?? {};
     const parent =
       entry && BranchRegistry.use(home, ({ volumes, main }) => parentOf(volumes, entry, main.volumeId));
-    await writeClaim(project, head, { key, parent: keyOf(parent ?? null) ?? MAIN });
+    await writeClaim(project, head, { key, parent: keyOf(parent ?? null) ?? MAIN }, writtenFor);
   }
-  return saveProject({ ...project, awaitsRecords: undefined });
+  return saveProject({ ...project, hasRecords: true });
 }
 
 /** Moves the database of a detached HEAD to the Git branch that was created there. */

@@ -93,7 +93,7 @@ async function createIfMissing(
   if (isUnfinishedCluster(root)) removeUnfinishedCluster(root);
   if (!hasCluster(project)) {
     say(`creating a cluster in "${root}"; Git branch "${project.defaultBranch}" uses its branch "${MAIN}"`);
-    project = saveProject({ ...project, locale, awaitsRecords: true });
+    project = saveProject({ ...project, locale, hasRecords: undefined });
     await managerOf(project).create({
       port: await freePort(),
       storageNodes: 1,
@@ -132,7 +132,7 @@ export async function startProject(project: Project, say: Say): Promise<Ownershi
 export async function startStorage(project: Project, say: Say): Promise<void> {
   const cluster = managerOf(project);
   const { root } = cluster;
-  if (!project.source && project.awaitsRecords)
+  if (!project.source && !project.hasRecords)
     Cluster.use(root, ({ manifest }) => manifest.cluster.markForDevelopment());
   if (!hasStorage(root)) {
     if (project.source)

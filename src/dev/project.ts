@@ -18,9 +18,7 @@ import { gitBranches, usualDefault } from './git.js';
 const ID_FILE = 'aurora-dev-id';
 const PATH_FILE = 'aurora-dev-path';
 const ID = /^[0-9a-f]{8}$/;
-const FORMAT = 2;
-/** Its databases belong to Git branches by their names. */
-const FORMAT_BY_NAME = 1;
+const FORMAT = 1;
 
 export type Say = (line: string) => void;
 
@@ -41,8 +39,8 @@ export interface Project {
   readonly directory: string;
   /** The Git branch that used main last, or is to use it first. */
   readonly defaultBranch: string;
-  /** Git has no records of its databases yet (records.ts). */
-  readonly awaitsRecords?: true | undefined;
+  /** Git has records of its databases (records.ts). Absent before its first start, and in a project of release 0.13. */
+  readonly hasRecords?: true | undefined;
   /** The superuser's, in the project's own cluster. */
   readonly password: string;
   /** The locale that aurora-dev.json named when that cluster was created. */
@@ -83,8 +81,6 @@ export function readProject(directory: string): Project | null {
   if (text === null) return null;
   const stored = jsonOrNull<Project>(text);
   if (stored?.id === id && stored.format === FORMAT) return { ...stored, directory };
-  if (stored?.id === id && stored.format === FORMAT_BY_NAME)
-    return { ...stored, directory, awaitsRecords: true };
   throw new DbError(
     'CLUSTER_FORMAT',
     `file "${recordIn(directory)}" is damaged, or is from a later release`,
@@ -97,7 +93,7 @@ export function readProject(directory: string): Project | null {
 export function saveProject(project: Project): Project {
   const { directory, ...stored } = project;
   makeDirectories(directory, 0o700);
-  replaceFileNow(recordIn(directory), `${JSON.stringify({ ...stored, format: FORMAT }, null, 2)}\n`);
+  replaceFileNow(recordIn(directory), `${JSON.stringify(stored, null, 2)}\n`);
   return project;
 }
 
@@ -172,7 +168,7 @@ function newProject(directory: string, commonDir: string): Project {
   const branches = gitBranches(commonDir);
   const defaultBranch = usualDefault(commonDir, branches) ?? branches[0] ?? 'main';
   const [id, password] = [path.basename(directory), randomBytes(18).toString('hex')];
-  return { format: FORMAT, id, commonDir, directory, defaultBranch, awaitsRecords: true, password };
+  return { format: FORMAT, id, commonDir, directory, defaultBranch, password };
 }
 
 /** The directory by which a person knows the repository. */

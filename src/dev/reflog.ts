@@ -14,12 +14,26 @@ export interface Origin {
   readonly checkedOutIn: string | null;
 }
 
-/** Each line is `REF@{SECONDS} MESSAGE`, the newest of each reference first. Null: it is not recorded. */
-export function originOf(lines: readonly string[], gitBranch: string): Origin | null {
-  const entries = lines.flatMap((line): Entry[] => {
+/** Each line is `REF@{SECONDS} MESSAGE`, the newest of each reference first. */
+function entriesOf(lines: readonly string[]): Entry[] {
+  return lines.flatMap((line): Entry[] => {
     const [, ref, seconds, message] = /^([^ ]+)@\{(\d+)\} (.*)/s.exec(line) ?? [];
     return ref && message ? [{ ref, seconds: Number(seconds), message }] : [];
   });
+}
+
+/** The names that the branch was renamed or copied from, the latest first. */
+export function formerNames(lines: readonly string[], gitBranch: string): string[] {
+  return entriesOf(lines).flatMap(({ ref, message }) =>
+    ref === `refs/heads/${gitBranch}`
+      ? (/^Branch: \w+ refs\/heads\/([^ ]+) to /.exec(message)?.[1] ?? [])
+      : [],
+  );
+}
+
+/** Null: it is not recorded. */
+export function originOf(lines: readonly string[], gitBranch: string): Origin | null {
+  const entries = entriesOf(lines);
   const own = entries.filter(({ ref }) => ref === `refs/heads/${gitBranch}`);
   const prefix = 'branch: Created from ';
   const created = own.find(({ message }) => message.startsWith(prefix));
@@ -28,9 +42,7 @@ export function originOf(lines: readonly string[], gitBranch: string): Origin | 
   const from = created.message.slice(prefix.length).replace(/^refs\/heads\/|\^0$/g, '');
   if (from !== 'HEAD') return { from, seconds: created.seconds, checkedOutIn: null };
   // "git switch -c" records the name only as a checkout, at the same moment.
-  const names = own.flatMap(
-    ({ message }) => /^Branch: \w+ refs\/heads\/([^ ]+) to /.exec(message)?.[1] ?? [],
-  );
+  const names = formerNames(lines, gitBranch);
   for (const { ref, seconds, message } of entries.toReversed()) {
     const [, left, entered] = /^checkout: moving from ([^ ]+) to ([^ ]+)$/.exec(message) ?? [];
     if (entered === (names.at(-1) ?? gitBranch) && [0, 1].includes(seconds - created.seconds))

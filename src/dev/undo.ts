@@ -5,6 +5,7 @@ import { deleteBranch, setExpiration } from '../cluster/branches/delete/delete.j
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
+import { Interrupt } from '../cluster/daemons/interrupt.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
@@ -211,15 +212,27 @@ async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'und
     timeoutMs: TIMEOUT_MS,
     progress: onlyWarnings(say),
   };
-  for (const { branch, lsn } of candidates)
-    try {
-      const source = { name: branch.name, moment: lsn === null ? null : ({ kind: 'lsn', lsn } as const) };
-      if (key === MAIN) await restoreInPlace({ ...options, to: source, stop: new AbortController().signal });
-      else await restoreBranch({ ...options, name: entry.name, source });
-      break;
-    } catch (err) {
-      if (!isGone(err) || branch === state.branch) throw err;
-    }
+  // Once the server is being stopped, a ^C would only leave it so.
+  const interrupt = new Interrupt();
+  try {
+    for (const { branch, lsn } of candidates)
+      try {
+        const source = { name: branch.name, moment: lsn === null ? null : ({ kind: 'lsn', lsn } as const) };
+        if (key === MAIN) await restoreInPlace({ ...options, to: source, stop: interrupt.signal });
+        else
+          await restoreBranch({
+            ...options,
+            name: entry.name,
+            source,
+            cancellation: new AbortController().signal,
+          });
+        break;
+      } catch (err) {
+        if (!isGone(err) || branch === state.branch) throw err;
+      }
+  } finally {
+    interrupt.release();
+  }
   end();
   await limitStates(ready, say);
   await warnOfUnlogged(work);

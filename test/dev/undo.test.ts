@@ -63,7 +63,10 @@ describe('the earlier states of aurora dev', function () {
       'select from pg_class for share',
     ];
     await must(...harmless.map((text) => sql(text)));
+    const node = (): string => readFileSync(path.join(cluster, 'run/storage-1.pid'), 'utf8');
+    const pid = node();
     const said = await must('aurora dev undo');
+    assert.equal(node(), pid, 'the node of the other Git branches is not restarted');
     assert.match(said, /before "sh \.\.\."/);
     assert.equal(await must(COUNT), '50');
     assert.equal(await last('aurora dev undo', COUNT), '100');
@@ -232,10 +235,11 @@ describe('the earlier states of aurora dev', function () {
       'git config --remove-section branch.main',
       'git config --remove-section branch.other',
       'rm .git/aurora-dev-path',
+      'git branch -m other unnoticed',
     );
     assert.equal(await must(...both), before);
     assert.equal(
-      await must('git branch -m other renamed', 'export XDG_DATA_HOME=$HOME/snap', ...both),
+      await must('git branch -m unnoticed renamed', 'export XDG_DATA_HOME=$HOME/snap', ...both),
       before,
     );
   });

@@ -10,6 +10,7 @@ import { openStore } from '../../archive/stores/open.js';
 import { amendVolumeFacts, assertOwnsFormerMain, ownerOf } from '../../archive/ownership.js';
 import { DbError, errorMessage, isDbError, reworded } from '../../base/errors.js';
 import { canStart } from '../../engine/repair/condition.js';
+import { announcedGateways } from '../../gateway/announcement.js';
 import { warnIfUnprotected } from '../backup/unprotected.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { ensureDirectory, stopComputes } from '../branches/registry/branch-directory.js';
@@ -283,7 +284,9 @@ async function publishHistory(home: string): Promise<void> {
   await amendVolumeFacts(store, history.at(-2)!.volumeId ?? main.volumeId, owner, { mainHistory: history });
 }
 
+/** The nodes that are to be restarted. All Git branches of a developer share one node, and only a gateway needs it to know. */
 function runningNodes({ layout, manifest }: Cluster): string[] {
+  if (manifest.cluster.isForDevelopment && announcedGateways(layout.run).length === 0) return [];
   return manifest.storageNodes.flatMap(({ id, dir }) =>
     dir !== '' && storagePid(layout, id) !== null ? id : [],
   );
