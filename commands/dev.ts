@@ -2,7 +2,7 @@ import { Flags } from '@oclif/core';
 import { AuroraCommand } from '../src/cli/command.js';
 import { runWith, say } from '../src/cli/run-dev.js';
 import { readChoices } from '../src/dev/choices.js';
-import { choiceNotes, describe, readyDatabase, type DevDatabase } from '../src/dev/database.js';
+import { choiceNotes, describe, isTemporary, readyDatabase, type DevDatabase } from '../src/dev/database.js';
 import { couldBeCommitted, writeVariables } from '../src/dev/env-file.js';
 import { chosenVariables } from '../src/dev/environment.js';
 import { findCheckout } from '../src/dev/git.js';
@@ -64,7 +64,9 @@ export default class Dev extends AuroraCommand {
     const database = await describe(ready, checkout);
     choiceNotes(checkout, ready, choices).forEach(say);
     const file = flags['write-env'];
-    if (file !== undefined) {
+    if (file !== undefined && isTemporary(ready.project, ready))
+      say(`note: "${file}" is not changed for a temporary database`);
+    else if (file !== undefined) {
       writeVariables(file, chosenVariables(database, choices));
       if (couldBeCommitted(file)) say(`warning: "${file}" has a password, and Git does not ignore it`);
     }

@@ -1,14 +1,14 @@
 import { Flags } from '@oclif/core';
 import { AuroraCommand } from '../../src/cli/command.js';
 import { say } from '../../src/cli/run-dev.js';
+import { localTime } from '../../src/cluster/point-in-time/start.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { listStates, withStates, type DevState } from '../../src/dev/undo.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
-import { shortAge } from '../../src/terminal/units.js';
 
 const COLUMNS: readonly Column<DevState>[] = [
   { title: 'state', cell: ({ name }) => name },
-  { title: 'age', align: 'right', cell: ({ time }) => shortAge(Date.now() - Date.parse(time)) },
+  { title: 'time', cell: ({ time }) => localTime(time.replace(/\.\d+/, '')) },
   {
     title: 'is',
     cell: ({ before, hasChanged }) =>

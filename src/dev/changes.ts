@@ -10,36 +10,67 @@ import { VolumeTool } from '../inspect/volume/volume.js';
 import { VolumeLogSource } from '../inspect/wal/volume-log.js';
 
 const FIND_MS = 60_000;
+const BATCH_RECORDS = 256;
 const OPERATION = 0x70;
-const ROW_CHANGES: readonly number[] = [HEAP_OP.INSERT, HEAP_OP.DELETE, HEAP_OP.UPDATE, HEAP_OP.HOT_UPDATE];
+const OF_TRANSACTIONS: readonly number[] = [Rmgr.Heap, Rmgr.Heap2, Rmgr.Sequence, Rmgr.Standby];
+const HEAP_CHANGES: Readonly<Record<number, string>> = {
+  [HEAP_OP.INSERT]: 'insert',
+  [HEAP_OP.DELETE]: 'delete',
+  [HEAP_OP.UPDATE]: 'update',
+  [HEAP_OP.HOT_UPDATE]: 'update',
+};
+const HEAP2_CHANGES: Readonly<Record<number, string>> = { [HEAP2_OP.MULTI_INSERT]: 'copy' };
 /** The files of pg_statistic, pg_statistic_ext_data and their TOAST tables. After VACUUM FULL, ANALYZE counts as a change. */
 const STATISTICS = [2619, 2840, 3429, 3430];
 
-/** Judges records in their order. */
-export class ChangeFinder {
-  /** For each open transaction: true if it has changed data, false if it has only done what VACUUM and ANALYZE do. */
-  private readonly open = new Map<number, boolean>();
+/** How often each kind of change occurs, such as an insertion into one table. */
+export type Changes = Map<string, number>;
 
-  isChange(rec: WalRecord): boolean {
+export function addTo(sum: Changes, more: Iterable<readonly [string, number]>): Changes {
+  for (const [kind, count] of more) sum.set(kind, (sum.get(kind) ?? 0) + count);
+  return sum;
+}
+
+const one = (kind: string): Changes => new Map([[kind, 1]]);
+
+/** Judges records in their order. */
+class ChangeFinder {
+  /** The open transactions. One has no changes if it has only done what VACUUM and ANALYZE do. */
+  private readonly open = new Map<number, Changes>();
+
+  /** Returns the changes that this record commits; null: none. */
+  commits(rec: WalRecord): Changes | null {
     const { rmid, xid } = rec;
-    if (rmid === Rmgr.LogicalMessage) return fileHeaderOf(rec)?.name.endsWith('.conf') === true;
+    if (rmid === Rmgr.LogicalMessage)
+      return fileHeaderOf(rec)?.name.endsWith('.conf') ? one('settings') : null;
     if (endTimeOf(rec) !== null) {
       const end = parseXactEnd(rec);
-      const known = [end.xid, ...end.subxacts].flatMap((one) => this.open.get(one) ?? []);
-      for (const one of [end.xid, ...end.subxacts]) this.open.delete(one);
+      const known = [end.xid, ...end.subxacts].flatMap((id) => this.open.get(id) ?? []);
+      for (const id of [end.xid, ...end.subxacts]) this.open.delete(id);
       // Changes of unlogged tables have no records.
-      return end.committed && (known.length === 0 || known.includes(true));
+      const changes = known.length === 0 ? one('unlogged') : known.reduce(addTo);
+      // nextval() writes a record only now and then.
+      if (changes.size > 1) changes.delete('sequence');
+      return end.committed && changes.size > 0 ? changes : null;
     }
-    const operation = rec.info & OPERATION;
-    const changesRow =
-      (rmid === Rmgr.Heap && ROW_CHANGES.includes(operation)) ||
-      (rmid === Rmgr.Heap2 && operation === HEAP2_OP.MULTI_INSERT);
-    if (rmid === Rmgr.Sequence || (changesRow && !STATISTICS.includes(rec.blocks[0]!.relNumber)))
-      this.open.set(xid, true);
     // VACUUM has a transaction ID only while it locks a table to truncate it.
-    else if ((rmid === Rmgr.Heap || rmid === Rmgr.Standby) && !this.open.has(xid)) this.open.set(xid, false);
-    return false;
+    if (xid === 0 || !OF_TRANSACTIONS.includes(rmid)) return null;
+    const kind = kindOf(rec);
+    const changes = this.open.get(xid) ?? new Map<string, number>();
+    if (kind !== null) changes.set(kind, (changes.get(kind) ?? 0) + 1);
+    // Any reader may prune a page.
+    if (kind !== null || rmid !== Rmgr.Heap2) this.open.set(xid, changes);
+    return null;
   }
+}
+
+function kindOf({ rmid, info, blocks: [block] }: WalRecord): string | null {
+  if (rmid === Rmgr.Sequence) return 'sequence';
+  const operation = (rmid === Rmgr.Heap ? HEAP_CHANGES : rmid === Rmgr.Heap2 ? HEAP2_CHANGES : {})[
+    info & OPERATION
+  ];
+  if (operation === undefined || STATISTICS.includes(block!.relNumber)) return null;
+  return `${operation} ${block!.dbOid}/${block!.relNumber}`;
 }
 
 export const timeAt = (ms: number): Moment => ({ kind: 'time', micros: BigInt(ms) * 1000n });
@@ -61,15 +92,29 @@ export class VolumeHistory {
     });
   }
 
-  /** Both are results of lsnOf(). It reads only up to the first change. */
-  async hasChanged(start: Lsn, end: Lsn): Promise<boolean> {
-    if (end <= start) return false;
+  /** Yields the changes of each commit. Both LSNs are results of lsnOf(). */
+  async *commits(start: Lsn, end: Lsn): AsyncGenerator<Changes> {
+    if (end <= start) return;
     this.volume.commitLsn = lsn(Math.max(this.volume.commitLsn, end));
-    const reader = new WalReader(await VolumeLogSource.open(this.volume), { start, end });
+    const reader = new WalReader(await VolumeLogSource.open(this.volume), {
+      start,
+      end,
+      batchRecords: BATCH_RECORDS,
+    });
     const finder = new ChangeFinder();
-    for await (const batch of reader.batches()) if (batch.some((rec) => finder.isChange(rec))) return true;
+    for await (const batch of reader.batches()) yield* batch.flatMap((rec) => finder.commits(rec) ?? []);
     // What could not be read must not pass for unchanged.
-    return reader.position < end && reader.end?.kind !== 'limit';
+    if (reader.position < end && reader.end?.kind !== 'limit') yield one(`unreadable ${start}`);
+  }
+
+  /** Whether there are more changes than `usual`. It reads only up to the first of those. */
+  async hasChanged(start: Lsn, end: Lsn, usual: Changes = new Map()): Promise<boolean> {
+    const sum: Changes = new Map();
+    for await (const changes of this.commits(start, end)) {
+      addTo(sum, changes);
+      if ([...changes.keys()].some((kind) => sum.get(kind)! > (usual.get(kind) ?? 0))) return true;
+    }
+    return false;
   }
 
   close(): void {

@@ -183,7 +183,7 @@ export function choiceNotes({ head, isInSubmodule }: Checkout, ready: Ready, cho
   const { postgresMajor } = majorOf(entry);
   const { postgresVersion = postgresMajor, locale = project.locale } = choices;
   const differs = (wanted: string, found: string): string =>
-    `warning: ${CHOICES_FILE} asks for ${wanted}, but the cluster was created ${found}. To begin again without any data, run: aurora dev destroy --force`;
+    `warning: ${CHOICES_FILE} asks for ${wanted}, but the cluster was created ${found}. To change that, save each database with pg_dump, and delete them all with "aurora dev destroy"`;
   return [
     isInSubmodule && `note: this is a submodule, so it uses "${entry.name}" of the repository around it`,
     gitBranchOf(head) === null &&

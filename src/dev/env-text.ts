@@ -3,13 +3,14 @@
 /** A quoted value may have several lines, which are no assignments. */
 const ASSIGNMENT =
   /^((?:\xEF\xBB\xBF)?[ \t]*(?:export[ \t]+)?)(\w+)([ \t]*=)[ \t]*("(?:\\.|[^"\\])*"|'[^']*'|`[^`]*`|\S*).*/gm;
-const REMOTE_URL = /^["'`]?[\w+]+:\/\/(?![^/]*\b(localhost|127\.0\.0\.1)\b)/;
+/** A URL from `aurora dev` has a long random password, and a port of this host. */
+const OWN_URL = /^"?postgresql:\/\/[^:@]+:[^@]{20,}@127\.0\.0\.1:\d+\//;
 /** The parameters of a URL that concern its server. Others, such as Prisma's "schema", concern the application. */
 const OF_SERVER = /^(ssl\w*|host|hostaddr|port|user|password|dbname|options|channel_binding|pgbouncer)=/;
 
 /**
- * Replaces each assignment of the variable, or appends one. The URL of another host stays as a comment, because the file
- * may have the only copy of its password. `text` has a character for each byte.
+ * Replaces each assignment of the variable, or appends one. Somebody else's URL stays as a comment, because the file
+ * may have the only copy of its password; so does the first value of another variable. `text` has a character for each byte.
  */
 export function withVariable(text: string, name: string, value: string): string {
   const newline = text.includes('\r\n') ? '\r\n' : '\n';
@@ -22,7 +23,8 @@ export function withVariable(text: string, name: string, value: string): string 
       const parameters = value.includes('://') ? (/\?([^"'`]+)/.exec(old)?.[1]?.split('&') ?? []) : [];
       const own = parameters.filter((one) => !OF_SERVER.test(one));
       const next = own.length === 0 ? value : `"${value}${value.includes('?') ? '&' : '?'}${own.join('&')}"`;
-      const isLost = REMOTE_URL.test(old) && !old.includes(value);
+      const isForeign = old.includes('://') ? !OWN_URL.test(old) : !text.includes(`# ${name}=`);
+      const isLost = isForeign && old !== '' && !old.includes(value);
       return `${start}${name}${equals}${next}${isLost ? `${newline}# ${name}=${old}` : ''}`;
     },
   );

@@ -71,7 +71,7 @@ export async function programsWith(
             ? isFetched(bindir) && !project.source
               ? 'Install micromamba, with which "aurora dev" then fetches it.'
               : `Install its package, with one of: ${how.replaceAll('N', String(postgresMajor))}`
-            : `Use the name that CREATE EXTENSION takes, and install the extension's package for PostgreSQL ${postgresMajor}.`,
+            : `Use the name that CREATE EXTENSION takes, such as "vector" for pgvector, and install the extension's package for PostgreSQL ${postgresMajor}.`,
       },
     );
   }

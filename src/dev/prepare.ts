@@ -14,7 +14,7 @@ import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
 import { shellWord } from '../base/shell-word.js';
 import { DbError, isDbError, reworded } from '../base/errors.js';
-import type { Choices } from './choices.js';
+import { CHOICES_FILE, type Choices } from './choices.js';
 import {
   abandonedCopies,
   branchesOf,
@@ -94,18 +94,25 @@ async function createIfMissing(
   if (!hasCluster(project)) {
     say(`creating a cluster in "${root}"; Git branch "${project.defaultBranch}" uses its branch "${MAIN}"`);
     project = saveProject({ ...project, locale, hasRecords: undefined });
-    await managerOf(project).create({
-      port: await freePort(),
-      storageNodes: 1,
-      postgresMajor: postgresVersion,
-      superuser: 'postgres',
-      password: project.password,
-      database: OWN_DATABASE,
-      authLocal: 'trust',
-      authHost: 'scram-sha-256',
-      initdbArgs: await withUtf8(locale === undefined ? [] : [`--locale=${locale}`], process.env, say),
-      warn: say,
-    });
+    await managerOf(project)
+      .create({
+        port: await freePort(),
+        storageNodes: 1,
+        postgresMajor: postgresVersion,
+        superuser: 'postgres',
+        password: project.password,
+        database: OWN_DATABASE,
+        authLocal: 'trust',
+        authHost: 'scram-sha-256',
+        initdbArgs: await withUtf8(locale === undefined ? [] : [`--locale=${locale}`], process.env, say),
+        warn: say,
+      })
+      .catch((err: unknown) => {
+        if (locale === undefined || !isDbError(err, 'CLUSTER_INITDB')) throw err;
+        throw reworded(err, err.message, {
+          hint: `Install the locale that ${CHOICES_FILE} names, or name "C.UTF-8" there.`,
+        });
+      });
     if (!allProjects().every(hasRepository))
       say('note: some clusters belong to repositories that are gone. List them with: aurora dev list --all');
   }
@@ -183,7 +190,7 @@ async function withPrograms(project: Project, found: Found, choices: Choices, sa
   let links = await start();
   const bindir = await programsWith(choices.extensions ?? [], { project, root, links }, say);
   if (bindir !== null) {
-    say("note: the project's databases are stopped, to run on that PostgreSQL from their next use on");
+    say("note: other Git branches' databases stop now, and run on that PostgreSQL from their next use on");
     await managerOf(project).stop({ warn: say });
     await Cluster.use(root, ({ layout, manifest }) => storeBindir(layout, manifest, bindir));
     await startStorage(project, say);
@@ -206,6 +213,8 @@ async function createDatabase(ownership: Ownership, head: Head, choices: Choices
   const [name, from] = [branchNameOf(prefixOf(project), head), source?.parent ?? parent.entry.name];
   // After a crash, only its primary can tell where the WAL of a volume ends.
   if (!source) await startDatabase(project, parent, say);
+  // If Git's directory is read-only, this fails before there is a database without an owner.
+  await writeClaim(project, head, { key: null, parent: parent.key });
   await freeName(project, name);
   const { branch, notice } = await createCopy(
     project,

@@ -11,7 +11,7 @@ import { developmentLock, isHeld, whileDeveloping } from '../cluster/directory/l
 import { makeDirectories } from '../cluster/files/new-directory.js';
 import { userData } from '../postgres/machine.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
-import { DbError } from '../base/errors.js';
+import { DbError, isDbError, reworded } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { gitBranches, usualDefault } from './git.js';
 
@@ -145,6 +145,11 @@ export async function withProject<T>(
   return whileLocked(directory, () => {
     const project = readProject(directory) ?? saveProject(newProject(directory, commonDir));
     return work(project.commonDir === commonDir ? project : saveProject({ ...project, commonDir }));
+  }).catch((err: unknown) => {
+    if (!isDbError(err, 'WIRE_VERSION') || readProject(directory)?.source) throw err;
+    throw reworded(err, err.message, {
+      hint: 'Another release has started these databases. Stop them, and try again: aurora dev stop',
+    });
   });
 }
 

@@ -8,6 +8,7 @@ import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readIfThere } from '../base/absent-files.js';
+import { isDbError, reworded } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { gitIn, workTrees } from './git.js';
 import type { Head } from './names.js';
@@ -68,7 +69,11 @@ export async function writeClaim(
     try {
       return void gitIn(commonDir, 'config', '--local', ...change);
     } catch (err) {
-      if (attempt === ATTEMPTS) throw err;
+      if (attempt === ATTEMPTS && isDbError(err))
+        throw reworded(err, err.message, {
+          hint: 'The first use of a Git branch must write to .git/config. If no Git command is running, remove .git/config.lock.',
+        });
+      if (!isDbError(err)) throw err;
       await sleep(RETRY_MS);
     }
 }

@@ -4,11 +4,14 @@ import { branchDirectory } from '../cluster/directory/layout.js';
 import { DbError, isDbError } from '../base/errors.js';
 import { parseLsn, type Lsn } from '../engine/lsn.js';
 import { isAlive } from '../base/daemon/pid-file.js';
-import { timeAt, VolumeHistory } from './changes.js';
+import { addTo, timeAt, VolumeHistory, type Changes } from './changes.js';
 import type { Found } from './database.js';
 import { isHelper } from './names.js';
 import { clusterOf, prefixOf, type Project } from './project.js';
 import { readSteps, stepsDirectory, type Step } from './steps.js';
+
+/** The least time before and after a command in which the writes of other programs are looked for. */
+const AROUND_MS = 10_000;
 
 export interface State {
   readonly branch: Branch;
@@ -53,7 +56,7 @@ export class States {
     return unlessGone(async () => ({ branch, lsn: await this.lsnAt(branch, beganMs) }), null);
   }
 
-  /** Whether the data changed while the step ran, and before `untilMs`. Null: that is no longer known. */
+  /** Whether the step has changed the data before `untilMs`. Null: that is no longer known. */
   async hasChanged(step: Step, untilMs = Infinity): Promise<boolean | null> {
     const before = await this.before(step);
     if (!before || step.replaces) return before && true;
@@ -62,7 +65,41 @@ export class States {
     const next = this.steps[this.steps.indexOf(step) + 1] ?? this.database.entry;
     if (next.volumeId !== step.volumeId && Date.parse(this.branchOf(next.volumeId)?.createdAt ?? '') < endMs)
       return true;
-    return this.hasChangedSince(before, endMs);
+    if (!(await this.hasChangedSince(before, endMs))) return false;
+    const usual = await unlessGone(
+      () => this.usualAround(step, before.branch, endMs),
+      new Map<string, number>(),
+    );
+    return usual.size === 0 || this.hasChangedSince(before, endMs, usual);
+  }
+
+  /**
+   * The changes that a running application would also have made without this command, such as its heartbeats. The WAL
+   * does not name a commit's client, so these are the kinds that occur both just before the command and just after it.
+   */
+  private async usualAround(step: Step, branch: Branch, endMs: number): Promise<Changes> {
+    const usual: Changes = new Map();
+    if (endMs === Infinity) return usual;
+    const { beganMs } = step;
+    const span = Math.max(AROUND_MS, endMs - beganMs);
+    const others = this.steps.flatMap((other) => (other === step ? [] : [other.beganMs, other.endedMs ?? 0]));
+    const [from, to] = [
+      Math.max(beganMs - span, Date.parse(branch.createdAt), ...others.filter((ms) => ms <= beganMs)),
+      Math.min(endMs + span, Date.now(), ...others.filter((ms) => ms >= endMs)),
+    ];
+    const between = async (startMs: number, stopMs: number): Promise<Changes> => {
+      const [history, sum]: [VolumeHistory, Changes] = [await this.historyOf(branch), new Map()];
+      const [start, end] = [await this.lsnAt(branch, startMs), await this.lsnAt(branch, stopMs)];
+      for await (const changes of history.commits(start, end)) addTo(sum, changes);
+      return sum;
+    };
+    const before = await between(from, beganMs);
+    if (before.size === 0) return usual;
+    // Twice the rate around it, because a rate varies.
+    const factor = Math.max(1, (2 * (endMs - beganMs)) / (beganMs - from + (to - endMs)));
+    for (const [kind, count] of await between(endMs, to))
+      if (before.has(kind)) usual.set(kind, factor * (count + before.get(kind)!));
+    return usual;
   }
 
   /** The last step that changed the data, and is not undone yet. Throws DEV_UNKNOWN. */
@@ -125,11 +162,12 @@ export class States {
       : (this.steps.find((later) => later.beganMs > beganMs)?.beganMs ?? Infinity);
   }
 
-  private async hasChangedSince({ branch, lsn }: State, endMs = Infinity): Promise<boolean> {
+  private async hasChangedSince({ branch, lsn }: State, endMs = Infinity, usual?: Changes): Promise<boolean> {
     const history = await this.historyOf(branch);
     return history.hasChanged(
       lsn!,
       endMs === Infinity ? await history.lsnOf(null) : await this.lsnAt(branch, endMs),
+      usual,
     );
   }
 

@@ -66,7 +66,7 @@ const RUNNER =
 
 /** Names a command by its program and its task. Any other argument may hold a secret. */
 export function titleOf([program = '', ...args]: readonly string[]): string {
-  const words = [path.basename(program)];
+  const words = [/^[\w./+-]+$/.test(program) ? path.basename(program) : 'a program'];
   for (const word of args) {
     if (
       !RUNNER.test(path.basename(words.at(-1)!)) ||

@@ -34,7 +34,7 @@ export interface DevState {
   readonly time: string;
   /** The command that began in this state; null for a checkpoint. */
   readonly before: string | null;
-  /** Whether the data changed while that command ran; null for a checkpoint. */
+  /** Whether that command has changed the data; null for a checkpoint. */
   readonly hasChanged: boolean | null;
 }
 
@@ -66,8 +66,9 @@ export function withStates<T>(
 }
 
 /** Lists the checkpoints and the last `limit` steps, the oldest first. */
-export async function listStates({ ready, states }: Work, limit: number): Promise<DevState[]> {
-  const listed: DevState[] = checkpointsOf(ready, ready.key).map(({ name, entry }) => ({
+export async function listStates(work: Work, limit: number): Promise<DevState[]> {
+  const { states } = work;
+  const listed: DevState[] = usableCheckpoints(work).map(({ name, entry }) => ({
     name,
     time: entry.createdAt,
     before: null,
@@ -92,18 +93,22 @@ export async function undo(work: Work): Promise<{ step: Step; previous: string }
   const step = await states.lastChange();
   const hasLaterChanges = await states.hasLaterChanges(step);
   const previous = await replace(work, (await states.before(step))!, {
-    title: 'aurora dev undo',
+    title: `aurora dev undo (of ${step.id})`,
     undoes: step.id,
   });
+  const skipped = states.steps.slice(
+    states.steps.findLastIndex((one) => one === step || one.replaces) + 1,
+  ).length;
+  if (skipped > 0)
+    say(`note: it has passed over ${skipped} later command${skipped > 1 ? 's' : ''} that changed nothing`);
   if (hasLaterChanges) say('note: what other programs have changed since that command is undone too');
   return { step, previous };
 }
 
-/** A checkpoint of the default branch serves all Git branches that have none of its name. Throws DEV_UNKNOWN. */
+/** Throws DEV_UNKNOWN. */
 export async function rollBack(work: Work, name: string): Promise<void> {
-  const { ready, ownership, states } = work;
-  const keys = [ready.key, parentOrDefault(ownership, undefined).key];
-  const checkpoint = keys.flatMap((key) => checkpointsOf(ready, key)).find((one) => one.name === name);
+  const { states } = work;
+  const checkpoint = usableCheckpoints(work).find((one) => one.name === name);
   const step = states.steps.find(({ id }) => id === name);
   const state = checkpoint ? { branch: checkpoint.entry, lsn: null } : step && (await states.before(step));
   if (state) return void (await replace(work, state, { title: `aurora dev rollback ${name}` }));
@@ -141,7 +146,11 @@ export async function reset(work: Work, from: string | undefined): Promise<strin
       },
     );
   if (!project.source) await startDatabase(project, source, say);
-  await replace(work, { branch: source.entry, lsn: null }, { title: 'aurora dev reset' });
+  await replace(
+    work,
+    { branch: source.entry, lsn: null },
+    { title: `aurora dev reset${from === undefined ? '' : ` --from ${from}`}` },
+  );
   return source.entry.name;
 }
 
@@ -176,13 +185,21 @@ export async function createCheckpoint({ ready, say }: Work, name: string): Prom
 /** Throws DEV_UNKNOWN. */
 export async function deleteCheckpoint({ ready, say }: Work, name: string): Promise<void> {
   const found = checkpointsOf(ready, ready.key).find((one) => one.name === name);
-  if (!found) throw unknown(`this database has no checkpoint "${name}"`);
+  if (!found) throw unknown(`this Git branch has no checkpoint "${name}" of its own`);
   await deleteBranch({
     root: clusterOf(ready.project),
     name: found.entry.name,
     evenIfShared: true,
     progress: say,
   });
+}
+
+/** A checkpoint of the default branch serves all Git branches that have none of its name. */
+function usableCheckpoints({ ready, ownership }: Work): (Found & { name: string })[] {
+  const all = [ready.key, parentOrDefault(ownership, undefined).key].flatMap((key) =>
+    checkpointsOf(ready, key),
+  );
+  return all.filter((one) => one === all.find(({ name }) => name === one.name));
 }
 
 function checkpointsOf({ project }: Ready, key: string): (Found & { name: string })[] {

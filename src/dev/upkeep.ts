@@ -111,6 +111,7 @@ export function listBranches(checkout: Checkout, say: Say): Promise<DevBranch[]>
         ...(isHelper(prefixOf(project), details.parent ?? '') && {
           parent: project.source?.parent ?? parent ?? null,
         }),
+        ...(key === MAIN && { parent: null }),
         // Those URLs would lack the password.
         ...{ url: undefined, jdbcUrl: undefined, connection: undefined },
         gitBranch: gitBranchOf(head),

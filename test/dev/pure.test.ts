@@ -63,6 +63,7 @@ describe('the title of a command', () => {
       ['python3 manage.py changepassword hunter', 'python3 manage.py changepassword ...'],
       ['npm run seed hunter', 'npm run seed ...'],
       ['./login hunter', 'login ...'],
+      ['PGPASSWORD=hunter', 'a program'],
       ['make TOKEN=hunter', 'make ...'],
       ['node postgres://hunter', 'node ...'],
     ] as const)
@@ -78,8 +79,11 @@ describe('a file of variables', () => {
       ['', 'DATABASE_URL=$&\n'],
       ['A=1', 'A=1\nDATABASE_URL=$&\n'],
       ['A=1\r\n', 'A=1\r\nDATABASE_URL=$&\r\n'],
-      ['export DATABASE_URL="old"\r\nB=\xff', 'export DATABASE_URL=$&\r\nB=\xff'],
-      ['DATABASE_URL=1\nDATABASE_URL=2\n', 'DATABASE_URL=$&\nDATABASE_URL=$&\n'],
+      ['export DATABASE_URL="old"\r\nB=\xff', 'export DATABASE_URL=$&\r\n# DATABASE_URL="old"\r\nB=\xff'],
+      [
+        `DATABASE_URL=\nDATABASE_URL=postgresql://postgres:${'a'.repeat(36)}@127.0.0.1:1/app\n`,
+        'DATABASE_URL=$&\nDATABASE_URL=$&\n',
+      ],
       [others, `${others}DATABASE_URL=$&\n`],
     ] as const) {
       assert.equal(withVariable(before, 'DATABASE_URL', '$&'), after);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import pg from 'pg';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import type { DevDatabase } from '../../src/dev/database.js';
 import type { DevState } from '../../src/dev/undo.js';
@@ -99,6 +100,29 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(await last('aurora dev undo', 'aurora dev undo', sql('show autovacuum_naptime')), '1min');
   });
 
+  it('passes over a command during which only a running application has written', async () => {
+    await must('git switch -qc busy main', sql('create table beat (at timestamptz)'));
+    const client = new pg.Client(await must('aurora dev'));
+    client.on('error', () => undefined); // the undo ends its session
+    await client.connect();
+    const beat = async (): Promise<void> => void (await client.query('insert into beat values (now())'));
+    let beats = 0;
+    const beating = assert.rejects(async () => {
+      for (; ; beats++) await beat().then(() => client.query('select pg_sleep(0.05)'));
+    });
+    const among = async (line: string): Promise<void> => {
+      await must(line);
+      const seen = beats;
+      await eventually('the application writes', async () => beats > seen + 10);
+    };
+    await eventually('the application writes', async () => beats > 10);
+    await among(sql('delete from item'));
+    await among(sql('select pg_sleep(0.3)'));
+    assert.match(await must('aurora dev undo 2>&1'), /passed over 1 later command/);
+    await beating;
+    assert.equal(await must(COUNT), '100');
+  });
+
   it('keeps a checkpoint beyond the history window, and gets no more ancestors by going back', async () => {
     await must(
       'git switch -qc prices main',
@@ -138,7 +162,7 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(await last('aurora dev reset', COUNT), '20');
     assert.equal(await last('aurora dev reset --empty', sql("select to_regclass('item') is null")), 't');
     assert.equal(
-      await last('aurora dev undo', 'git branch -qD prices auto', 'aurora dev prune', COUNT),
+      await last('aurora dev undo', 'git branch -qD prices auto busy', 'aurora dev prune', COUNT),
       '20',
     );
     await must('git switch -q main', 'git branch -qD taxes', 'aurora dev prune');

@@ -31,7 +31,7 @@ for (const script of ['quickstart.js', 'test.js'])
       fs.mkdirSync(at('tools'));
       fs.writeFileSync(at('calls'), '');
       for (const name of ['.', 'tools', 'calls']) fs.chmodSync(at(name), 0o777);
-      const sources = ['machine.js', 'platform.js'].map((name) => `src/compute/postgres/${name}`);
+      const sources = ['machine.js', 'platform.js'].map((name) => `src/postgres/${name}`);
       for (const name of ['bin', 'package.json', 'package-lock.json', ...sources])
         fs.cpSync(path.join(ROOT, name), at(name), { recursive: true, dereference: true });
       const provide = `${onPath('ln')} -sf ${onPath('true')} ${at('tools/cc')}`;
@@ -116,7 +116,7 @@ describe('npm run bench without sysbench', function () {
     const dir = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-set-up-'));
     try {
       fs.chmodSync(dir, 0o755);
-      const sources = ['machine.js', 'platform.js'].map((name) => `src/compute/postgres/${name}`);
+      const sources = ['machine.js', 'platform.js'].map((name) => `src/postgres/${name}`);
       for (const name of ['bin', 'package.json', 'package-lock.json', ...sources])
         fs.cpSync(path.join(ROOT, name), path.join(dir, name), { recursive: true, dereference: true });
       const { status, stderr } = spawnSync(process.execPath, ['bin/jobs.js', 'bench', '--check'], {
