@@ -40,6 +40,14 @@ describe('psql as a process', function () {
     assert.deepEqual(result, { stdout: '1\nfrom the shell\n| 2\nlast\n', stderr: '', status: 0 });
   });
 
+  it('ends the data of pstdin at its marker under -c, and reports a file that is full', async () => {
+    const copy = ['-c', '\\copy c from pstdin'];
+    const args = ['-X', '-c', 'create temp table c (i int)', ...copy, ...copy, '-c', '\\copy c to /dev/full'];
+    const { stdout, stderr, status } = await runProcess(PROGRAM, { args, stdin: '1\n\\.\n3\n' }, env);
+    assert.match(stdout, /^CREATE TABLE\nCOPY 1\nCOPY 1\n/);
+    assert.deepEqual([stderr, status], ['could not write COPY data: No space left on device\n', 1]);
+  });
+
   it('accepts a value of 10 MB in one line, in each kind of quotes', async () => {
     const long = 'x'.repeat(10_000_000);
     const stdin = `select length('${long}''');\nselect length(e'${long}\\''''), length($$${long}$$);\n`;

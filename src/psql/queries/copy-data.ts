@@ -22,7 +22,7 @@ export async function copyIn(
   binary: boolean,
 ): Promise<boolean> {
   const from = source ?? session.source ?? session.stdin;
-  const isScript = from === session.source || (source === null && session.source === null);
+  const isScript = from === (session.source ?? session.stdin);
   const atTerminal = from === session.stdin && session.io.stdinIsTty;
   if (atTerminal && !session.settings.quiet)
     session.say(

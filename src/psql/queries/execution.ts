@@ -1,5 +1,6 @@
 /** The execution of one query: sends it, and shows, stores or runs what comes back. */
 import { copiesIn, copyIn, skipCopyData } from './copy-data.js';
+import { errnoWords } from '../../base/errors.js';
 import type { Sink } from '../io.js';
 import type { LineSource } from '../line-source.js';
 import { htmlEscape } from '../print/markup.js';
@@ -284,12 +285,19 @@ export class Execution {
   private async copyOut(): Promise<Outcome | null> {
     const { session, options } = this;
     const sink = options.copySink ?? (await this.resultSink());
+    let hasFailed = false;
     let event = await this.nextOutcome();
     for (; event?.kind === 'copy-data' || event?.kind === 'copy-done'; event = await this.nextOutcome()) {
-      if (event.kind === 'copy-done' || !sink) continue;
-      sink.write(event.chunk);
-      await sink.drained();
+      if (event.kind === 'copy-done' || !sink || hasFailed) continue;
+      try {
+        sink.write(event.chunk);
+        await sink.drained();
+      } catch (err) {
+        session.error(`could not write COPY data: ${errnoWords(err)}`);
+        hasFailed = true;
+      }
     }
+    if (hasFailed) this.success = false;
     // The status would get mixed with the data when both go to the same place.
     return event?.kind === 'command' && sink === session.queryOut ? null : event;
   }
