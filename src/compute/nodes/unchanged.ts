@@ -18,18 +18,21 @@ export interface Position {
   readonly reached: Lsn;
 }
 
+/** The position and its lease may move on while a request is under way. */
+const ATTEMPTS = 4;
+
 /** `position` null: the compute stays at `lsn`. Throws as `read`. */
 export async function readUnchanged<T>(
   lsn: Lsn,
   position: Position | null,
   read: (lsn: Lsn) => Promise<T>,
 ): Promise<T> {
-  try {
-    return await read(lsn);
-  } catch (err) {
-    // A list that was read at a later LSN may name a free space map that did not exist at first.
-    const isTooEarly = answeredWith(err, 'PAGE_GONE_BY_GC') || isDbError(err, 'PAGE_NO_RELATION');
-    if (!isTooEarly || position === null || position.reached <= lsn) throw err;
-    return read(position.reached);
-  }
+  for (let at = lsn, attempt = 1; ; at = position!.reached, attempt++)
+    try {
+      return await read(at);
+    } catch (err) {
+      // A list that was read at a later LSN may name a free space map that did not exist at first.
+      const isTooEarly = answeredWith(err, 'PAGE_GONE_BY_GC') || isDbError(err, 'PAGE_NO_RELATION');
+      if (!isTooEarly || position === null || position.reached <= at || attempt === ATTEMPTS) throw err;
+    }
 }
