@@ -45,7 +45,7 @@ A failed upgrade leaves main as it was. If the command is killed, run it again.`
     const { flags } = await this.parse(Upgrade);
     const { to, check, undo } = flags;
     if (to === undefined && !undo) throw new DbError('USAGE_OPTION', 'either --to MAJOR or --undo is needed');
-    const branch = this.defaultBranch(flags.pgdata);
+    const branch = this.developmentBranch(flags.pgdata) ?? MAIN;
     if (branch !== MAIN)
       throw new DbError(
         'USAGE_OPTION',

@@ -99,7 +99,8 @@ export default class BranchCreate extends BranchCommand {
     const service = await this.branches(flags);
     const { name } = args;
     const say = this.printer(flags);
-    const parent = flags.parent ?? (flags.api === undefined ? this.defaultBranch(flags.pgdata) : MAIN);
+    const parent =
+      flags.parent ?? (flags.api === undefined ? this.developmentBranch(flags.pgdata) : null) ?? MAIN;
     const made = await service.create(name, {
       parent,
       ifNotExists: flags['if-not-exists'],

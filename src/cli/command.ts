@@ -6,7 +6,6 @@ import { clusterDenied } from '../cluster/directory/owner.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
 import { DbError, errnoWords, errorMessage, failureMessage } from '../base/errors.js';
 import { jsonText } from '../base/printable.js';
-import { MAIN } from '../storage/branch-row.js';
 import { withBranch, withHintFields, type HintedBranch } from './hints/branch-hints.js';
 import { directoryHint } from './hints/directory-hint.js';
 import { printAs, printHintOf } from './output/messages.js';
@@ -125,9 +124,9 @@ export abstract class AuroraCommand extends Command {
     return parsed;
   }
 
-  /** The branch that a command means if it names none: main, or that of the `aurora dev` which has set `dir`. */
-  protected defaultBranch(dir: string | undefined): string {
-    return this.development?.directory === dir && this.development ? this.development.name : MAIN;
+  /** The branch of the `aurora dev` that has set `dir`, which a command then means in place of main. */
+  protected developmentBranch(dir: string | undefined): string | undefined {
+    return this.development?.directory === dir ? this.development?.name : undefined;
   }
 
   /** A failure is a warning: this command may be the one that repairs its cause. */

@@ -29,7 +29,7 @@ describe("a backup's major version", () => {
     assert.equal(postgresMajor, 18);
 
     await writeVolumeFacts(store, earlier);
-    assert.deepEqual((await openCatalog(url, null)).volume, earlier);
+    assert.deepEqual((await openCatalog(url, null)).volume, { ...earlier, postgresMajor: 18 });
 
     await writeVolumeFacts(store, { ...earlier, postgresMajor: 19 });
     await assert.rejects(openCatalog(url, null), {
