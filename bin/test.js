@@ -91,6 +91,7 @@ const TIMES = path.join(root, 'test-times.log');
 const LONG_FIRST = [
   'states',
   'install',
+  'dev',
   'e2e',
   'sleep',
   'commands',

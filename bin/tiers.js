@@ -26,6 +26,7 @@ const CORE = [
 /** Short forms of soaks, and long variants. The tests named beside each take the same path in an earlier tier. */
 const LONG = [
   'borrowing/lenders', // borrowing/reads, e2e/borrowing
+  'dev/extensions', // dev/undo, e2e/sql-surface
   'e2e/branch-operations', // e2e/branches, e2e/killed-reset
   'e2e/chaos', // e2e/faults, e2e/failover-network
   'e2e/custom-rmgr', // compute/custom-rmgr
