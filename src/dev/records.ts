@@ -4,11 +4,11 @@
  * Both are: the key or "-", the parent's key, and the head.
  */
 import { createHash } from 'node:crypto';
-import { rmSync } from 'node:fs';
+import { existsSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readIfThere } from '../base/absent-files.js';
-import { isDbError, reworded } from '../base/errors.js';
+import { readIfThere, readJsonNow } from '../base/absent-files.js';
+import { hasErrno, isDbError, reworded } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { gitIn, workTrees } from './git.js';
 import type { Head } from './names.js';
@@ -18,6 +18,7 @@ import type { Project } from './project.js';
 /** Git does not wait for the lock of its configuration, which an editor may hold for a moment. */
 const ATTEMPTS = 20;
 const RETRY_MS = 50;
+const SETTLED_MS = 2000;
 
 /** A development container and its host share the Git directory, and so the ID, but each has its own project. */
 function nameOf({ password }: Project): string {
@@ -31,10 +32,28 @@ export function valueOf({ key, parent, writtenFor }: Claim): string {
   return `${key ?? '-'} ${parent} ${writtenFor}`;
 }
 
+/** Starting Git would take a tenth of the time of `aurora dev -- COMMAND`, so its answer is kept while its file stays the same. */
+function settingsOf(project: Project): string[] {
+  const { commonDir, directory } = project;
+  const { ino, size, ctimeMs } = statSync(path.join(commonDir, 'config'));
+  const [file, state] = [path.join(directory, 'git-settings'), `${commonDir} ${ino} ${size} ${ctimeMs}`];
+  const cached = readJsonNow<{ state: string; lines: string[] }>(file);
+  if (cached?.state === state) return cached.lines;
+  const lines = gitIn(commonDir, 'config', '--local', '--get-regexp', `^branch\\..+\\.${nameOf(project)}$`);
+  // The file's time is coarse, so it could not show another change at the same moment.
+  if (Date.now() - ctimeMs > SETTLED_MS && existsSync(directory))
+    try {
+      replaceFileNow(file, JSON.stringify({ state, lines }), { isDurable: false, isShared: true });
+    } catch (err) {
+      if (!hasErrno(err, 'ENOSPC', 'EDQUOT', 'EROFS')) throw err; // Git is asked again next time
+    }
+  return lines;
+}
+
 export function readClaims(project: Project): Claim[] {
   const [{ commonDir }, name] = [project, nameOf(project)];
-  const ofBranches = gitIn(commonDir, 'config', '--local', '--get-regexp', `^branch\\..+\\.${name}$`).map(
-    (line) => line.slice('branch.'.length).replace(`.${name} `, ' '),
+  const ofBranches = settingsOf(project).map((line) =>
+    line.slice('branch.'.length).replace(`.${name} `, ' '),
   );
   const ofWorkTrees = workTrees(commonDir).map(
     ({ gitDir, detached }) => `${detached} ${readIfThere(path.join(gitDir, name))?.trim() ?? ''}`,
