@@ -1,9 +1,8 @@
 /** What the API server refuses, on a directory that has a manifest and no daemons. */
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
-import path from 'node:path';
 import type { FastifyInstance } from 'fastify';
 import pino from 'pino';
 import { RemoteBranches } from '../../src/api/client/branches.js';
@@ -17,6 +16,7 @@ import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/records/manifest.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const PROJECT = '/projects/:project_id';
 const BRANCH = `${PROJECT}/branches/:branch_id`;
@@ -58,7 +58,7 @@ function withEachField({ properties = {}, items }: Shape, base: object, value: u
 
 describe('the API server', function () {
   this.timeout(60_000);
-  let root: string;
+  const temp = useDirectory();
   let options: ServeOptions;
   let app: FastifyInstance;
   let url: string;
@@ -71,7 +71,7 @@ describe('the API server', function () {
   let addresses = 0;
 
   const newKey = (wanted: Parameters<ApiKeys['create']>[1] = {}): { key: string; name: string } =>
-    ApiKeys.use(root, (keys) => keys.create(`key${keys.list().length}`, wanted));
+    ApiKeys.use(temp.dir, (keys) => keys.create(`key${keys.list().length}`, wanted));
 
   /** Each request comes from an address of its own, unless one is given: refusals are counted by address. */
   async function ask(
@@ -94,8 +94,7 @@ describe('the API server', function () {
   }
 
   before(async () => {
-    root = mkdtempSync(path.join(os.tmpdir(), 'oa-api-'));
-    const layout = clusterLayout(root);
+    const layout = clusterLayout(temp.dir);
     mkdirSync(layout.run);
     writeFileSync(layout.secret, 'a'.repeat(64), { mode: 0o600 });
     const createdAt = new Date().toISOString();
@@ -109,19 +108,19 @@ describe('the API server', function () {
     };
     Manifest.create(
       layout,
-      { ...volume, copies: 1, writeQuorum: 1, readQuorum: 1, socketDir: path.join(root, 'sockets') },
-      [{ id: '1', host: '127.0.0.1', port: await freePort(), dir: path.join(root, 'node') }],
-      { name: 'compute1', role: 'primary', port: await freePort(), dir: path.join(root, 'compute') },
+      { ...volume, copies: 1, writeQuorum: 1, readQuorum: 1, socketDir: temp.path('sockets') },
+      [{ id: '1', host: '127.0.0.1', port: await freePort(), dir: temp.path('node') }],
+      { name: 'compute1', role: 'primary', port: await freePort(), dir: temp.path('compute') },
     );
     const origin = { parentId: 'vol', lsn: '0/1000000', committedAt: null, createdAt, expiresAt: null };
     const entry = { ...origin, isProtected: false, state: 'ready' } as const;
-    BranchRegistry.use(root, (registry) => {
+    BranchRegistry.use(temp.dir, (registry) => {
       registry.add({ ...entry, name: 'staging', volumeId: 'v1', isProtected: true });
       registry.add({ ...entry, name: 'kept', volumeId: 'v2', keptAt: createdAt });
       registry.add({ ...entry, name: 'dev', volumeId: 'v3' });
       registry.add({ ...entry, name: 'masked', volumeId: 'v4', initSqlDigest: 'digest' });
     });
-    for (const one of await new ClusterManager(root).branches.entries())
+    for (const one of await new ClusterManager(temp.dir).branches.entries())
       branches.set(one.name, { id: idOf(one), label: one.label });
 
     const onCreated = (message: unknown): void => {
@@ -139,7 +138,7 @@ describe('the API server', function () {
     const listen = { host: '127.0.0.1', port: await freePort() };
     const log = pino({ level: 'silent' });
     options = {
-      root,
+      root: temp.dir,
       listen,
       tls: null,
       gateway: null,
@@ -157,15 +156,12 @@ describe('the API server', function () {
       served.catch(failed);
     }).finally(() => unsubscribe('fastify.initialization', onCreated));
   });
-  after(async () => {
-    await stop?.();
-    rmSync(root, { recursive: true, force: true });
-  });
+  after(() => stop?.());
 
   it('refuses a missing, wrong, revoked or expired key on every route, and on unknown paths', async () => {
     const revoked = newKey();
     assert.equal((await ask('GET /projects', revoked.key)).said, '200');
-    ApiKeys.use(root, (keys) => keys.revoke(revoked.name));
+    ApiKeys.use(temp.dir, (keys) => keys.revoke(revoked.name));
     const expired = newKey({ expiresAt: new Date(Date.now() - 1) });
     assert.ok(routes.length > 25, 'the routes are found');
     for (const route of [...routes, 'GET /nothing'])
@@ -325,11 +321,11 @@ describe('the API server', function () {
 
   it('stores only the hashes of keys, for their owner alone', () => {
     const { key, name } = newKey();
-    const file = path.join(root, 'api.db');
+    const file = temp.path('api.db');
     assert.equal(statSync(file).mode & 0o777, 0o600);
     assert.ok(!readFileSync(file, 'latin1').includes(key.slice(-32)));
-    assert.throws(() => ApiKeys.use(root, (keys) => keys.create(name)), { code: 'API_KEY_EXISTS' });
-    assert.throws(() => ApiKeys.use(root, (keys) => keys.revoke('none')), { code: 'API_KEY_UNKNOWN' });
+    assert.throws(() => ApiKeys.use(temp.dir, (keys) => keys.create(name)), { code: 'API_KEY_EXISTS' });
+    assert.throws(() => ApiKeys.use(temp.dir, (keys) => keys.revoke('none')), { code: 'API_KEY_UNKNOWN' });
   });
 
   it('needs TLS beyond loopback, as its client does, and runs once for a directory', async () => {

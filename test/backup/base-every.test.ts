@@ -3,38 +3,25 @@ import assert from 'node:assert/strict';
 import { clusterCatalog, configureBackup, startBase } from '../../src/cluster/backup/configure.js';
 import { restorable } from '../../src/archive/catalog.js';
 import { parseLsn } from '../../src/engine/lsn.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const EVERY = 64 * 1024 * 1024;
 
 describe('backup configure --base-every', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
-  let directory: Awaited<ReturnType<typeof tempDirectory>>;
+  const directory = useDirectory();
   before(async () => {
-    directory = await tempDirectory();
     cluster = await TestCluster.start({ storageNodes: 1 });
   });
-  after(async () => {
-    await cluster?.destroy();
-    await directory?.remove();
-  });
+  after(() => cluster?.destroy());
 
   it('is kept by other changes, and brings a base backup after that much WAL', async () => {
     const { root } = cluster.layout;
     const to = `file://${directory.dir}`;
-    const configured = await aurora([
-      'backup',
-      'configure',
-      '-D',
-      root,
-      '--to',
-      to,
-      '--schedule=never',
-      '--base-every=64MB',
-    ]);
-    assert.equal(configured.status, 0, configured.stderr);
+    await mustRun(['backup', 'configure', '-D', root, '--to', to, '--schedule=never', '--base-every=64MB']);
     await configureBackup(root, { retentionMs: 86_400_000 });
     const shown = await aurora(['backup', 'show', '-D', root, '--json']);
     assert.deepEqual(JSON.parse(shown.stdout), {

@@ -28,7 +28,7 @@ import { decodeBaseManifest } from '../../src/migrations/backups.js';
 import type { MainPeriod } from '../../src/engine/main-periods.js';
 import { newSecret } from '../../src/net/security/secret.js';
 import type { LastUpload } from '../../src/storage/volume/archive/last-upload.js';
-import { tempDirectory } from '../commands/cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const SEGMENT = 4096;
 const DAY_MS = 86_400_000;
@@ -55,11 +55,9 @@ function periods(...ids: string[]): MainPeriod[] {
 }
 
 describe('the chain of backups in a destination', () => {
-  let temp: Awaited<ReturnType<typeof tempDirectory>>;
+  const temp = useDirectory();
   let place: DirectoryStore;
-  before(async () => (temp = await tempDirectory()));
-  beforeEach(() => (place = new DirectoryStore(mkdtempSync(path.join(temp.dir, 'backups-')))));
-  after(() => temp.remove());
+  beforeEach(() => (place = new DirectoryStore(mkdtempSync(temp.path('backups-')))));
 
   const storeOf = (id: string): VolumeStore => new VolumeStore(place, id, null);
   async function volume(
@@ -84,7 +82,7 @@ describe('the chain of backups in a destination', () => {
   describe('has one owner', () => {
     const END = 2 * SEGMENT + 100;
     function cluster(): Owner {
-      const file = path.join(mkdtempSync(path.join(temp.dir, 'cluster-')), 'secret');
+      const file = path.join(mkdtempSync(temp.path('cluster-')), 'secret');
       writeFileSync(file, newSecret(), { mode: 0o600 });
       return ownerOf(file);
     }

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { backupsInUse, configureBackup } from '../../src/cluster/backup/configure.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
+import { succeeded } from '../helpers/fixture.js';
 
 describe('the destination of backups', function () {
   this.timeout(180_000);
@@ -35,7 +36,7 @@ describe('the destination of backups', function () {
     await eventually('a base backup', async () => (await cluster.status()).backup?.base);
     await configureBackup(root, choice);
     assert.equal((await backupsInUse(root)).settings.version, version);
-    assert.equal((await run('status', '--check')).status, 0);
+    succeeded(await run('status', '--check'));
 
     renameSync(directory, `${directory}.away`);
     mkdirSync(directory);

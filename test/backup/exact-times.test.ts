@@ -8,8 +8,9 @@ import { findBackups } from '../../src/cluster/point-in-time/backup-source.js';
 import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { TestCluster } from '../helpers/cluster.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const STATE = `select current_setting('work_mem'), (select last_value >= 50 from orders_id_seq),
   (select datconnlimit from pg_database where datname = 'shop')`;
@@ -23,21 +24,17 @@ const CHANGES = [
 
 describe('the state at a time', function () {
   this.timeout(300_000);
-  let scratch: Awaited<ReturnType<typeof tempDirectory>>;
+  const scratch = useDirectory();
   let cluster: TestCluster;
   let url: string;
   const times: string[] = [];
   /** The end of the WAL at those times. */
   const ends: number[] = [];
 
-  const run = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
-    assert.equal(status, 0, stderr);
-    return stdout.trim();
-  };
+  const run = async (...args: string[]): Promise<string> =>
+    (await mustRun(args, { env: { AURORA_HOME: cluster.layout.root } })).trim();
 
   before(async () => {
-    scratch = await tempDirectory();
     url = `file://${scratch.dir}`;
     const settings = { autovacuum: 'off', max_prepared_transactions: '2', track_commit_timestamp: 'on' };
     cluster = await TestCluster.start({ storageNodes: 1, hasTemplates: true, settings });
@@ -61,10 +58,7 @@ describe('the state at a time', function () {
     }
     await backups.startAndWait();
   });
-  after(async () => {
-    await cluster?.destroy();
-    await scratch?.remove();
-  });
+  after(() => cluster?.destroy());
 
   for (const [i, [state, change]] of CHANGES.entries())
     it(`has the earlier changes, and nothing of: ${change}`, async () => {

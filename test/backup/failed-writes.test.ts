@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
@@ -46,6 +45,7 @@ import { failEachWrite, FailingWrites, type Failure } from '../helpers/failing-w
 import { TEST_MAJOR } from '../helpers/major.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 const OWNER = { volumeId: 'volume', nodeId: '1' };
@@ -62,7 +62,7 @@ interface Node {
 
 describe('after a failed write', function () {
   this.timeout(THOROUGH ? 3_600_000 : 120_000);
-  let scratch: string;
+  const scratch = useDirectory();
   let source: SourceCluster;
   /** The WAL from the start of the import's segment on. */
   let wal: Buffer;
@@ -81,7 +81,7 @@ describe('after a failed write', function () {
       await pg.sql('create table t as select i, md5(i::text) as v from generate_series(1, 200) i');
       const table = await value("select pg_relation_filepath('t')");
       await pg.stop();
-      const base = path.join(scratch, 'pgdata');
+      const base = scratch.path('pgdata');
       await run('cp', ['-a', pg.dataDir, base]);
       // Each trial reads every page, so only the table stays, and pg_subscription, which a restore reads.
       const stay = [table, 'global/6100'].flatMap((file) => ['!', '-path', `${base}/${file}`]);
@@ -131,7 +131,7 @@ describe('after a failed write', function () {
   }
 
   async function nodeUpTo(name: string, end: number): Promise<Node> {
-    const dir = path.join(scratch, name);
+    const dir = scratch.path(name);
     await createNode({ dir, ...OWNER }, source);
     const node = await openNode(dir, OWNER);
     nodes.push(node);
@@ -165,7 +165,7 @@ describe('after a failed write', function () {
     failure: Failure | null,
     trial: (dir: string, disk: FailingWrites) => Promise<void>,
   ): Promise<Pick<FailingWrites, 'writes' | 'failed'>> {
-    const dir = await fs.mkdtemp(path.join(scratch, 'trial-'));
+    const dir = await fs.mkdtemp(scratch.path('trial-'));
     await fs.chmod(dir, 0o711);
     const disk = new FailingWrites(dir);
     try {
@@ -254,7 +254,7 @@ describe('after a failed write', function () {
       lease: () => undefined,
       leaseMs: DAY_MS,
       fileSecret: () => SECRET,
-      owner: () => ({ id: 'cluster', secretFile: path.join(scratch, 'secret') }),
+      owner: () => ({ id: 'cluster', secretFile: scratch.path('secret') }),
     };
     let backup: BackupRun | null = null;
     for (let version = 1; version <= ATTEMPTS_MAX; version++) {
@@ -286,16 +286,13 @@ describe('after a failed write', function () {
   }
 
   before(async () => {
-    scratch = await fs.realpath(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-writes-')));
-    await fs.chmod(scratch, 0o711);
     early = await nodeUpTo('early', await record());
     late = await nodeUpTo('late', source.log.begin + wal.length);
-    backups = await fs.mkdtemp(path.join(scratch, 'backups-'));
+    backups = await fs.mkdtemp(scratch.path('backups-'));
     for (const node of [early, late]) await backUp(node, backups, {});
   });
   after(async () => {
     for (const { pages, log } of nodes) await Promise.all([pages.close(), log.close()]);
-    await fs.rm(scratch, { recursive: true, force: true });
   });
 
   it('an import is complete and durable', async () => {

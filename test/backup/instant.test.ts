@@ -15,18 +15,19 @@ import { freePort } from '../../src/cluster/ports.js';
 import { restoringReport } from '../../src/cluster/status/restoring.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { loadPageSource, PAGE_SOURCE_FILE, savePageSource } from '../../src/storage/fetch/source-file.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { ShortHistory } from '../helpers/short-history.js';
 import { difference, logicalFingerprint } from '../helpers/sql-fingerprint.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const PASSPHRASE = 'correct horse';
 const SUM = 'select count(*)::int as n, sum(hashtext(big::text)) as sum from big';
 
 describe('an instant restore', function () {
   this.timeout(300_000);
-  let scratch: Awaited<ReturnType<typeof tempDirectory>>;
+  const scratch = useDirectory();
   let backups: string;
   let expected: { lines: string[]; sum: Record<string, unknown>[] };
   /** The file of a pack that has only rows of the table "big". */
@@ -84,8 +85,7 @@ describe('an instant restore', function () {
     eventually('the end of the fill', async () => (await cluster.status()).restoring === undefined);
 
   before(async () => {
-    scratch = await tempDirectory();
-    await fs.mkdir((backups = path.join(scratch.dir, 'backups')));
+    await fs.mkdir((backups = scratch.path('backups')));
     const cluster = await TestCluster.start({
       storageNodes: 1,
       hasTemplates: true,
@@ -121,7 +121,6 @@ describe('an instant restore', function () {
     const { store } = await openCatalog(url(), PASSPHRASE);
     for (const pin of await pins()) await store.delete(pin);
   });
-  after(() => scratch?.remove());
 
   it('fetches only what is read, names an object that it cannot have, and continues when that is back', async () => {
     const copy = await restored({ instant: 'on-demand' });
@@ -180,8 +179,7 @@ describe('an instant restore', function () {
       const wrong = await aurora(['restore', `file://${scratch.dir}`, '--resume', '-D', root]);
       assert.match(wrong.stderr, /there is no base\//);
       await fs.rename(`${moved}.away`, moved);
-      const resumed = await aurora(['restore', `${url()}.moved`, '--resume', '-D', root]);
-      assert.equal(resumed.status, 0, resumed.stderr);
+      await mustRun(['restore', `${url()}.moved`, '--resume', '-D', root]);
       await filled(copy);
       assert.deepEqual(await (await openCatalog(`${url()}.moved`, PASSPHRASE)).store.names(PINS), []);
       await fs.rm(`${backups}.moved`, { recursive: true });
@@ -212,8 +210,7 @@ describe('an instant restore', function () {
       });
       assert.match(refused.stderr, /have a session token.*error: .* archive storage class/s);
       server.archived.clear();
-      const made = await command('restore', store.url, '--instant', port, '--storage-nodes=1');
-      assert.equal(made.status, 0, made.stderr);
+      const made = succeeded(await command('restore', store.url, '--instant', port, '--storage-nodes=1'));
       assert.match(made.stdout, /encrypted only if/);
       assert.match((await command('start', '--redo-verify')).stderr, /redo_verify needs all pages/);
       server.faults = [{ kind: 'away' }];
@@ -234,7 +231,7 @@ describe('an instant restore', function () {
         (await other.query("select current_setting('io_method', true) as method")).rows[0].method;
       const scan = assert.rejects(scanner.query(SUM), /still in the backups|terminat/);
       scanner.on('error', () => undefined);
-      const to = path.join(scratch.dir, 'new');
+      const to = scratch.path('new');
       await fs.mkdir(to);
       await copy.manager.backups.configure({ to: `file://${to}`, schedule: null });
       await eventually('the report', async () =>
@@ -247,7 +244,7 @@ describe('an instant restore', function () {
       assert.ok(performance.now() - stalledMs < 30_000);
       const { making, problem } = (await copy.status()).backup!;
       assert.deepEqual([Boolean(making), problem], [true, null]);
-      assert.equal((await command('restore', url(), '--resume')).status, 0);
+      succeeded(await command('restore', url(), '--resume'));
       await filled(copy);
       await eventually('the base backup', async () => (await copy.status()).backup!.base);
       await eventually('the use of I/O workers', async () => (await method()) !== 'sync');
@@ -310,8 +307,7 @@ describe('an instant restore', function () {
     await without(packOfBig, async () => {
       await copy.start();
       await assert.rejects(copy.sql(SUM), /still in the backups/);
-      const removed = await aurora(['storage', 'remove', '2', '--force', '-D', copy.layout.root]);
-      assert.equal(removed.status, 0, removed.stderr);
+      await mustRun(['storage', 'remove', '2', '--force', '-D', copy.layout.root]);
       assert.deepEqual([existsSync(path.join(dir, PAGE_SOURCE_FILE)), (await pins()).length], [false, 1]);
     });
     await filled(copy);
@@ -335,7 +331,7 @@ describe('an instant restore', function () {
   });
 
   it('can stop at the newest base backup, whose nodes are copies of the first', async () => {
-    const root = path.join(scratch.dir, 'base');
+    const root = scratch.path('base');
     const args = ['restore', url(), '-D', root, '--instant', '--target', 'base', '--json'];
     const { stdout, stderr } = await aurora(args, { env: { AURORA_BACKUP_PASSPHRASE: PASSPHRASE } });
     const made = JSON.parse(stdout) as { lsn: string; instant: boolean };

@@ -20,22 +20,22 @@ import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import { contentsInSteps } from '../../src/engine/pages/upkeep/base-contents.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { writeOldBase } from './old-base.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const passphrase = 'correct horse';
 
 describe('when the backup destination loses objects,', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
-  let directory: Awaited<ReturnType<typeof tempDirectory>>;
+  const directory = useDirectory();
   let root: string;
   let place: string;
 
   before(async () => {
-    directory = await tempDirectory();
-    place = path.join(directory.dir, 'mount');
+    place = directory.path('mount');
     await fs.mkdir(path.join(place, 'lost+found'), { recursive: true });
     await fs.writeFile(path.join(place, 'read me'), '');
     cluster = await TestCluster.start({ storageNodes: 1 });
@@ -44,10 +44,7 @@ describe('when the backup destination loses objects,', function () {
     await configureBackup(root, { to: `file://${place}`, schedule: null, encrypt: true, passphrase });
     await baseSince(0);
   });
-  after(async () => {
-    await cluster?.destroy();
-    await directory?.remove();
-  });
+  after(() => cluster?.destroy());
 
   const backup = async (): Promise<BackupReport> => (await cluster.status()).backup!;
   const files = async (pattern: RegExp): Promise<string[]> =>
@@ -182,7 +179,7 @@ describe('when the backup destination loses objects,', function () {
     const since = Date.now();
     await checkBackups(root);
     await baseSince(since);
-    assert.equal((await aurora(['backup', 'verify', '-D', root])).status, 0);
+    await mustRun(['backup', 'verify', '-D', root]);
   });
 
   it('nothing is written to an unmounted directory, and the archive has no gap afterwards', async () => {

@@ -1,21 +1,17 @@
 /** A backup records its major version of PostgreSQL, and only that one restores it. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { openCatalog } from '../../src/archive/catalog.js';
 import { prepareVolume, writeVolumeFacts } from '../../src/archive/format/volume.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe("a backup's major version", () => {
-  let dir: string;
-  before(() => (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-major-'))));
-  after(() => rmSync(dir, { recursive: true, force: true }));
+  const temp = useDirectory();
 
   it('is recorded, is 18 if absent, and is refused if it is another', async () => {
-    const url = pathToFileURL(dir).href;
+    const url = pathToFileURL(temp.dir).href;
     const store = openStore(storePlace(url));
     const volume = {
       volumeId: randomUUID(),

@@ -10,15 +10,13 @@ import { applyRetention } from '../../src/archive/retention.js';
 import { openStore } from '../../src/archive/stores/open.js';
 import { surveyBackups } from '../../src/archive/survey.js';
 import { lsn } from '../../src/engine/lsn.js';
-import { tempDirectory } from '../commands/cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const FORM = { timeline: 1, segmentSize: 1024 * 1024 };
 const DAY_MS = 86_400_000;
 
 describe('pins', () => {
-  let scratch: Awaited<ReturnType<typeof tempDirectory>>;
-  beforeEach(async () => (scratch = await tempDirectory()));
-  afterEach(() => scratch.remove());
+  const scratch = useDirectory('for each test');
 
   const storeOf = (volumeId: string): VolumeStore =>
     new VolumeStore(openStore({ url: `file://${scratch.dir}`, access: null }), volumeId, null);

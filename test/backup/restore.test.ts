@@ -15,16 +15,18 @@ import { writeFiles } from '../../src/compute/files/file-bundle.js';
 import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROWS = THOROUGH ? 20_000 : 4000;
 
 describe('backups of a cluster', function () {
   this.timeout(300_000);
+  const temp = useDirectory('for each test');
   let cluster: TestCluster;
   let server: S3Server;
   const copies: TestCluster[] = [];
@@ -183,19 +185,14 @@ describe('backups of a cluster', function () {
   });
 
   it('are restored in full by the command, which lists them when it gets no -D', async () => {
-    const { dir, remove } = await tempDirectory();
-    const root = path.join(dir, 'new');
+    const root = temp.path('new');
     const options = { env: { ...server.environment, AURORA_HOME: root } };
-    try {
-      const listed = await aurora(['restore', to()], options);
-      assert.match(listed.stdout, /^base .*\n\d{8}T[^]*Give a new directory with -D/);
-      assert.equal(existsSync(root), false);
-      const made = await aurora(['restore', to(), '-D', root, '--storage-nodes', '1', '--json'], options);
-      const { lsn } = JSON.parse(made.stdout) as RestoredCluster;
-      const last = (await restorable(await openCatalog(to(), null))).at(-1)!;
-      assert.equal(parseLsn(lsn), last.end);
-    } finally {
-      await remove();
-    }
+    const listed = await aurora(['restore', to()], options);
+    assert.match(listed.stdout, /^base .*\n\d{8}T[^]*Give a new directory with -D/);
+    assert.equal(existsSync(root), false);
+    const made = await aurora(['restore', to(), '-D', root, '--storage-nodes', '1', '--json'], options);
+    const { lsn } = JSON.parse(made.stdout) as RestoredCluster;
+    const last = (await restorable(await openCatalog(to(), null))).at(-1)!;
+    assert.equal(parseLsn(lsn), last.end);
   });
 });

@@ -1,36 +1,35 @@
 /** What a node keeps for the backups, and what the nodes' reports mean together. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { pino } from 'pino';
 import type { BackupSettings } from '../../src/archive/settings.js';
 import { backupReport, mayBeTakenOver } from '../../src/cluster/status/backup.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { BackupService, type BackupParts } from '../../src/storage/volume/archive/backup-service.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const GIB = 1024 ** 3;
 
 describe('WAL that the backups lack', () => {
+  const temp = useDirectory('for each test');
+
   it('is kept until the disk is nearly full, and then given up with an error', () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-service-'));
-    try {
-      const errors: string[] = [];
-      const disk = { short: false, freeBytes: 10 * GIB };
-      const parts = { dir, disk, log: { startLsn: GIB, durableEnd: 101 * GIB } } as unknown as BackupParts;
-      const service = new BackupService(
-        parts,
-        pino({ level: 'error' }, { write: (line) => errors.push(line) }),
-      );
-      service.settings = { place: {}, form: { segmentSize: GIB }, maxLagBytes: null } as BackupSettings;
-      assert.deepEqual([service.neededLsn(), errors], [GIB, []]);
-      Object.assign(disk, { short: true, freeBytes: 2 * GIB });
-      assert.deepEqual([service.neededLsn(), service.neededLsn()], [50 * GIB, 50 * GIB]);
-      assert.equal(errors.length, 1);
-      assert.match(errors[0]!, /the disk is nearly full; the backups will have a gap/);
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
+    const errors: string[] = [];
+    const disk = { short: false, freeBytes: 10 * GIB };
+    const parts = {
+      dir: temp.dir,
+      disk,
+      log: { startLsn: GIB, durableEnd: 101 * GIB },
+    } as unknown as BackupParts;
+    const service = new BackupService(
+      parts,
+      pino({ level: 'error' }, { write: (line) => errors.push(line) }),
+    );
+    service.settings = { place: {}, form: { segmentSize: GIB }, maxLagBytes: null } as BackupSettings;
+    assert.deepEqual([service.neededLsn(), errors], [GIB, []]);
+    Object.assign(disk, { short: true, freeBytes: 2 * GIB });
+    assert.deepEqual([service.neededLsn(), service.neededLsn()], [50 * GIB, 50 * GIB]);
+    assert.equal(errors.length, 1);
+    assert.match(errors[0]!, /the disk is nearly full; the backups will have a gap/);
   });
 });
 

@@ -5,8 +5,6 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { GetObjectCommand, ListObjectsV2Command, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { s3Access } from '../../src/archive/stores/s3/credentials.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
@@ -15,25 +13,22 @@ import { below, listAll, type ObjectStore } from '../../src/archive/stores/objec
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { isDbError } from '../../src/base/errors.js';
 import { S3Server } from '../helpers/s3-server.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const RETRIES = { attempts: 4, firstMs: 5, longestMs: 20 };
 const failsWith = (code: string) => (err: unknown) => isDbError(err, code);
 
 describe('with backup destinations,', () => {
-  let dir: string;
+  const temp = useDirectory();
   let server: S3Server;
 
   before(async () => {
-    dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-store-'));
     server = await S3Server.start();
   });
   afterEach(() => {
     Object.assign(server, { faults: [], clockMs: 0, pageKeys: 1000, conditions: true, locked: false });
   });
-  after(async () => {
-    await server?.close();
-    await fs.rm(dir, { recursive: true, force: true });
-  });
+  after(() => server?.close());
 
   const s3 = (prefix: string, timeoutMs = 5000): ObjectStore =>
     openStore(
@@ -44,7 +39,7 @@ describe('with backup destinations,', () => {
   for (const kind of ['a folder', 'S3'])
     it(`${kind} stores, returns, lists and removes objects`, async () => {
       server.pageKeys = 2;
-      const store = kind === 'S3' ? s3('team a/all') : openStore({ url: `file://${dir}`, access: null });
+      const store = kind === 'S3' ? s3('team a/all') : openStore({ url: `file://${temp.dir}`, access: null });
       assert.deepEqual(await listAll(store, ''), []);
       for (const name of ['b/2', 'a/1', 'a-b', 'b/10', 'c'])
         assert.equal(await store.put(name, Buffer.from(`<${name}>`)), true);
@@ -160,17 +155,17 @@ describe('with backup destinations,', () => {
   });
 
   it('a server with a private CA is trusted through AWS_CA_BUNDLE, and not otherwise', async () => {
-    const authority = await CertificateAuthority.create(path.join(dir, 'tls'), 'test');
+    const authority = await CertificateAuthority.create(temp.path('tls'), 'test');
     const { caFile, certFile } = await authority.issue('node:1', ['127.0.0.1']);
     const secure = await S3Server.start('backups', await fs.readFile(certFile, 'utf8'));
     const put = async (AWS_CA_BUNDLE: string): Promise<boolean> => {
-      const place = storePlace('s3://backups', { ...secure.environment, HOME: dir, AWS_CA_BUNDLE });
+      const place = storePlace('s3://backups', { ...secure.environment, HOME: temp.dir, AWS_CA_BUNDLE });
       return openStore(place, { retries: RETRIES }).put('one', Buffer.from('1'));
     };
     try {
       assert.equal(await put(caFile), true);
       await assert.rejects(put(''), { hint: /AWS_CA_BUNDLE/ });
-      await assert.rejects(put(path.join(dir, 'none')), failsWith('USAGE_BACKUP_AUTHORITY'));
+      await assert.rejects(put(temp.path('none')), failsWith('USAGE_BACKUP_AUTHORITY'));
     } finally {
       await secure.close();
     }
@@ -210,12 +205,12 @@ describe('with backup destinations,', () => {
   });
 
   it('a missing directory is not created, since it may be an unmounted disk', async () => {
-    const store = openStore({ url: `file://${dir}/none`, access: null });
+    const store = openStore({ url: `file://${temp.dir}/none`, access: null });
     await assert.rejects(store.put('one', Buffer.from('1')), failsWith('BACKUP_STORE_AWAY'));
   });
 
   it('a directory that is moved away during a write is not created again', async () => {
-    const root = await fs.mkdtemp(path.join(dir, 'moved-'));
+    const root = await fs.mkdtemp(temp.path('moved-'));
     const store = openStore({ url: `file://${root}`, access: null });
     // The last step before the directories are made.
     store.head = () => fs.rename(root, `${root}.away`).then(() => null);
@@ -246,8 +241,8 @@ describe('with backup destinations,', () => {
   });
 
   it('credentials come from the environment, or from the shared files', async () => {
-    const file = path.join(dir, 'credentials');
-    const config = path.join(dir, 'config');
+    const file = temp.path('credentials');
+    const config = temp.path('config');
     await fs.writeFile(
       file,
       '[default] # mine\n  aws_access_key_id = A # old\n  aws_secret_access_key=B ; new\n [other]\naws_access_key_id = C\naws_secret_access_key = D\naws_session_token = E\n',
@@ -279,6 +274,6 @@ describe('with backup destinations,', () => {
       secretAccessKey: 'Y',
       region: 'r',
     });
-    assert.throws(() => s3Access({ HOME: path.join(dir, 'nobody') }), failsWith('BACKUP_NO_CREDENTIALS'));
+    assert.throws(() => s3Access({ HOME: temp.path('nobody') }), failsWith('BACKUP_NO_CREDENTIALS'));
   });
 });

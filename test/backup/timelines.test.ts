@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { prepareVolume } from '../../src/archive/format/volume.js';
 import { DirectoryStore } from '../../src/archive/stores/directory.js';
 import { claimTimeline } from '../../src/archive/timelines.js';
 import { DbError } from '../../src/base/errors.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('the timelines of a backup destination', () => {
-  let dir: string;
+  const temp = useDirectory('for each test');
   let store: DirectoryStore;
   const volume = (volumeId: string, timeline: number, systemIdentifier = '1'): Promise<unknown> =>
     prepareVolume(
@@ -23,11 +22,9 @@ describe('the timelines of a backup destination', () => {
   };
 
   beforeEach(async () => {
-    dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-timelines-'));
-    store = new DirectoryStore(dir);
+    store = new DirectoryStore(temp.dir);
     await volume('a', 1);
   });
-  afterEach(() => fs.rm(dir, { recursive: true, force: true }));
 
   it('are each given out once, whichever volume of the system is restored', async () => {
     await volume('other-system', 20, '2');
@@ -52,8 +49,8 @@ describe('the timelines of a backup destination', () => {
   });
 
   it('are not written to a directory that is not mounted', async () => {
-    await fs.rm(path.join(dir, 'a'), { recursive: true });
+    await fs.rm(temp.path('a'), { recursive: true });
     assert.match((await claimTimeline(store, 'a', 2)).warning!, /not mounted/);
-    assert.deepEqual(await fs.readdir(dir), []);
+    assert.deepEqual(await fs.readdir(temp.dir), []);
   });
 });

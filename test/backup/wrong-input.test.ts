@@ -1,14 +1,12 @@
 /** Invalid input to the backup commands yields one clear line and a hint. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import path from 'node:path';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('invalid input to the backup commands', function () {
   this.timeout(120_000);
-  let directory: { dir: string; remove: () => Promise<void> };
-  before(async () => (directory = await tempDirectory()));
-  after(() => directory?.remove());
+  const directory = useDirectory();
 
   const cases: [args: string[], says: RegExp][] = [
     [['restore', 's3://x'], /invalid backup URL "s3:\/\/x": a bucket has 3 to 63 letters[^]*hint: Write s3:/],
@@ -23,7 +21,7 @@ describe('invalid input to the backup commands', function () {
   ];
   for (const [args, says] of cases)
     it(args.join(' '), async () => {
-      const root = path.join(directory.dir, 'new');
+      const root = directory.path('new');
       const { status, stderr } = await aurora([...args, '-D', root]);
       assert.equal(status, 1, stderr);
       assert.match(stderr, says);

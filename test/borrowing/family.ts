@@ -1,5 +1,4 @@
 /** A cluster with branches, driven by its commands, in which every borrowed block is compared with storage's page. */
-import assert from 'node:assert/strict';
 import path from 'node:path';
 import type pg from 'pg';
 import { Sessions } from '../../lab/servers/sessions.js';
@@ -8,7 +7,7 @@ import { computeStatus } from '../../src/cluster/daemons/control-client.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import type { BorrowingStatus } from '../../src/compute/borrowing/borrower.js';
 import { comparedBy } from '../../src/engine/pages/pool/check.js';
-import { aurora, type CliOptions } from '../commands/cli.js';
+import { mustRun, type CliOptions } from '../commands/cli.js';
 import { eventually, TestCluster, type TestClusterOptions } from '../helpers/cluster.js';
 
 export interface Place {
@@ -39,16 +38,14 @@ export class Family {
   }
 
   /** `daemon`: the settings of the computes that the command starts. Returns its output. */
-  async run(command: string, daemon: object = {}, options: CliOptions = {}): Promise<string> {
+  run(command: string, daemon: object = {}, options: CliOptions = {}): Promise<string> {
     const env = {
       AURORA_HOME: this.cluster.layout.root,
       AURORA_WARM_START: 'on',
       AURORA_POOL_CHECK: this.differences,
       AURORA_COMPUTE_SETTINGS: JSON.stringify(daemon),
     };
-    const { status, stdout, stderr } = await aurora(command.split(' '), { ...options, env });
-    assert.equal(status, 0, `aurora ${command}: ${stderr}`);
-    return stdout;
+    return mustRun(command.split(' '), { ...options, env });
   }
 
   /** By default, of the branch's first compute. */

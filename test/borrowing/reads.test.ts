@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { LoanFiles, type Loan } from '../../src/compute/borrowing/loan-files.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
@@ -19,6 +18,7 @@ import { pageInit } from '../../src/engine/page/items.js';
 import { BlockList } from '../../src/engine/pages/block-list.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const REL = { spcOid: 1663, dbOid: 5, relNumber: 20_000 };
 const FILE = 'base/5/20000';
@@ -71,7 +71,7 @@ const assertSame = (found: Buffer, expected: Buffer): void =>
   assert.ok(found.equals(expected), 'other pages were read');
 
 describe("a read of a lender's files", () => {
-  let root: string;
+  const temp = useDirectory('for each test');
   let program: string;
   let agent: PageAgent;
   let loans: LoanFiles;
@@ -81,7 +81,6 @@ describe("a read of a lender's files", () => {
   before(async () => (program = await compileDriver()));
   after(() => program && fs.rmSync(path.dirname(program), { recursive: true }));
   beforeEach(async () => {
-    root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-loan-'));
     for (const run of ['own', 'lender']) fs.mkdirSync(at(run));
     for (const run of ['own', 'lender'])
       for (const file of [FILE, `${FILE}.1`, 'base/5/1259'])
@@ -112,10 +111,9 @@ describe("a read of a lender's files", () => {
   afterEach(async () => {
     await driver.end();
     await agent.close();
-    fs.rmSync(root, { recursive: true });
   });
 
-  const at = (...parts: string[]): string => path.join(root, ...parts);
+  const at = (...parts: string[]): string => temp.path(...parts);
   const loan = (terms: Partial<Loan> = {}): Loan => ({
     runDir: at('lender'),
     point: POINT,

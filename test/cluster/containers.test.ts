@@ -16,7 +16,8 @@ import { freePort } from '../../src/cluster/ports.js';
 import { computeDirs, type RunDirs } from '../../src/compute/dirs.js';
 import type { RunContext } from '../../src/compute/run/context.js';
 import { FileWatch } from '../../src/compute/run/file-watch.js';
-import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
+import { aurora, PROGRAM } from '../commands/cli.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 

@@ -5,8 +5,8 @@ import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js'
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { branchDirectory, clusterLayout } from '../../src/cluster/directory/layout.js';
 import { RecordFile } from '../../src/cluster/records/record-file.js';
-import { tempDirectory } from '../commands/cli.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 describe('the manifest of a cluster that was restored in place', function () {
   this.timeout(60_000);

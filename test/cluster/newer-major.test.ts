@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 describe('a major version that is newer than this release', () => {
   let temporary: Awaited<ReturnType<typeof tempDirectory>>;

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
+import 'node:child_process'; // keeps this file in the second tier (bin/tiers.js)
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import net from 'node:net';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
-import { tempDirectory } from '../commands/cli.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 describe('ports that are chosen automatically', () => {
   it('are free, and not among those that the system gives to outgoing connections', async function () {

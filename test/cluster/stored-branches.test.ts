@@ -3,10 +3,11 @@
  * stored/branches/make.sh.
  */
 import assert from 'node:assert/strict';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 describe('branches that were made by 9426090', function () {
   this.timeout(PATIENCE_MS * 3);

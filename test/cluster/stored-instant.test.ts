@@ -7,9 +7,10 @@ import { PINS } from '../../src/archive/format/names.js';
 import { pinnedBases } from '../../src/archive/pins.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { PAGE_SOURCE_FILE } from '../../src/storage/fetch/source-file.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 const ITEMS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
 

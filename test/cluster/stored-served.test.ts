@@ -10,9 +10,10 @@ import { ApiKeys, type NewApiKey } from '../../src/api/store/keys.js';
 import type { VolumeFacts } from '../../src/archive/format/volume.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
-import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
+import { aurora, PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 const PASSPHRASE = 'stored passphrase';
 const PASSWORD = 'stored password';

@@ -4,9 +4,10 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { ApiKeys, type NewApiKey } from '../../src/api/store/keys.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 /** The part of `aurora inspect placement --groups --json` that is stored. */
 interface Shown {

@@ -4,9 +4,10 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 /** The volumes that were main, and the rows that each had added to the source's 500 when its time was noted. */
 const ADDED = {

@@ -14,12 +14,13 @@ import { Manifest } from '../../src/cluster/records/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { storedClusters, unpackCluster } from '../helpers/stored-cluster.js';
 import { computeDaemonName, runningPid } from '../../src/cluster/directory/running.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 /** Each finds the item 1234, or all that are like it, in another index. */
 const BY_INDEX: Record<string, string> = {

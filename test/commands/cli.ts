@@ -7,6 +7,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { succeeded } from '../helpers/fixture.js';
 
 export const PROGRAM = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../../bin/run.js');
 
@@ -69,11 +70,9 @@ export async function aurora(args: readonly string[], options: CliOptions = {}):
   return result;
 }
 
-/** A directory of its own below the temporary directory, for accounts other than ours to pass through. */
-export async function tempDirectory(): Promise<{ dir: string; remove: () => Promise<void> }> {
-  const dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-cli-'));
-  await fs.chmod(dir, 0o711);
-  return { dir, remove: () => fs.rm(dir, { recursive: true, force: true }) };
+/** Runs a command that must succeed, and returns its standard output. */
+export async function mustRun(args: readonly string[], options: CliOptions = {}): Promise<string> {
+  return succeeded(await aurora(args, options), `aurora ${args.join(' ')}`).stdout;
 }
 
 /** Command lines of the processes that mention `text`, to check that a test leaves none behind. */

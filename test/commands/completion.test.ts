@@ -2,10 +2,10 @@
 // flag is in every script, and the shells that are here accept theirs.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { PROGRAM, aurora } from './cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 interface Manifest {
   commands: Record<
@@ -20,6 +20,7 @@ const commands = Object.entries(manifest.commands).filter(([, command]) => !comm
 
 describe('aurora completion', function () {
   this.timeout(60_000);
+  const temp = useDirectory('for each test');
   const scripts = new Map<string, string>();
 
   before(async () => {
@@ -75,14 +76,9 @@ describe('aurora completion', function () {
   for (const shell of ['bash', 'zsh', 'fish'])
     it(`${shell} accepts its script`, function () {
       if (spawnSync(shell, ['--version']).error) this.skip();
-      const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-completion-'));
-      try {
-        writeFileSync(path.join(dir, 'script'), scripts.get(shell)!);
-        const { status, stderr } = spawnSync(shell, ['-n', path.join(dir, 'script')], { encoding: 'utf8' });
-        assert.deepEqual([status, stderr], [0, '']);
-      } finally {
-        rmSync(dir, { recursive: true });
-      }
+      writeFileSync(temp.path('script'), scripts.get(shell)!);
+      const { status, stderr } = spawnSync(shell, ['-n', temp.path('script')], { encoding: 'utf8' });
+      assert.deepEqual([status, stderr], [0, '']);
     });
 
   it('refuses a shell that it does not know', async () => {

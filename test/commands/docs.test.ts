@@ -7,6 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { succeeded } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../..');
 const FILES = ['docs', 'src', 'commands', 'lab', 'bench', 'bin', 'templates', 'examples', 'test'].flatMap(
@@ -89,10 +90,11 @@ describe('man pages', function () {
   this.timeout(60_000);
 
   it('are up to date with the commands', () => {
-    const { status, stderr } = spawnSync(process.execPath, [path.join(ROOT, 'bin/make-man.js'), '--check'], {
-      encoding: 'utf8',
-    });
-    assert.equal(status, 0, stderr);
+    succeeded(
+      spawnSync(process.execPath, [path.join(ROOT, 'bin/make-man.js'), '--check'], {
+        encoding: 'utf8',
+      }),
+    );
   });
 
   it('render without a warning', function () {

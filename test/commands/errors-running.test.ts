@@ -9,8 +9,9 @@ import path from 'node:path';
 import { whileStarting } from '../../src/cluster/directory/lock.js';
 import { TestCluster, eventually } from '../helpers/cluster.js';
 import { freeze } from '../helpers/freeze.js';
-import { PROGRAM, aurora, processesWith, tempDirectory, type CliOptions, type CliResult } from './cli.js';
+import { PROGRAM, aurora, mustRun, processesWith, type CliOptions, type CliResult } from './cli.js';
 import { assertFailed, runCases, type Cases } from './error-case.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const NOBODY = 65534;
 
@@ -19,13 +20,11 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
   let cluster: TestCluster;
   let holder: net.Server;
   let results: Map<string, Promise<CliResult>>;
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   const taken = (): string => String((holder.address() as net.AddressInfo).port);
   const here = (): CliOptions => ({ env: { AURORA_HOME: cluster.layout.root } });
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     holder = net.createServer().listen(0, '127.0.0.1');
     await new Promise((resolve) => holder.once('listening', resolve));
     cluster = await TestCluster.start({ hasTemplates: true });
@@ -35,7 +34,6 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
     if (results) await Promise.allSettled(results.values());
     await cluster?.destroy();
     holder.close();
-    await remove();
   });
 
   const simple = (args: string, says: RegExp, hint?: RegExp, status = 1): Cases => ({
@@ -84,7 +82,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
         'storage',
         'start',
         '-D',
-        path.join(dir, 'lone'),
+        temp.path('lone'),
         '--node',
         '4',
         '--join',
@@ -118,7 +116,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
       computes.map(({ name, state }) => [name, state]),
       [['primary', 'running']],
     );
-    assert.deepEqual(readdirSync(dir), [], 'directory of the node that could not start');
+    assert.deepEqual(readdirSync(temp.dir), [], 'directory of the node that could not start');
   });
 
   it('remove a replica whose start is interrupted by ^C', async () => {
@@ -149,20 +147,19 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
     await cluster.sql('checkpoint');
     const waits = /^compute "r1" waits for transactions of the primary to end/m;
     let ended: Promise<unknown> | null = null;
-    const added = await aurora(['replica', 'add', 'r1', '-t', '120'], {
+    const added = await mustRun(['replica', 'add', 'r1', '-t', '120'], {
       ...here(),
       onOutput: (text) => {
         if (waits.test(text)) ended ??= busy.query('commit');
       },
     });
-    assert.equal(added.status, 0, added.stderr);
-    assert.match(added.stdout, waits);
+    assert.match(added, waits);
     await ended;
-    assert.equal((await aurora(['replica', 'remove', 'r1'], here())).status, 0);
+    await mustRun(['replica', 'remove', 'r1'], here());
   });
 
   it('say what a start that timed out waits for, and let it continue', async () => {
-    assert.equal((await aurora(['compute', 'stop', 'primary'], here())).status, 0);
+    await mustRun(['compute', 'stop', 'primary'], here());
     const stopped = (await cluster.status()).storage.slice(1).map(({ pid }) => pid!);
     try {
       for (const pid of stopped) freeze(pid);
@@ -220,7 +217,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
   it('bring up all replicas that are added side by side', async () => {
     const names = ['r1', 'r2', 'r3'];
     const added = await Promise.all(names.map((name) => aurora(['replica', 'add', name], here())));
-    for (const { status, stderr } of added) assert.equal(status, 0, stderr);
+    for (const result of added) succeeded(result);
     const { computes } = await cluster.status();
     assert.deepEqual(computes.map(({ name, state }) => [name, state]).sort(), [
       ['primary', 'running'],
@@ -229,17 +226,16 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
       ['r3', 'running'],
     ]);
     const removed = await Promise.all(names.map((name) => aurora(['replica', 'remove', name], here())));
-    for (const { status, stderr } of removed) assert.equal(status, 0, stderr);
+    for (const result of removed) succeeded(result);
     const left = readdirSync(cluster.layout.run).filter((name) => /^compute-r/.test(name));
     assert.deepEqual(left, [], 'notes of replicas that are gone');
   });
 
   it('start a compute whose port for metrics is taken, and log that', async () => {
     const env = { ...here().env, AURORA_COMPUTE_SETTINGS: `{"metricsPort": ${taken()}}` };
-    const added = await aurora(['replica', 'add', 'unscraped'], { env });
-    assert.equal(added.status, 0, added.stderr);
+    await mustRun(['replica', 'add', 'unscraped'], { env });
     assert.match((await aurora(['logs'], here())).stdout, /metricsPort is in use/);
-    assert.equal((await aurora(['replica', 'remove', 'unscraped'], here())).status, 0);
+    await mustRun(['replica', 'remove', 'unscraped'], here());
   });
 
   it('report ^C while a storage node is added, and the node can be removed', async () => {
@@ -251,8 +247,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
       { args: ['storage'], status: 130, says: /interrupted by SIGINT/, hint: /run the same command again/ },
       Promise.resolve(result),
     );
-    const undone = await aurora(['storage', 'remove', '4', '--delete-data'], here());
-    assert.equal(undone.status, 0, undone.stderr);
+    await mustRun(['storage', 'remove', '4', '--delete-data'], here());
     assert.deepEqual(
       cluster.storageNodes.map(({ id }) => id),
       ['1', '2', '3'],

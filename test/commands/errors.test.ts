@@ -4,16 +4,15 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import path from 'node:path';
-import { aurora, tempDirectory, type CliResult } from './cli.js';
+import { aurora, type CliResult } from './cli.js';
 import { assertFailed, runCases, type Cases } from './error-case.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('invalid input to a command', function () {
   this.timeout(120_000);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let results: Map<string, Promise<CliResult>>;
-  const at = (name: string): string => path.join(dir, name);
+  const at = (name: string): string => temp.path(name);
   /**
    * Counts the new directories. Each case has its own: they run side by side, and a command keeps a directory
    * that existed before.
@@ -22,7 +21,6 @@ describe('invalid input to a command', function () {
   const fresh = (): string => at(`new-${++directories}`);
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     await fs.mkdir(at('full'));
     await fs.writeFile(at('full/file'), 'mine');
     await fs.writeFile(at('empty-password'), '\n');
@@ -31,7 +29,6 @@ describe('invalid input to a command', function () {
     await fs.symlink('/nonexistent/disk', at('link'));
     results = runCases(usage);
   });
-  after(() => remove());
 
   const loneNode = (flags: Record<string, string>): string[] => {
     const all = {
@@ -375,7 +372,7 @@ describe('invalid input to a command', function () {
   for (const [name, make] of Object.entries(usage)) it(name, () => assertFailed(make(), results.get(name)));
 
   it('leaves nothing behind', async () => {
-    const left = (await fs.readdir(dir)).sort();
+    const left = (await fs.readdir(temp.dir)).sort();
     assert.deepEqual(left, ['empty-password', 'full', 'link', 'no-wal', 'not-wal']);
     assert.deepEqual(await fs.readdir(at('full')), ['file']);
   });

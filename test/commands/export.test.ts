@@ -14,7 +14,8 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 import { runSqlFile } from '../engine/redo/support/workload.js';
 import { TEST_MAJOR } from '../helpers/major.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
-import { aurora, tempDirectory, type CliResult } from './cli.js';
+import { aurora, mustRun, type CliResult } from './cli.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const SCHEMA = `
   create role keeper login password 'secret'; create role other superuser login;
@@ -42,12 +43,11 @@ const SETTINGS = {
 describe('aurora export', function () {
   this.timeout(240_000);
   let cluster: TestCluster;
-  let directory: { dir: string; remove: () => Promise<void> };
+  const directory = useDirectory();
   let plain: PlainPostgres | undefined;
   let beforeLoss = '';
 
   before(async () => {
-    directory = await tempDirectory();
     cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1, settings: SETTINGS });
     const client = await cluster.client();
     for (const statement of SCHEMA.split(';')) await client.query(statement);
@@ -59,7 +59,6 @@ describe('aurora export', function () {
   after(async () => {
     await plain?.destroy();
     await cluster?.destroy();
-    await directory?.remove();
   });
 
   const exportTo = (
@@ -67,7 +66,7 @@ describe('aurora export', function () {
     args: string[] = [],
     started?: (child: ChildProcess) => void,
   ): Promise<CliResult> =>
-    aurora(['export', '-D', path.join(directory.dir, name), '--cluster', cluster.layout.root, ...args], {
+    aurora(['export', '-D', directory.path(name), '--cluster', cluster.layout.root, ...args], {
       ...(started && { started }),
     });
   const fingerprint = async (client: pg.Client): Promise<string[]> => {
@@ -78,10 +77,9 @@ describe('aurora export', function () {
   };
 
   it('makes a data directory that plain PostgreSQL starts: equal in every row, and sound', async () => {
-    const { status, stdout, stderr } = await exportTo('plain', ['--data-checksums']);
-    assert.equal(status, 0, stderr);
+    const { stdout } = succeeded(await exportTo('plain', ['--data-checksums']));
     assert.match(stdout, /Success\. You can now start .*\n\n.*pg_ctl -D .*plain/s);
-    const dir = path.join(directory.dir, 'plain');
+    const dir = directory.path('plain');
     assert.equal(statSync(dir).mode & 0o777, 0o700);
     plain = await startPlainPostgres({ copyOf: dir });
     const names = ['in the cluster', 'exported'] as const;
@@ -118,7 +116,7 @@ describe('aurora export', function () {
     await plain!.sql(`commit prepared 'later'`);
     await plain!.sql(`insert into item (name) values ('written elsewhere')`);
     await plain!.stop();
-    const root = path.join(directory.dir, 'back');
+    const root = directory.path('back');
     const port = await freePort();
     const made = await aurora([
       'import',
@@ -131,9 +129,8 @@ describe('aurora export', function () {
       '1',
     ]);
     try {
-      assert.equal(made.status, 0, made.stderr);
-      const started = await aurora(['start', '-D', root]);
-      assert.equal(started.status, 0, started.stderr);
+      succeeded(made);
+      await mustRun(['start', '-D', root]);
       const query = `select count(*), max(name) from item; select count(*) from there; ${FED}`;
       const { stdout, stderr } = await aurora(['psql', '-XAtc', query, 'postgres'], {
         env: { AURORA_HOME: root },
@@ -146,15 +143,14 @@ describe('aurora export', function () {
 
   it("makes a base backup from which a storage node's WAL recovers to any LSN", async () => {
     await cluster.sql('checkpoint');
-    const made = await exportTo('base', ['--for-recovery', '--json']);
-    assert.equal(made.status, 0, made.stderr);
+    const made = succeeded(await exportTo('base', ['--for-recovery', '--json']));
     const { replayFrom } = JSON.parse(made.stdout) as { replayFrom: string };
     await cluster.sql(`insert into item (name) values ('replayed'); create table later as select 1 as n`);
     const [row] = await cluster.sql('select pg_current_wal_insert_lsn()::text as target');
     const { target } = row as { target: string };
     await cluster.sql(`drop table later`);
     const [dropped] = await cluster.sql('select pg_current_wal_flush_lsn()::text as lsn');
-    const archive = path.join(directory.dir, 'archive');
+    const archive = directory.path('archive');
     await cluster.withNode('1', async (node) => {
       // Recovery stops only at a record after its target, and a node learns of a commit after the client.
       await eventually(
@@ -165,7 +161,7 @@ describe('aurora export', function () {
     });
 
     const recovered = await startPlainPostgres({
-      copyOf: path.join(directory.dir, 'base'),
+      copyOf: directory.path('base'),
       settings: {
         restore_command: `cp "${archive}/%f" "%p"`,
         recovery_target_lsn: target,
@@ -174,8 +170,8 @@ describe('aurora export', function () {
       },
     });
     try {
-      assert.equal((await exportTo('there', ['--as-of', target])).status, 0);
-      const exported = await startPlainPostgres({ copyOf: path.join(directory.dir, 'there') });
+      succeeded(await exportTo('there', ['--as-of', target]));
+      const exported = await startPlainPostgres({ copyOf: directory.path('there') });
       try {
         assert.deepEqual(await recovered.sql('select n from later'), [{ n: 1 }]);
         const [ours, theirs] = [await exported.client(), await recovered.client()];
@@ -199,7 +195,7 @@ describe('aurora export', function () {
       const { status, stderr, stdout } = await exportTo(name, ['--silent', ...args]);
       assert.deepEqual([status, stdout], [0, '']);
       assert.match(stderr, args.length === 0 ? /^$/ : /^note: .* unlogged .*public\.scratch.*\n$/);
-      const server = await startPlainPostgres({ copyOf: path.join(directory.dir, name) });
+      const server = await startPlainPostgres({ copyOf: directory.path(name) });
       try {
         return (await server.sql('select count(*)::int as rows, max(id) from item'))[0];
       } finally {
@@ -211,7 +207,7 @@ describe('aurora export', function () {
   });
 
   it('leaves nothing when it is interrupted, and is repeated over what a crash has left', async () => {
-    const dir = path.join(directory.dir, 'half');
+    const dir = directory.path('half');
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
       let child: ChildProcess | undefined;
       const ended = exportTo('half', [], (one) => (child = one));
@@ -227,12 +223,12 @@ describe('aurora export', function () {
         assert.equal(existsSync(dir), false);
       } else assert.equal(existsSync(path.join(dir, 'global/pg_control')), false);
     }
-    assert.equal((await exportTo('half')).status, 0);
+    succeeded(await exportTo('half'));
     assert.ok(existsSync(path.join(dir, 'global/pg_control')));
   });
 
   it('refuses a directory that is not empty, the cluster itself, and invalid times or times without history', async () => {
-    await fs.mkdir(path.join(directory.dir, 'full/global'), { recursive: true });
+    await fs.mkdir(directory.path('full/global'), { recursive: true });
     const cases: [string, string[], RegExp, RegExp][] = [
       ['full', [], /error: directory .*full" exists but is not empty/, /hint: Specify a new directory/],
       [
@@ -251,8 +247,8 @@ describe('aurora export', function () {
       assert.match(stderr, says);
       assert.match(stderr, hint);
     }
-    assert.deepEqual(readdirSync(path.join(directory.dir, 'full')), ['global']);
-    assert.equal(existsSync(path.join(directory.dir, 'none')), false);
+    assert.deepEqual(readdirSync(directory.path('full')), ['global']);
+    assert.equal(existsSync(directory.path('none')), false);
   });
 });
 

@@ -11,7 +11,8 @@ import type { ImportSurvey } from '../../src/cluster/create/import-survey.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { eventually } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
-import { aurora, tempDirectory } from './cli.js';
+import { aurora, mustRun } from './cli.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 
@@ -33,13 +34,12 @@ const SCHEMA = `
 describe('aurora import', function () {
   this.timeout(180_000);
   let server: PlainPostgres;
-  let directory: { dir: string; remove: () => Promise<void> };
+  const directory = useDirectory();
   let root: string;
   let primary: (sql: string) => Promise<string>;
 
   before(async () => {
-    directory = await tempDirectory();
-    root = path.join(directory.dir, 'cluster');
+    root = directory.path('cluster');
     // As PostgreSQL's initdb makes it, with data checksums, and promoted once.
     server = await startPlainPostgres({ checksums: true, settings: { restore_command: 'false' } });
     await server.stop();
@@ -48,7 +48,6 @@ describe('aurora import', function () {
   after(async () => {
     await aurora(['stop', '-D', root, '-m', 'immediate']);
     await server?.destroy();
-    await directory?.remove();
   });
 
   const psql = async (host: string, port: number, user: string, sql: string): Promise<string> =>
@@ -69,11 +68,11 @@ describe('aurora import', function () {
     return (await child).stdout;
   };
   const refused = async (dir: string, says: RegExp, hint: RegExp): Promise<void> => {
-    const { status, stderr } = await aurora(['import', dir, '-D', path.join(directory.dir, 'none')]);
+    const { status, stderr } = await aurora(['import', dir, '-D', directory.path('none')]);
     assert.equal(status, 1, stderr);
     assert.match(stderr, says);
     assert.match(stderr, hint);
-    assert.equal(existsSync(path.join(directory.dir, 'none')), false);
+    assert.equal(existsSync(directory.path('none')), false);
   };
 
   it('refuses a running server, a directory that is not a data directory, and a server that was not stopped cleanly', async () => {
@@ -95,7 +94,7 @@ describe('aurora import', function () {
 
   it('makes a cluster with the same data, roles and settings', async () => {
     await server.sql(SCHEMA);
-    const outside = path.join(directory.dir, 'outside');
+    const outside = directory.path('outside');
     await fs.mkdir(outside, { mode: 0o700 });
     await fs.chmod(directory.dir, 0o711);
     const owner = await fs.stat(server.dataDir);
@@ -107,7 +106,7 @@ describe('aurora import', function () {
     await server.sql("alter system set work_mem = '7MB'");
     await server.sql('alter system set wal_log_hints = on');
     // As PostgreSQL's manual sets up TLS, and a file beside the settings.
-    const authority = await CertificateAuthority.create(path.join(directory.dir, 'authority'), 'for clients');
+    const authority = await CertificateAuthority.create(directory.path('authority'), 'for clients');
     const { certFile } = await authority.issue('node:db', ['localhost']);
     const { uid, gid } = await fs.stat(path.join(server.dataDir, 'PG_VERSION'));
     for (const [name, content] of [
@@ -140,26 +139,21 @@ describe('aurora import', function () {
     );
     await psql(socketDir, plainPort, 'boss', 'checkpoint');
     for (const source of [dataDir, `host=${socketDir} port=${plainPort} user=boss dbname=postgres`]) {
-      const checked = await aurora(['import', '--check', source, '--json']);
-      assert.equal(checked.status, 0, checked.stdout + checked.stderr);
-      const { slots, unlogged, tablespaces, checksums, extensions } = JSON.parse(
-        checked.stdout,
-      ) as ImportSurvey;
+      const checked = await mustRun(['import', '--check', source, '--json']);
+      const { slots, unlogged, tablespaces, checksums, extensions } = JSON.parse(checked) as ImportSurvey;
       assert.deepEqual(
         [slots, unlogged, tablespaces, checksums, extensions.map(({ name }) => name)],
         [['standby'], ['postgres.public."Next"', 'postgres.public.scratch'], [outside], true, ['plpgsql']],
       );
-      if (source === dataDir) assert.match(checked.stdout, /wal_log_hints = 'on' has no effect/);
+      if (source === dataDir) assert.match(checked, /wal_log_hints = 'on' has no effect/);
     }
     await server.stop();
     const port = await freePort();
-    const made = await aurora(['import', dataDir, '-D', root, '-p', String(port), '--json']);
-    assert.equal(made.status, 0, made.stderr);
+    const made = succeeded(await aurora(['import', dataDir, '-D', root, '-p', String(port), '--json']));
     assert.equal((JSON.parse(made.stdout) as { superuser: string }).superuser, 'boss');
     assert.doesNotMatch(made.stderr, /unlogged/);
     assert.match(made.stderr, /wal_log_hints = 'on' has no effect/);
-    const started = await aurora(['start', '-D', root]);
-    assert.equal(started.status, 0, started.stderr);
+    const started = succeeded(await aurora(['start', '-D', root]));
     assert.match(started.stderr, /wal_log_hints = 'on' has no effect/);
     const status = JSON.parse((await aurora(['status', '-D', root, '--json'])).stdout) as {
       socketDir: string;
@@ -194,8 +188,7 @@ describe('aurora import', function () {
 
   it('makes a cluster on a later timeline that can have replicas', async () => {
     const replicaPort = await freePort();
-    const added = await aurora(['replica', 'add', 'second', '-D', root, '-p', String(replicaPort)]);
-    assert.equal(added.status, 0, added.stderr);
+    await mustRun(['replica', 'add', 'second', '-D', root, '-p', String(replicaPort)]);
     const { computes } = JSON.parse((await aurora(['status', '-D', root, '--json'])).stdout) as {
       computes: unknown[];
     };
@@ -213,7 +206,7 @@ describe('aurora import', function () {
         'select count(*), (select status from pg_stat_wal_receiver) from item',
       );
     await eventually('the log to reach the replica', async () => (await seen()) === '5002|streaming\n');
-    assert.equal((await aurora(['stop', '-D', root])).status, 0);
+    await mustRun(['stop', '-D', root]);
   });
 
   it('leaves the original as it was: it starts again on its own', async () => {

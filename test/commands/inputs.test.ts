@@ -1,7 +1,6 @@
 /** Goes through the tables of variables and files: each is honoured, or named, when it is empty, misspelt, or from Windows. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
 import { Parser } from '@oclif/core';
 import { readHostsFile } from '../../lab/hosts/hosts-file.js';
 import { prepareVolume, volumeKey } from '../../src/archive/format/volume.js';
@@ -23,7 +22,8 @@ import { passwordFromFile } from '../../src/pgwire/client/passfile.js';
 import type { ServeSettings } from '../../src/serve/settings.js';
 import { readGiven } from '../../src/serve/upkeep/given-certificate.js';
 import { loadStorageConfig } from '../../src/storage/config.js';
-import { aurora, tempDirectory } from './cli.js';
+import { aurora } from './cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const WORD = 'secrète-of-sixteen-bytes';
 const VOLUME_ID = '0d5f0d5f-0d5f-4d5f-8d5f-0d5f0d5f0d5f';
@@ -184,7 +184,7 @@ describe('options that change one thing', () => {
 });
 
 describe('the table of files', () => {
-  let temp: Awaited<ReturnType<typeof tempDirectory>>;
+  const temp = useDirectory();
   let tls: TlsFiles;
 
   interface Input {
@@ -307,15 +307,13 @@ describe('the table of files', () => {
   const NOT_READ_AS_TEXT = ['--write-env', '--log', '--log-file', '--out', '--output', '--balance', '--file'];
 
   const saved = (content: Buffer): string => {
-    writeFileSync(path.join(temp.dir, 'input'), content, { mode: 0o600 });
-    return path.join(temp.dir, 'input');
+    writeFileSync(temp.path('input'), content, { mode: 0o600 });
+    return temp.path('input');
   };
 
   before(async () => {
-    temp = await tempDirectory();
-    tls = await (await CertificateAuthority.create(path.join(temp.dir, 'tls'), VOLUME_ID)).issue('tool', []);
+    tls = await (await CertificateAuthority.create(temp.path('tls'), VOLUME_ID)).issue('tool', []);
   });
-  after(() => temp.remove());
 
   it('has each flag and variable that names a file, and no flag takes a secret itself', () => {
     const options = allFlags().filter(({ type }) => type === 'option');
@@ -339,12 +337,12 @@ describe('the table of files', () => {
     it(`${names.join(', ')}: read as Windows saves it, and named if it is absent`, async () => {
       for (const [form, save] of Object.entries(SAVED))
         assert.deepEqual(await read(saved(save(text()))), value, form);
-      if (!isOptional) await assert.rejects(async () => read(path.join(temp.dir, 'misspelt')), /misspelt/);
+      if (!isOptional) await assert.rejects(async () => read(temp.path('misspelt')), /misspelt/);
     });
 
   it('warns of a flag that has no effect with the others', async function () {
     this.timeout(60_000);
-    const absent = path.join(temp.dir, 'absent');
+    const absent = temp.path('absent');
     for (const [args, warning] of [
       [['status', '-D', absent, '--to', 'reader'], '--to has no effect without --dsn'],
       [['import', absent, '--check', '--port', '1'], '--port has no effect with --check'],

@@ -10,7 +10,8 @@ import { segmentFileName } from '../../src/engine/wal/segments.js';
 import { alterLog } from '../engine/redo/support/alter.js';
 import { recordLog, type RecordedLog } from '../engine/pages/recorded-log.js';
 import { MiniWriter, TestVolume } from '../storage/volume.js';
-import { aurora, tempDirectory, type CliResult } from './cli.js';
+import { aurora, type CliResult } from './cli.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 
@@ -42,13 +43,11 @@ const withoutProgress = (stderr: string): string => stderr.replace(/^verifying: 
 describe('aurora inspect wal --verify', function () {
   this.timeout(120_000);
   let log: RecordedLog;
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   /** The WAL's last segment is not full; it begins with this LSN. */
   let lastLsn: Lsn;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     log = await recordLog({ full_page_writes: 'off', wal_consistency_checking: 'all' }, async (server) => {
       const client = await server.client();
       for (const statement of TALL) await client.query(statement);
@@ -57,10 +56,7 @@ describe('aurora inspect wal --verify', function () {
     });
     lastLsn = log.records.at(-1)!.startLsn;
   });
-  after(async () => {
-    await log?.destroy();
-    await remove?.();
-  });
+  after(() => log?.destroy());
 
   const verify = (...args: string[]): Promise<CliResult> => aurora(['inspect', 'wal', '--verify', ...args]);
   const wal = (): string => path.join(log.finalDir, 'pg_wal');
@@ -74,7 +70,7 @@ describe('aurora inspect wal --verify', function () {
 
   /** A copy of the WAL's directory, in which `change` changed the segment that holds `at`. */
   async function changedLog(name: string, at: Lsn, change: (bytes: Buffer) => void): Promise<string> {
-    const directory = path.join(dir, name);
+    const directory = temp.path(name);
     await fs.cp(wal(), directory, { recursive: true });
     const file = path.join(directory, segmentAt(at));
     const bytes = await fs.readFile(file);
@@ -132,7 +128,7 @@ describe('aurora inspect wal --verify', function () {
     assert.ok(!report.verified && report.mismatched > 0);
     assert.equal(report.mismatches.length, report.mismatched);
     // Judged by other types, or up to there, the WAL is right.
-    assert.equal((await verify('--base', log.baseDir, directory, '-q', '--rmgr', 'Btree')).status, 0);
+    succeeded(await verify('--base', log.baseDir, directory, '-q', '--rmgr', 'Btree'));
     const before = await verify('--base', log.baseDir, directory, '-q', '--end', place);
     assert.deepEqual([before.status, before.stdout, withoutProgress(before.stderr)], [0, '', '']);
   });
@@ -161,7 +157,7 @@ describe('aurora inspect wal --verify', function () {
       new RegExp(`the WAL cannot be read beyond .*: WAL record at ${formatLsn(at.startLsn)} has checksum`),
     );
     const cut = await changedLog('cut', lastLsn, (bytes) => bytes.fill(0));
-    await fs.cp(path.join(log.finalDir, 'global'), path.join(dir, 'global'), { recursive: true });
+    await fs.cp(path.join(log.finalDir, 'global'), temp.path('global'), { recursive: true });
     const zeros = await verify('-q', cut);
     assert.equal(zeros.status, 1);
     assert.match(zeros.stdout, /the cluster's last checkpoint is at/);
@@ -185,7 +181,7 @@ describe('aurora inspect wal --verify', function () {
 
   it('refuses invalid base backups', async () => {
     for (const [args, says] of [
-      [['--base', path.join(dir, 'none'), wal()], /is not a PostgreSQL data directory/],
+      [['--base', temp.path('none'), wal()], /is not a PostgreSQL data directory/],
       [
         ['--base', log.finalDir, '--end', formatLsn(lastLsn), wal()],
         /the base is .* as of LSN .*, but the WAL/,
@@ -196,7 +192,7 @@ describe('aurora inspect wal --verify', function () {
       assert.equal(status, 1);
       assert.match(stderr, says);
     }
-    const { stderr } = await aurora(['inspect', 'wal', '--base', dir, wal()]);
+    const { stderr } = await aurora(['inspect', 'wal', '--base', temp.dir, wal()]);
     assert.match(stderr, /--verify/);
   });
 

@@ -10,20 +10,16 @@ import path from 'node:path';
 import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
-import { aurora, processesWith, tempDirectory, type CliResult } from './cli.js';
+import { aurora, mustRun, processesWith, type CliResult } from './cli.js';
 import { cancelRestart } from '../../src/cluster/daemons/daemon-process.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 describe('over the lifecycle of a cluster,', function () {
   this.timeout(240_000);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let root: string;
   let port: number;
-  const ok = async (...args: string[]): Promise<string> => {
-    const result = await aurora(args, { env: { AURORA_HOME: root } });
-    assert.equal(result.status, 0, `aurora ${args.join(' ')}: ${result.stderr}${result.stdout}`);
-    return result.stdout;
-  };
+  const ok = (...args: string[]): Promise<string> => mustRun(args, { env: { AURORA_HOME: root } });
   const fails = async (status: number, says: RegExp, ...args: string[]): Promise<CliResult> => {
     const result = await aurora(args, { env: { AURORA_HOME: root } });
     assert.equal(
@@ -43,15 +39,14 @@ describe('over the lifecycle of a cluster,', function () {
     new pg.Client({ host: '127.0.0.1', port, user: 'alice', password, database: 'postgres' });
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
-    root = path.join(dir, 'cluster');
+    root = temp.path('cluster');
     port = await freePort();
-    await fs.writeFile(path.join(dir, 'pw'), 'open sesame\n');
+    await fs.writeFile(temp.path('pw'), 'open sesame\n');
   });
 
   after(async () => {
     await aurora(['stop', '-D', root, '-m', 'immediate']);
-    await noneLeft().finally(remove);
+    await noneLeft();
   });
 
   it('initdb, interrupted, leaves no trace', async () => {
@@ -65,7 +60,7 @@ describe('over the lifecycle of a cluster,', function () {
   });
 
   it('initdb makes a cluster with a superuser, a password, a locale and settings; the second of two at once fails', async () => {
-    const args = `initdb -D ${root} -p ${port} -U alice --pwfile ${dir}/pw -E UTF8 --locale C -c work_mem=9MB -c deadlock_timeout=3s`;
+    const args = `initdb -D ${root} -p ${port} -U alice --pwfile ${temp.dir}/pw -E UTF8 --locale C -c work_mem=9MB -c deadlock_timeout=3s`;
     const both = await Promise.all([1, 2].map(() => aurora(args.split(' '))));
     const [made, refused] = both.sort((a, b) => a.status! - b.status!);
     assert.deepEqual([made!.status, refused!.status], [0, 1], made!.stderr + refused!.stderr);
@@ -94,7 +89,7 @@ describe('over the lifecycle of a cluster,', function () {
       /could not open log file ".*none.x": No such file or directory/,
       'start',
       '-l',
-      `${dir}/none/x`,
+      `${temp.dir}/none/x`,
     );
     assert.deepEqual(await processesWith(root), []);
   });
@@ -113,10 +108,9 @@ describe('over the lifecycle of a cluster,', function () {
   });
 
   it('start starts the cluster only once, with its log where asked for (a relative path)', async () => {
-    const result = await aurora(['start', '-l', 'pg.log'], { env: { AURORA_HOME: root }, cwd: dir });
-    assert.equal(result.status, 0, result.stderr);
-    assert.match(result.stdout, new RegExp(`server started on port ${port}`));
-    assert.match(await fs.readFile(path.join(dir, 'pg.log'), 'utf8'), /database system is ready/);
+    const result = await mustRun(['start', '-l', 'pg.log'], { env: { AURORA_HOME: root }, cwd: temp.dir });
+    assert.match(result, new RegExp(`server started on port ${port}`));
+    assert.match(await fs.readFile(temp.path('pg.log'), 'utf8'), /database system is ready/);
     await fails(1, /is already running/, 'start');
     const { running, storage, computes } = await report();
     assert.equal(running, true);
@@ -253,7 +247,7 @@ describe('over the lifecycle of a cluster,', function () {
       },
     });
     await late;
-    assert.equal(seen.status, 0, seen.stderr);
+    succeeded(seen);
     assert.equal(seen.stdout.trimEnd().split('\n').length, 2);
   });
 
@@ -278,7 +272,7 @@ describe('over the lifecycle of a cluster,', function () {
           },
         });
         await created;
-        assert.equal(seen.status, 0, seen.stderr);
+        succeeded(seen);
         const lines = seen.stdout.trimEnd().split('\n');
         assert.deepEqual(lines.slice(0, 2), before);
         assert.match(lines[2] ?? '', /CREATE_FILE_COPY/);
@@ -383,7 +377,7 @@ describe('over the lifecycle of a cluster,', function () {
       name: string,
       how: (file: string, size: number) => Promise<void>,
     ): Promise<CliResult> => {
-      const copy = path.join(dir, name);
+      const copy = temp.path(name);
       await fs.cp(path.join(root, 'storage/1/log'), copy, { recursive: true });
       const file = path.join(
         copy,

@@ -8,6 +8,7 @@ import type { RestoredTable } from '../../src/cluster/point-in-time/restore-tabl
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { FROM_BACKUPS, SHORT_HISTORY, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { succeeded } from '../helpers/fixture.js';
 
 const ROWS = ['psql', 'postgres', '-XAtc', `select string_agg(id::text, ' ' order by id) from item`];
 
@@ -44,11 +45,9 @@ describe('a moment before the history window', function () {
   describe('with encrypted backups', () => {
     before(async () => {
       const env = { AURORA_BACKUP_PASSPHRASE: 'only for this command' };
-      const configured = await history.run(
-        ['backup', 'configure', '--to', `file://${backups}`, '--encrypt'],
-        { env },
+      succeeded(
+        await history.run(['backup', 'configure', '--to', `file://${backups}`, '--encrypt'], { env }),
       );
-      assert.equal(configured.status, 0, configured.stderr);
       await eventually('there is a base backup', async () => (await cluster.status()).backup?.base);
       two = await history.write('insert into item values (2)');
       three = await history.write('insert into item values (3)');

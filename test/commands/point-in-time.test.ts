@@ -15,6 +15,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { freeze } from '../helpers/freeze.js';
 import { aurora, type CliResult } from './cli.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 /** History is removed after 4 MiB of WAL, unless a lease holds it. */
@@ -45,9 +46,7 @@ describe('among the point-in-time commands,', function () {
 
   after(() => cluster?.destroy());
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(20));
-  });
+  printOnFailure(() => cluster.logs(20));
 
   const run = (args: string[], input?: string): Promise<CliResult> =>
     aurora(args, { env, ...(input !== undefined && { input }) });
@@ -60,9 +59,7 @@ describe('among the point-in-time commands,', function () {
   }
 
   async function said(result: Promise<CliResult>): Promise<string> {
-    const { status, stdout, stderr } = await result;
-    assert.equal(status, 0, stderr);
-    return stdout;
+    return succeeded(await result).stdout;
   }
 
   /** Waits until no process, directory or record of a session is left. */

@@ -1,14 +1,15 @@
 /** The generated pages, docs/reference/REFERENCE.md and docs/reference/JSON.md, are those of the sources as they are. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { succeeded } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const PAGE = 'docs/reference/REFERENCE.md';
 
-function check(root: string, script = 'bin/make-reference.js'): { status: number | null; stderr: string } {
+function check(root: string, script = 'bin/make-reference.js'): SpawnSyncReturns<string> {
   const args = [path.join(root, script), '--check'];
   return spawnSync(process.execPath, args, { encoding: 'utf8' });
 }
@@ -29,13 +30,11 @@ describe('the reference', function () {
   this.timeout(120_000);
 
   it('is up to date with the sources', () => {
-    const { status, stderr } = check(ROOT);
-    assert.equal(status, 0, stderr);
+    succeeded(check(ROOT));
   });
 
   it('has the fields of --json as the types declare them', () => {
-    const { status, stderr } = check(ROOT, 'bin/make-json-page.js');
-    assert.equal(status, 0, stderr);
+    succeeded(check(ROOT, 'bin/make-json-page.js'));
   });
 
   it('is reported when it is out of date, and left as it is', () => {

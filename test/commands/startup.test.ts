@@ -11,7 +11,8 @@ import { lsn } from '../../src/engine/lsn.js';
 import { segmentFileName } from '../../src/engine/wal/segments.js';
 import { encodeLogicalMessage } from '../../src/engine/wal/writer.js';
 import { buildLog, SEGMENT } from '../engine/wal/log-builder.js';
-import { aurora, tempDirectory } from './cli.js';
+import { aurora, mustRun } from './cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 /** An account that owns nothing. */
 const NOBODY = 65534;
@@ -62,26 +63,23 @@ interface Case {
 
 describe('the modules that a command loads', function () {
   this.timeout(120_000);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let segment: string;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     const mainData = encodeLogicalMessage({ prefix: 'p', content: Buffer.from('m') });
     const log = Buffer.alloc(SEGMENT);
     buildLog(lsn(SEGMENT), [{ mainData }, { mainData }]).bytes.copy(log);
-    segment = path.join(dir, segmentFileName(1, 1, SEGMENT));
+    segment = temp.path(segmentFileName(1, 1, SEGMENT));
     await fs.writeFile(segment, log);
   });
-  after(() => remove());
 
   /**
    * Runs a command; the files that it loaded, relative to the package,
    * and the modules of the bundle that it ran, by their sources.
    */
   async function loadedBy({ args, status, says }: Case): Promise<{ files: string[]; modules: string[] }> {
-    const directory = await fs.mkdtemp(path.join(dir, 'coverage-'));
+    const directory = await fs.mkdtemp(temp.path('coverage-'));
     const ran = await aurora(args(), { env: { NODE_V8_COVERAGE: directory } });
     assert.equal(ran.status, status, ran.stderr);
     assert.match(ran.stdout + ran.stderr, says);
@@ -129,7 +127,7 @@ describe('the modules that a command loads', function () {
       says: /LogicalMessage.*\n.*LogicalMessage/,
     },
     'psql with a host': {
-      args: () => ['psql', '-h', path.join(dir, 'nobody'), '-c', 'select 1'],
+      args: () => ['psql', '-h', temp.path('nobody'), '-c', 'select 1'],
       unused: but('client'),
       files: 4,
       modules: 130,
@@ -137,7 +135,7 @@ describe('the modules that a command loads', function () {
       says: /No such file or directory/,
     },
     'a command of a cluster that is not there': {
-      args: () => ['controldata', '-D', path.join(dir, 'none')],
+      args: () => ['controldata', '-D', temp.path('none')],
       unused: but('manifest', 'network'),
       files: 20, // SQLite has 13 or 15, by its release
       modules: 256,
@@ -165,24 +163,21 @@ describe('the modules that a command loads', function () {
 
 describe("V8's compiled code of the bundle", function () {
   this.timeout(120_000);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let cli: string;
 
   /** Copies the package without V8's compiled code. */
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
-    cli = path.join(dir, 'dist/cli');
+    cli = temp.path('dist/cli');
     await fs.mkdir(cli, { recursive: true });
-    await fs.mkdir(path.join(dir, 'bin'));
+    await fs.mkdir(temp.path('bin'));
     const scripts = ['bin/run.js', 'bin/node-version.js', 'bin/with-code.js'];
     for (const file of ['package.json', 'oclif.manifest.json', ...scripts, BUNDLE])
-      await fs.copyFile(path.join(ROOT, file), path.join(dir, file));
+      await fs.copyFile(path.join(ROOT, file), temp.path(file));
   });
-  after(() => remove());
 
   const version = async (uid?: number): Promise<void> => {
-    const program = path.join(dir, 'bin/run.js');
+    const program = temp.path('bin/run.js');
     const ran = await aurora(['--version'], { program, ...(uid === undefined ? {} : { uid }) });
     assert.deepEqual([ran.status, ran.stderr], [0, '']);
     assert.match(ran.stdout, /^openaurora\/\d/);
@@ -233,24 +228,24 @@ describe("V8's compiled code of the bundle", function () {
   });
 
   it('is kept apart for a command that succeeds, and not for an unknown one', async () => {
-    const program = path.join(dir, 'bin/run.js');
+    const program = temp.path('bin/run.js');
     assert.equal((await aurora(['nonsense'], { program })).status, 1);
     assert.equal((await kept()).length, 1);
-    assert.equal((await aurora(['status', '--help'], { program })).status, 0);
+    await mustRun(['status', '--help'], { program });
     assert.equal((await kept()).filter(({ name }) => name.endsWith('-status.code')).length, 1);
   });
 
   it('is one file for all the rarer commands', async () => {
     const before = (await kept()).length;
     for (const command of ['createdb', 'logs', 'promote'])
-      assert.equal((await aurora([command, '--help'], { program: path.join(dir, 'bin/run.js') })).status, 0);
+      await mustRun([command, '--help'], { program: temp.path('bin/run.js') });
     assert.equal((await kept()).length, before + 1);
   });
 
   it('is not used for another bundle', async () => {
     const before = await kept();
     const later = new Date(Date.now() + 60_000);
-    await fs.utimes(path.join(dir, BUNDLE), later, later);
+    await fs.utimes(temp.path(BUNDLE), later, later);
     await version();
     assert.equal((await kept()).length, before.length + 1);
   });

@@ -15,6 +15,7 @@ import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { aurora, type CliResult } from './cli.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { succeeded } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 
@@ -162,8 +163,7 @@ describe('a record that cannot be replayed', function () {
   });
 
   it('is listed by inspect wal, which needs no ingest', async () => {
-    const { status, stdout, stderr } = await broken.run('inspect', 'wal', '--start', applied);
-    assert.equal(status, 0, stderr);
+    const { stdout } = succeeded(await broken.run('inspect', 'wal', '--start', applied));
     const lines = stdout.trimEnd().split('\n');
     assert.equal(lines.length, 1);
     assert.match(lines[0]!, /^rmgr: custom128 .* desc: UNKNOWN \(10\) rmid: 128$/);
@@ -191,8 +191,7 @@ describe('a record that cannot be replayed', function () {
     const { error } = JSON.parse(json.stdout) as { error: { code: string; message: string } };
     assert.equal(error.code, 'INGEST_STOPPED');
     assert.ok(error.message.includes(at));
-    const before = await broken.run('inspect', 'page', broken.relation, '0', '--lsn', applied);
-    assert.equal(before.status, 0, before.stderr);
+    const before = succeeded(await broken.run('inspect', 'page', broken.relation, '0', '--lsn', applied));
     assert.match(before.stdout, /Heap/i);
   });
 

@@ -17,7 +17,8 @@ import type { NodeStatus } from '../../src/net/node-status.js';
 import { loadSecret } from '../../src/net/security/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually } from '../helpers/cluster.js';
-import { aurora, processesWith, tempDirectory } from './cli.js';
+import { aurora, mustRun, processesWith } from './cli.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 /**
  * Another host, as far as one machine can be one: only this address of the loopback network is listened on.
@@ -26,16 +27,11 @@ const ELSEWHERE = '127.0.0.2';
 
 describe('aurora storage', function () {
   this.timeout(600_000);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let root: string;
   let lone: string;
 
-  const ok = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: root } });
-    assert.equal(status, 0, `aurora ${args.join(' ')}: ${stderr}${stdout}`);
-    return stdout;
-  };
+  const ok = (...args: string[]): Promise<string> => mustRun(args, { env: { AURORA_HOME: root } });
   const fails = async (says: RegExp, ...args: string[]): Promise<void> => {
     const { status, stderr } = await aurora(args, { env: { AURORA_HOME: root } });
     assert.equal(status, 1, `aurora ${args.join(' ')}`);
@@ -47,16 +43,14 @@ describe('aurora storage', function () {
     JSON.parse(await ok('storage', 'status', '--json', '-D', lone)) as NodeStatus;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
-    [root, lone] = [path.join(dir, 'cluster'), path.join(dir, 'lone')];
+    [root, lone] = [temp.path('cluster'), temp.path('lone')];
     await ok('initdb', '-p', String(await freePort()), '--zones', '3', '-A', 'trust');
     await ok('start');
   });
   after(async () => {
     await aurora(['storage', 'stop', '-D', lone]);
     await aurora(['stop', '-D', root, '-m', 'immediate']);
-    const left = await processesWith(dir);
-    await remove();
+    const left = await processesWith(temp.dir);
     assert.deepEqual(left, [], 'processes are left');
   });
 
@@ -82,7 +76,7 @@ describe('aurora storage', function () {
   });
 
   it('starts the other nodes although one cannot start', async () => {
-    const [second, away] = [path.join(root, 'storage', '2'), path.join(dir, 'away')];
+    const [second, away] = [path.join(root, 'storage', '2'), temp.path('away')];
     for (const id of ['2', '3']) await ok('storage', 'stop', id);
     await fs.rename(second, away);
     try {
@@ -95,7 +89,7 @@ describe('aurora storage', function () {
   });
 
   it('names each node that cannot start, also when silent or asked to move the WAL', async () => {
-    const away = path.join(dir, 'away');
+    const away = temp.path('away');
     for (const id of ['2', '3']) await ok('storage', 'stop', id);
     const { port } = Cluster.use(root, ({ manifest }) => manifest.storageNodes.find(({ id }) => id === '3')!);
     const holder = net.createServer((peer) => peer.destroy()).listen(port, '127.0.0.1');
@@ -108,14 +102,7 @@ describe('aurora storage', function () {
         'start',
         '-s',
       );
-      await fails(
-        /storage node 2: its directory/,
-        'storage',
-        'start',
-        '2',
-        '--wal-dir',
-        path.join(dir, 'wal'),
-      );
+      await fails(/storage node 2: its directory/, 'storage', 'start', '2', '--wal-dir', temp.path('wal'));
       await fs.writeFile(path.join(root, 'storage', '2'), '');
       await fails(/storage node 2: .*Not a directory.*; storage node 3: port/, 'storage', 'start', '-s');
     } finally {
@@ -140,7 +127,7 @@ describe('aurora storage', function () {
     const { volume, storage } = await report();
     const address = `${ELSEWHERE}:${await freePort(ELSEWHERE)}`;
     const members = storage.map(({ host, port }) => `${host}:${port}`).join(',');
-    const secret = path.join(dir, 'secret');
+    const secret = temp.path('secret');
     await fs.copyFile(path.join(root, 'secret'), secret);
     const start = ['storage', 'start', '-D', lone, '--join', members, '--listen', address];
     await fails(/--join needs --secret-file, too/, ...start, '--volume', volume.id, '--node', 'far');
@@ -180,11 +167,11 @@ describe('aurora storage', function () {
 
   it('keeps history for the configured time, also on a node that was down', async () => {
     await ok('storage', 'stop', '2');
-    const { status, stdout, stderr } = await aurora(
-      ['storage', 'configure', '--history-window', '36h', '--history-bytes', '20GB'],
-      { env: { AURORA_HOME: root } },
+    const { stdout, stderr } = succeeded(
+      await aurora(['storage', 'configure', '--history-window', '36h', '--history-bytes', '20GB'], {
+        env: { AURORA_HOME: root },
+      }),
     );
-    assert.equal(status, 0, stderr);
     assert.equal(stdout, 'history is kept for 36 h, but no more than 20 GB of WAL\n');
     assert.match(stderr, /^warning: storage 2: cannot connect/);
     await ok('storage', 'start', '2');
@@ -227,7 +214,7 @@ describe('aurora storage', function () {
 
   it('keeps the time at which history begins over a crash, after the only node was replaced', async () => {
     await ok('stop', '-m', 'immediate');
-    root = path.join(dir, 'single');
+    root = temp.path('single');
     const ask = async (sql: string, ...more: string[]): Promise<string> =>
       (await ok('psql', ...more, '-XAtc', sql, 'postgres')).trim();
     await ok('initdb', '-p', String(await freePort()), '--storage-nodes', '1', '-A', 'trust');

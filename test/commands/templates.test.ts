@@ -2,8 +2,7 @@
 // accept them, each command and flag that they name exists, and each daemon that they start is in the package.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { existsSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { load, loadAll, YAML11_SCHEMA } from 'js-yaml';
 import {
@@ -11,6 +10,7 @@ import {
   STORAGE_ENVIRONMENT,
   type DaemonKind,
 } from '../../src/cluster/daemons/daemon-process.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const SYSTEMD = path.join(ROOT, 'templates/systemd');
@@ -45,6 +45,7 @@ function unit(file: string): [string, string][] {
 }
 
 describe('templates', () => {
+  const temp = useDirectory('for each test');
   const units = readdirSync(SYSTEMD).filter((file) => file.endsWith('.service'));
 
   const commands = (): Record<string, { flags: Flags }> =>
@@ -118,33 +119,28 @@ describe('templates', () => {
   });
 
   it('pass systemd-analyze verify', function () {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-units-'));
-    try {
-      // Programs that are not installed here would be found missing: a program that is stands in for them.
-      for (const file of units)
-        writeFileSync(
-          path.join(dir, file),
-          readFileSync(path.join(SYSTEMD, file), 'utf8')
-            .replace(/^(Exec\w+)=\S+/gm, '$1=/bin/true')
-            .replaceAll('openaurora', 'root'),
-        );
-      const { error, stdout, stderr } = spawnSync(
-        'systemd-analyze',
-        ['verify', '--man=no', ...units.map((file) => path.join(dir, file))],
-        { encoding: 'utf8' },
+    // Programs that are not installed here would be found missing: a program that is stands in for them.
+    for (const file of units)
+      writeFileSync(
+        temp.path(file),
+        readFileSync(path.join(SYSTEMD, file), 'utf8')
+          .replace(/^(Exec\w+)=\S+/gm, '$1=/bin/true')
+          .replaceAll('openaurora', 'root'),
       );
-      if (error) this.skip();
-      const about = (stdout + stderr)
-        .split('\n')
-        .filter((line) => line.includes(dir) || /^(openaurora|root)/.test(line));
-      // systemd before 254 ignores these two.
-      assert.deepEqual(
-        about.filter((line) => !/Unknown key.*'Restart(Steps|MaxDelaySec)'/.test(line)),
-        [],
-      );
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
+    const { error, stdout, stderr } = spawnSync(
+      'systemd-analyze',
+      ['verify', '--man=no', ...units.map((file) => temp.path(file))],
+      { encoding: 'utf8' },
+    );
+    if (error) this.skip();
+    const about = (stdout + stderr)
+      .split('\n')
+      .filter((line) => line.includes(temp.dir) || /^(openaurora|root)/.test(line));
+    // systemd before 254 ignores these two.
+    assert.deepEqual(
+      about.filter((line) => !/Unknown key.*'Restart(Steps|MaxDelaySec)'/.test(line)),
+      [],
+    );
   });
 
   it('have scripts that the shell can parse', () => {

@@ -1,10 +1,10 @@
 /** Every file of tests is run by one of the three tiers (bin/tiers.js), and CI and the nightly workflow run those. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { importsOf } from '../helpers/imports.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
@@ -54,6 +54,7 @@ function readTiers(): Tiers {
 const filesOf = (steps: Step[]): string[] => steps.flatMap(({ files }) => files);
 
 describe('the tiers of tests', () => {
+  const temp = useDirectory('for each test');
   let tiers: Tiers;
   let steps: Step[];
   before(() => {
@@ -139,17 +140,12 @@ describe('the tiers of tests', () => {
   });
 
   it('fail a test that leaves a rejection unhandled', () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-rejection-'));
-    try {
-      const file = path.join(dir, 'lost.test.mjs');
-      writeFileSync(file, "it('waits', (_done) => void Promise.reject(new Error('lost')));");
-      const args = ['node_modules/mocha/bin/mocha.js', '--timeout=5000', file];
-      const { status, stdout } = spawnSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' });
-      assert.equal(status, 1);
-      assert.match(stdout, /Uncaught Error: lost/);
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
+    const file = temp.path('lost.test.mjs');
+    writeFileSync(file, "it('waits', (_done) => void Promise.reject(new Error('lost')));");
+    const args = ['node_modules/mocha/bin/mocha.js', '--timeout=5000', file];
+    const { status, stdout } = spawnSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' });
+    assert.equal(status, 1);
+    assert.match(stdout, /Uncaught Error: lost/);
   });
 
   it('are run by CI, by the nightly workflow and before a release', () => {

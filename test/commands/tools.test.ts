@@ -15,6 +15,7 @@ import type { LeaseReport, VolumeReport } from '../../src/inspect/volume/report.
 import { TestCluster, eventually } from '../helpers/cluster.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
 import { PROGRAM, aurora, type CliOptions, type CliResult } from './cli.js';
+import { succeeded } from '../helpers/fixture.js';
 
 describe('on a running cluster,', function () {
   this.timeout(120_000);
@@ -261,13 +262,9 @@ describe('on a running cluster,', function () {
     });
 
     it('sets the setting of a library that is not loaded yet, and lists with quoted names', async () => {
-      const { status, stderr } = await run([
-        'config',
-        'set',
-        'cron.database_name=app',
-        'search_path="$user", "a,b"',
-      ]);
-      assert.equal(status, 0, stderr);
+      const { stderr } = succeeded(
+        await run(['config', 'set', 'cron.database_name=app', 'search_path="$user", "a,b"']),
+      );
       assert.match(stderr, /no loaded library defines cron\.database_name:/);
       assert.equal(await ok('config', 'get', 'cron.database_name', 'search_path'), 'app\n"$user", "a,b"\n');
       await ok('config', 'reset', 'cron.database_name', 'search_path');

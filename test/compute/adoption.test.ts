@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
@@ -27,6 +26,7 @@ import { testedLibrary } from '../helpers/cold-postgres.js';
 import { flipBit, overwrite } from '../helpers/damage-file.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 import { packSorted } from '../helpers/sorted-forks.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const [KEPT, STORED] = [7, 9];
 const PLACE = { spcOid: 1663, dbOid: 5 };
@@ -39,13 +39,13 @@ function keptPage(special = BLCKSZ): Buffer {
 }
 
 describe('a kept cache', () => {
-  let root: string;
+  const temp = useDirectory('for each test');
   let program: string;
   let library: string;
   let agent: PageAgent | undefined;
   let driver: Driver | undefined;
   let warnings: string[];
-  const at = (...names: string[]): string => path.join(root, ...names);
+  const at = (...names: string[]): string => temp.path(...names);
 
   before(async function () {
     if (process.platform !== 'linux') this.skip();
@@ -54,7 +54,6 @@ describe('a kept cache', () => {
   after(() => program && fs.rmSync(path.dirname(program), { recursive: true }));
 
   beforeEach(() => {
-    root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'oa-adopt-')));
     for (const dir of ['old/data/global', 'old/data/base/5', 'old/maps/base/5', 'new/data/base'])
       fs.mkdirSync(at(dir), { recursive: true });
     fs.writeFileSync(at('old/data/global/pg_control'), 'control');
@@ -65,7 +64,6 @@ describe('a kept cache', () => {
     await driver?.end();
     await agent?.close();
     agent = driver = undefined;
-    fs.rmSync(root, { recursive: true });
   });
 
   /** A file of the last run, with a mark for each block. By default it is a table's, written at the end of the WAL. */
@@ -204,7 +202,7 @@ describe('a kept cache', () => {
   });
 
   it('is not found if a build without stamps has left it, even one of the same version', async () => {
-    const install = { bindir: root, version: '18.0', runAs: null } as unknown as PgInstall;
+    const install = { bindir: temp.dir, version: '18.0', runAs: null } as unknown as PgInstall;
     keep([ownRelease(), '18.0', at('postgres'), '', '', process.getuid!()].join(' '));
     assert.equal(await findCache(at('pgdata'), programsOf(install)), 'upgrade');
   });

@@ -1,27 +1,24 @@
 /** Sockets are created only at paths that the system accepts. */
 import assert from 'node:assert/strict';
+import 'node:child_process'; // keeps this file in the second tier (bin/tiers.js)
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
-import path from 'node:path';
 import { controlSocketPath, fitsSocketPaths } from '../../src/compute/control/status.js';
-import { tempDirectory } from '../commands/cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('the control socket', () => {
+  const temp = useDirectory('for each test');
+
   it('fits into every accepted directory, with the longest name of a compute', async () => {
-    const { dir, remove } = await tempDirectory();
-    try {
-      let directory = path.join(dir, 'f');
-      while (fitsSocketPaths(`${directory}f`)) directory += 'f';
-      await fs.mkdir(directory);
-      const socket = controlSocketPath(directory, 'c'.repeat(32));
-      const server = net.createServer().listen(socket);
-      await once(server, 'listening');
-      assert.ok((await fs.stat(socket)).isSocket());
-      server.close();
-      assert.equal(Buffer.byteLength(socket), 107);
-    } finally {
-      await remove();
-    }
+    let directory = temp.path('f');
+    while (fitsSocketPaths(`${directory}f`)) directory += 'f';
+    await fs.mkdir(directory);
+    const socket = controlSocketPath(directory, 'c'.repeat(32));
+    const server = net.createServer().listen(socket);
+    await once(server, 'listening');
+    assert.ok((await fs.stat(socket)).isSocket());
+    server.close();
+    assert.equal(Buffer.byteLength(socket), 107);
   });
 });

@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { pino } from 'pino';
 import {
@@ -20,6 +19,7 @@ import { knownContents, readEach, writeBaseline } from '../../src/compute/settin
 import { SettingsWarnings } from '../../src/compute/settings/trial.js';
 import { setEditsAside, takeEdits } from '../../src/compute/settings/take-edits.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const CONF = 'postgresql.conf';
 const HBA = 'pg_hba.conf';
@@ -33,6 +33,7 @@ const VOLUME: Record<string, string> = {
 };
 
 describe('a start with edits that the volume does not have', () => {
+  const temp = useDirectory('for each test');
   let server: PlainPostgres;
   let former: RunDirs;
   let next: RunDirs;
@@ -51,9 +52,7 @@ describe('a start with edits that the volume does not have', () => {
   });
   after(() => server?.destroy());
   beforeEach(async () => {
-    const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-edits-'));
-    await fs.chmod(root, 0o711);
-    const dirs = computeDirs(root, root, 'one');
+    const dirs = computeDirs(temp.dir, temp.dir, 'one');
     [former, next] = [await newRunDirs(dirs, true), await newRunDirs(dirs, true)];
     for (const term of [former, next]) {
       await fs.mkdir(term.data);
@@ -69,7 +68,6 @@ describe('a start with edits that the volume does not have', () => {
     publishRun(former);
     context = { install: server.install, warnings: new SettingsWarnings(), log: pino({ level: 'silent' }) };
   });
-  afterEach(() => fs.rm(next.root, { recursive: true }));
 
   async function assertCopied(name: string, why: RegExp): Promise<void> {
     const stored = await read(next.data, name);

@@ -3,29 +3,26 @@
  * and nothing is kept for long.
  */
 import assert from 'node:assert/strict';
+import 'node:child_process'; // keeps this file in the second tier (bin/tiers.js)
 import { promises as fs } from 'node:fs';
-import path from 'node:path';
 import { FirstReads } from '../../src/compute/pagein/first-reads.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
-import { tempDirectory } from '../commands/cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const page = (file: string, block: number): Buffer => Buffer.alloc(BLCKSZ, `${file} ${block} `);
 const pages = (file: string, first: number, count: number): Buffer =>
   Buffer.concat(Array.from({ length: count }, (_, i) => page(file, first + i)));
 
 describe('the first reads of a point-in-time session', () => {
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory('for each test');
   let asked: string[] = [];
 
-  beforeEach(async () => {
-    ({ dir, remove } = await tempDirectory());
+  beforeEach(() => {
     asked = [];
   });
-  afterEach(() => remove());
 
   const session = async (fails: string | null = null): Promise<FirstReads> => {
-    const reads = new FirstReads(dir, (file, first, count) => {
+    const reads = new FirstReads(temp.dir, (file, first, count) => {
       asked.push(`${file} ${first} ${count}`);
       return file === fails ? Promise.reject(new Error('gone')) : Promise.resolve(pages(file, first, count));
     });
@@ -55,10 +52,10 @@ describe('the first reads of a point-in-time session', () => {
     await first.end();
     assert.equal(await (await session('base/5/1259')).take('base/5/1259', 0, 1), null);
 
-    const [observe] = await fs.readdir(dir);
+    const [observe] = await fs.readdir(temp.dir);
     for (const text of ['', '{}', '[null, ["x"], ["x", -1, 1], ["x", 0, 1e9]]']) {
       asked = [];
-      await fs.writeFile(path.join(dir, observe!), text);
+      await fs.writeFile(temp.path(observe!), text);
       await (await session()).end();
       assert.deepEqual(asked, [], text);
     }

@@ -1,13 +1,13 @@
 /** The list of a parent's blocks for a new branch, made by the real library from files without a server. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { RemoteFiles } from '../../src/compute/pagein/files.js';
 import type { PgInstall } from '../../src/postgres/install.js';
 import { hotRuns, listHotBlocks, type Prewarmer } from '../../src/compute/warm/prewarm.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const BLOCKS = 640;
 /** As in marks.h. */
@@ -15,7 +15,7 @@ const PRESENT = 2;
 
 describe('the blocks that a server has in use', function () {
   this.timeout(60_000);
-  let root: string;
+  const temp = useDirectory();
   let prewarmer: Prewarmer;
 
   /** All blocks are present, but the kernel has only the even ones in memory: the others are holes. */
@@ -34,25 +34,21 @@ describe('the blocks that a server has in use', function () {
 
   before(async function () {
     if (process.platform !== 'linux') this.skip();
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-hot-'));
     // The library takes over before main(), so any program with this name will do.
-    await fs.copyFile('/bin/sh', path.join(root, 'postgres'));
+    await fs.copyFile('/bin/sh', temp.path('postgres'));
     prewarmer = {
-      install: { bindir: root, runAs: null } as unknown as PgInstall,
+      install: { bindir: temp.dir, runAs: null } as unknown as PgInstall,
       pagein: {
         library: await testedLibrary(),
-        dataDir: path.join(root, 'data'),
-        mapsDir: path.join(root, 'maps'),
-        agentSocket: path.join(root, 'agent'),
+        dataDir: temp.path('data'),
+        mapsDir: temp.path('maps'),
+        agentSocket: temp.path('agent'),
         timeoutMs: 20_000,
       },
       signal: new AbortController().signal,
     };
     await addPartlyCached('base/5/20000', BLOCKS);
     await addPartlyCached('base/5/20001', 10);
-  });
-  after(async () => {
-    if (root) await fs.rm(root, { recursive: true, force: true });
   });
 
   it('are given to a branch in long runs, the small relation first', async () => {
@@ -62,7 +58,7 @@ describe('the blocks that a server has in use', function () {
   });
 
   it('are listed for the next start with those in memory first', async () => {
-    const file = path.join(root, 'list');
+    const file = temp.path('list');
     await listHotBlocks(prewarmer, file, 100 * BLCKSZ);
     const lines = (await fs.readFile(file, 'utf8')).trimEnd().split('\n');
     assert.equal(lines.length, 100);

@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, promises as fs, readdirSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { defaultReadAhead } from '../../src/engine/policies/read-ahead.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
@@ -20,6 +19,7 @@ import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { TEST_MAJOR } from '../helpers/major.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const BLOCK = 8192;
 
@@ -49,7 +49,7 @@ const FILES = [
 ];
 
 describe('files that are created on first use', function () {
-  let root: string;
+  const temp = useDirectory('for each test');
   let program: string;
   let library: string;
   let source: FakePageSource;
@@ -71,15 +71,14 @@ describe('files that are created on first use', function () {
   });
 
   beforeEach(async () => {
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-late-'));
     for (const fork of FILES) {
       const name = relationPath(fork, fork.fork, TEST_MAJOR);
-      mkdirSync(path.join(root, 'storage', path.dirname(name)), { recursive: true });
+      mkdirSync(temp.path('storage', path.dirname(name)), { recursive: true });
       const pages = Array.from({ length: fork.nblocks }, (_, b) => Buffer.alloc(BLOCK, b + 1));
-      await fs.writeFile(path.join(root, 'storage', name), Buffer.concat(pages));
+      await fs.writeFile(temp.path('storage', name), Buffer.concat(pages));
     }
     for (const { spcOid, dbOid } of FILES)
-      mkdirSync(path.join(root, 'data', path.dirname(databaseDir(spcOid, dbOid, TEST_MAJOR))), {
+      mkdirSync(temp.path('data', path.dirname(databaseDir(spcOid, dbOid, TEST_MAJOR))), {
         recursive: true,
       });
     const manifest = { relations: packSorted(FILES), databases: [{ spcOid: 1663, dbOid: 77 }] };
@@ -87,8 +86,8 @@ describe('files that are created on first use', function () {
     asked = [];
     failure = null;
     directories = new DatabaseDirectories({
-      dataDir: path.join(root, 'data'),
-      mapsDir: path.join(root, 'maps'),
+      dataDir: temp.path('data'),
+      mapsDir: temp.path('maps'),
       owner: null,
       databases: frame.databases,
       relmaps: [],
@@ -98,11 +97,11 @@ describe('files that are created on first use', function () {
       },
       readFork: () => Promise.reject(new Error('nothing is unlogged here')),
     });
-    source = new FakePageSource(path.join(root, 'storage'));
+    source = new FakePageSource(temp.path('storage'));
     agent = new PageAgent(source, {
-      socketPath: path.join(root, 'agent'),
+      socketPath: temp.path('agent'),
       directories,
-      maps: new MapFiles(path.join(root, 'maps')),
+      maps: new MapFiles(temp.path('maps')),
       readAhead: { policy: defaultReadAhead({ windowBlocks: 0 }) },
     });
     await agent.start();
@@ -114,25 +113,22 @@ describe('files that are created on first use', function () {
       await driver.end();
     }
     await agent.close();
-    rmSync(root, { recursive: true, force: true });
   });
 
   function drive(): Driver {
     const env = pageinEnvironment({
       library,
-      dataDir: path.join(root, 'data'),
-      mapsDir: path.join(root, 'maps'),
-      agentSocket: path.join(root, 'agent'),
+      dataDir: temp.path('data'),
+      mapsDir: temp.path('maps'),
+      agentSocket: temp.path('agent'),
       timeoutMs: 10_000,
     });
-    const driver = new Driver(
-      spawn(program, { cwd: path.join(root, 'data'), env: { ...process.env, ...env } }),
-    );
+    const driver = new Driver(spawn(program, { cwd: temp.path('data'), env: { ...process.env, ...env } }));
     drivers.push(driver);
     return driver;
   }
 
-  const isMade = (name: string): boolean => existsSync(path.join(root, 'data', name));
+  const isMade = (name: string): boolean => existsSync(temp.path('data', name));
   const names = async (d: Driver, directory: string): Promise<string[]> =>
     (await d.call(`list ${directory}`)).trim().split(' ').sort();
 
@@ -140,7 +136,7 @@ describe('files that are created on first use', function () {
     const d = drive();
     assert.equal(await d.call('access base/5/100'), '0');
     assert.equal(await d.call('stat base/5/100'), String(20 * BLOCK));
-    assert.equal(await d.call(`lstat ${path.join(root, 'data/base/5/100_fsm')}`), String(2 * BLOCK));
+    assert.equal(await d.call(`lstat ${temp.path('data/base/5/100_fsm')}`), String(2 * BLOCK));
     assert.equal(await d.call('stat global/1262'), String(BLOCK));
     assert.equal(isMade('base/5/100'), false);
     const fd = await d.call('open base/5/100 w');
@@ -168,7 +164,7 @@ describe('files that are created on first use', function () {
     assert.deepEqual(asked, [5], 'storage is asked once');
     assert.deepEqual(await names(all[5]!, 'base/77'), [''], 'one without relations');
     assert.equal(await all[5]!.call('access base/78'), '-1 No such file or directory');
-    assert.deepEqual(readdirSync(path.join(root, 'data/base')).sort(), ['5', '77']);
+    assert.deepEqual(readdirSync(temp.path('data/base')).sort(), ['5', '77']);
   });
 
   it('report a directory that cannot be made as an error, not as missing', async () => {
@@ -230,7 +226,7 @@ describe('files that are created on first use', function () {
     assert.deepEqual(await names(d, 'base/5'), all);
     await d.call('open base/5/100 r');
     await d.call('open base/5/999 wc');
-    assert.deepEqual(await names(d, path.join(root, 'data/base/5/')), [...all, '999']);
+    assert.deepEqual(await names(d, temp.path('data/base/5/')), [...all, '999']);
     await d.call('unlink base/5/200');
     await d.call('unlink base/5/100');
     assert.deepEqual(await names(d, 'base/5'), ['100_fsm', '300', '999']);
@@ -250,15 +246,15 @@ describe('files that are created on first use', function () {
     assert.deepEqual(new Set(seen), new Set(['8192 20x8192']));
     const fd = await all[1]!.call('open base/5/100 r');
     assert.equal(await all[1]!.call(`pread ${fd} ${BLOCK} 0`), '8192 99x8192');
-    assert.deepEqual(readdirSync(path.join(root, 'maps/base/5')), ['100']);
+    assert.deepEqual(readdirSync(temp.path('maps/base/5')), ['100']);
   });
 
   it('can be made by the daemon before PostgreSQL runs', async () => {
     await directories.make('base/5');
-    const late = LateFiles.open(path.join(root, 'maps'), 'base/5');
-    const files = new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'));
+    const late = LateFiles.open(temp.path('maps'), 'base/5');
+    const files = new RemoteFiles(temp.path('data'), temp.path('maps'));
     for (const name of ['base/5/100_fsm', 'base/5/100_fsm', 'base/5/999']) late.make(name, files, TEST_MAJOR);
-    assert.deepEqual(readdirSync(path.join(root, 'data/base/5')), ['100_fsm']);
+    assert.deepEqual(readdirSync(temp.path('data/base/5')), ['100_fsm']);
     const d = drive();
     assert.equal(await d.call('fopen base/5/100_fsm'), '16384 1x8192 2x8192');
     assert.equal(await d.call('unlink base/5/100_fsm'), '0');

@@ -1,33 +1,30 @@
 /** The daemon's end of the library's ring delivers each record once, and counts those that it has missed. */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { LibraryEvents } from '../../src/compute/trace/library-events.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const SLOTS = 32_768;
 
 describe("the library's reports", () => {
-  let mapsDir: string;
+  const temp = useDirectory('for each test');
   let events: LibraryEvents;
   let fd: number;
   let seen: number[];
 
   beforeEach(() => {
-    mapsDir = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-events-'));
     seen = [];
     events = new LibraryEvents({
-      mapsDir,
+      mapsDir: temp.dir,
       owner: null,
       policy: { onRead: ({ first }) => seen.push(first) },
       onError: assert.ifError,
     });
-    fd = fs.openSync(path.join(mapsDir, 'trace'), 'r+');
+    fd = fs.openSync(temp.path('trace'), 'r+');
   });
   afterEach(() => {
     events.close();
     fs.closeSync(fd);
-    fs.rmSync(mapsDir, { recursive: true });
   });
 
   /** Writes a read of the block with the record's number, or only its first bytes. */

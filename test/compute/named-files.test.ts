@@ -4,23 +4,21 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { packFiles, unpackFiles, writeFiles } from '../../src/compute/files/file-bundle.js';
 import { namedFiles } from '../../src/compute/files/named-files.js';
 import { addBundle } from '../../src/compute/files/volume-bundles.js';
 import { NAMED_FILES } from '../../src/compute/files/volume-files.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('files that settings name', () => {
-  let root: string;
+  const temp = useDirectory('for each test');
   let dir: string;
 
   beforeEach(async () => {
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-named-'));
-    dir = path.join(root, 'term-1/data');
+    dir = temp.path('term-1/data');
     await put('pg_hba.conf', '');
   });
-  afterEach(() => fs.rm(root, { recursive: true, force: true }));
 
   async function put(name: string, text: string): Promise<void> {
     await fs.mkdir(path.dirname(path.join(dir, name)), { recursive: true });
@@ -28,7 +26,7 @@ describe('files that settings name', () => {
   }
 
   const names = async (given: Record<string, string> = {}): Promise<string[]> => {
-    const { files, problem } = await namedFiles(dir, given, root);
+    const { files, problem } = await namedFiles(dir, given, temp.dir);
     assert.equal(problem, null);
     return files.map(({ name }) => name);
   };
@@ -69,7 +67,7 @@ describe('files that settings name', () => {
   it('are refused with an absolute name in a directory that the next start removes', async () => {
     await put('server.crt', 'a certificate');
     await put('postgresql.conf', `work_mem = 5MB\nssl_cert_file = '${dir}/server.crt'\n`);
-    const { problem } = await namedFiles(dir, {}, root);
+    const { problem } = await namedFiles(dir, {}, temp.dir);
     assert.match(problem!, /^postgresql\.conf, line 2: .*give its name relative to that/);
   });
 
@@ -78,23 +76,23 @@ describe('files that settings name', () => {
     await put('more.conf', "archive_mode = on\nio_method = 'worker'\n");
     assert.deepEqual(await names(), ['more.conf']);
     await put('more.conf', "work_mem = 5MB\nio_method = 'io_uring'\n");
-    const { problem } = await namedFiles(dir, {}, root);
+    const { problem } = await namedFiles(dir, {}, temp.dir);
     assert.match(problem!, /^more\.conf, line 2: "io_method" cannot be "io_uring" here: /);
   });
 
   it('are the same in the next data directory, for their owner only, and encrypted in transit', async () => {
     const secret = Buffer.from('a secret of the cluster');
     await put('server.key', 'a private key');
-    const mine = path.join(await fs.realpath(root), 'mine.crt');
+    const mine = path.join(await fs.realpath(temp.dir), 'mine.crt');
     await fs.writeFile(mine, 'a certificate that another program renews');
     await fs.symlink(mine, path.join(dir, 'server.crt'));
-    const { files } = await namedFiles(dir, {}, root);
+    const { files } = await namedFiles(dir, {}, temp.dir);
     const packed = await packFiles(secret, 'bundle', files);
     assert.equal(packed.includes('private'), false);
     await assert.rejects(unpackFiles(Buffer.from('another secret'), 'bundle', packed), {
       code: 'VOLUME_SEALED',
     });
-    const next = path.join(root, 'term-2');
+    const next = temp.path('term-2');
     await fs.mkdir(next);
     await writeFiles(next, await unpackFiles(secret, 'bundle', packed), null, false);
     assert.equal(await fs.readFile(path.join(next, 'server.key'), 'utf8'), 'a private key');

@@ -6,7 +6,6 @@ import fc from 'fast-check';
 import { once } from 'node:events';
 import { promises as fs, statSync } from 'node:fs';
 import net from 'node:net';
-import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
@@ -20,6 +19,7 @@ import { DbError, isDbError, type ErrorCode } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { spreadDirectories } from '../../src/compute/dirs.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const BLOCK = 8192;
 const FILE = 'base/5/100';
@@ -52,11 +52,7 @@ function request(op: number, name: string, first: number, count: number, content
 }
 
 describe('demand paging in the daemon', () => {
-  let root: string;
-  beforeEach(async () => {
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-agent-'));
-  });
-  afterEach(async () => fs.rm(root, { recursive: true, force: true }));
+  const temp = useDirectory('for each test');
 
   describe('through the page agent', () => {
     let agent: PageAgent;
@@ -74,14 +70,14 @@ describe('demand paging in the daemon', () => {
     };
 
     beforeEach(async () => {
-      agent = new PageAgent(source, { socketPath: path.join(root, 'agent') });
+      agent = new PageAgent(source, { socketPath: temp.path('agent') });
       await agent.start();
     });
     afterEach(async () => agent.close());
 
     /** Sends bytes cut in pieces and reads replies until `replies` have come or the agent hangs up. */
     async function exchange(bytes: Buffer, replies: number, piece = bytes.length) {
-      const socket = net.connect(path.join(root, 'agent'));
+      const socket = net.connect(temp.path('agent'));
       const got: { status: number; payload: Buffer }[] = [];
       let pending = Buffer.alloc(0);
       socket.on('data', (chunk: Buffer) => {
@@ -154,7 +150,7 @@ describe('demand paging in the daemon', () => {
       };
       await agent.close();
       const volume = new VolumeSource(router, lsn(100), () => Promise.resolve(), { reached: lsn(900) });
-      agent = new PageAgent(volume, { socketPath: path.join(root, 'agent') });
+      agent = new PageAgent(volume, { socketPath: temp.path('agent') });
       await agent.start();
       const outcome = async (): Promise<unknown[]> => {
         asked.length = 0;
@@ -206,10 +202,10 @@ describe('demand paging in the daemon', () => {
 
     it('replaces a dead agent, and lets only the owner connect', async () => {
       await agent.close();
-      await fs.writeFile(path.join(root, 'agent'), '');
-      agent = new PageAgent(source, { socketPath: path.join(root, 'agent') });
+      await fs.writeFile(temp.path('agent'), '');
+      agent = new PageAgent(source, { socketPath: temp.path('agent') });
       await agent.start();
-      assert.equal(statSync(path.join(root, 'agent')).mode & 0o777, 0o600);
+      assert.equal(statSync(temp.path('agent')).mode & 0o777, 0o600);
       await agent.close();
       await agent.close();
     });
@@ -326,7 +322,7 @@ describe('demand paging in the daemon', () => {
 
   describe('remote files', () => {
     it('are sparse, of full size, in segments, with maps of a byte a block', async () => {
-      const [data, maps] = [path.join(root, 'data'), path.join(root, 'maps')];
+      const [data, maps] = [temp.path('data'), temp.path('maps')];
       new RemoteFiles(data, maps, null).create('base/5/1', 131072 + 5);
       new RemoteFiles(data, maps, null).create('base/5/2', 0);
       new RemoteFiles(data, maps, null).create('base/5/3', 131072);
@@ -347,7 +343,7 @@ describe('demand paging in the daemon', () => {
     });
 
     it('work on a file system that cannot spread directories', async () => {
-      assert.equal(await spreadDirectories(path.join(root, 'missing')), false);
+      assert.equal(await spreadDirectories(temp.path('missing')), false);
     });
   });
 
@@ -365,8 +361,8 @@ describe('demand paging in the daemon', () => {
 
     it('is compiled without a warning, once, readable by all, and loads into postgres', async () => {
       process.env['CC'] = 'cc -Werror';
-      await fs.chmod(root, 0o755);
-      const cache = path.join(root, 'cache');
+      await fs.chmod(temp.dir, 0o755);
+      const cache = temp.path('cache');
       const [library, same] = await Promise.all([ensurePagein(cache), ensurePagein(cache)]);
       assert.equal(library, same);
       const { mtimeMs, mode } = statSync(library);
@@ -380,17 +376,17 @@ describe('demand paging in the daemon', () => {
     });
 
     it('says what is missing when it cannot be compiled or loaded', async () => {
-      process.env['CC'] = path.join(root, 'no-such-cc');
-      await assert.rejects(ensurePagein(root), (err) => isDbError(err, 'CLUSTER_NO_COMPILER'));
+      process.env['CC'] = temp.path('no-such-cc');
+      await assert.rejects(ensurePagein(temp.dir), (err) => isDbError(err, 'CLUSTER_NO_COMPILER'));
       process.env['CC'] = 'cc -include no_such_header.h';
       await assert.rejects(
-        ensurePagein(root),
+        ensurePagein(temp.dir),
         (err) => isDbError(err, 'CLUSTER_PAGEIN_BUILD') && /no_such_header/.test(err.message),
       );
-      assert.deepEqual(await fs.readdir(root), []);
-      await fs.writeFile(path.join(root, 'broken.so'), 'not a library');
+      assert.deepEqual(await fs.readdir(temp.dir), []);
+      await fs.writeFile(temp.path('broken.so'), 'not a library');
       await assert.rejects(
-        probePagein(path.join(root, 'broken.so'), await findPostgres()),
+        probePagein(temp.path('broken.so'), await findPostgres()),
         (err) => isDbError(err, 'CLUSTER_PAGEIN_UNUSABLE') && /broken\.so/.test(err.message),
       );
     });
@@ -399,7 +395,7 @@ describe('demand paging in the daemon', () => {
       const real = Object.getOwnPropertyDescriptor(process, 'platform')!;
       Object.defineProperty(process, 'platform', { value: 'darwin' });
       try {
-        await assert.rejects(ensurePagein(root), (err) => isDbError(err, 'CLUSTER_NO_PAGEIN'));
+        await assert.rejects(ensurePagein(temp.dir), (err) => isDbError(err, 'CLUSTER_NO_PAGEIN'));
       } finally {
         Object.defineProperty(process, 'platform', real);
       }

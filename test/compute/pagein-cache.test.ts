@@ -13,11 +13,9 @@ import {
   openSync,
   promises as fs,
   readSync,
-  rmSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -30,6 +28,7 @@ import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import type { Progress } from '../../src/compute/pagein/sweeper.js';
 import type { PgInstall } from '../../src/postgres/install.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 const FILE = 'base/5/20000';
@@ -128,14 +127,13 @@ function writePage(page: Buffer, block: number, version: number): void {
 
 describe('disk cache', function () {
   this.timeout(60_000 + 4 * CACHE_MS);
-  let root: string;
+  const temp = useDirectory();
   let program: string;
   let delays: string;
 
   before(async function () {
     if (process.platform !== 'linux') this.skip();
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-cache-'));
-    program = path.join(root, 'driver');
+    program = temp.path('driver');
     await run('cc', [
       '-O2',
       '-pthread',
@@ -143,7 +141,7 @@ describe('disk cache', function () {
       program,
       path.join(import.meta.dirname, 'pagein-cache-driver.c'),
     ]);
-    delays = path.join(root, 'delays.so');
+    delays = temp.path('delays.so');
     await run('cc', [
       '-O2',
       '-shared',
@@ -153,12 +151,8 @@ describe('disk cache', function () {
       path.join(import.meta.dirname, 'pagein-delays.c'),
       '-ldl',
     ]);
-    await fs.mkdir(path.join(root, 'bin'));
-    symlinkSync(program, path.join(root, 'bin', 'postgres'));
-  });
-
-  after(() => {
-    if (root) rmSync(root, { recursive: true, force: true });
+    await fs.mkdir(temp.path('bin'));
+    symlinkSync(program, temp.path('bin', 'postgres'));
   });
 
   async function workOn(
@@ -166,7 +160,7 @@ describe('disk cache', function () {
     seed: number,
     disturb: (cache: DiskCache) => Promise<void>,
   ): Promise<DiskCache> {
-    const dir = path.join(root, name);
+    const dir = temp.path(name);
     mkdirSync(dir);
     const [dataDir, mapsDir, model] = ['data', 'maps', 'model'].map((one) => path.join(dir, one)) as [
       string,
@@ -190,7 +184,7 @@ describe('disk cache', function () {
     const storage = new LoggedStorage(fd);
     const warned: unknown[] = [];
     const log = { warn: (...words: unknown[]) => warned.push(words) } as never;
-    const install = { bindir: path.join(root, 'bin'), runAs: null } as unknown as PgInstall;
+    const install = { bindir: temp.path('bin'), runAs: null } as unknown as PgInstall;
     const cache = DiskCache.create({
       install,
       pagein,

@@ -1,11 +1,11 @@
 /** Checks the layers of the C code (library/layers.h) against its includes and the symbols of its object files. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { circles } from '../helpers/imports.js';
+import { withDir } from '../helpers/fixture.js';
 
 const LIBRARY = fileURLToPath(new URL('../../src/preload', import.meta.url));
 const POOL_READER = '../engine/pages/pool/reader';
@@ -60,18 +60,15 @@ describe('the C files of the page-in library', () => {
   /** For each unit, the others that it includes or calls. */
   const arrows = new Map<string, Set<string>>();
 
-  before(function () {
+  before(async function () {
     if (process.platform !== 'linux') this.skip();
     this.timeout(60_000);
     const files = readdirSync(LIBRARY, { recursive: true, encoding: 'utf8' }).filter((name) =>
       /\.[ch]$/.test(name),
     );
-    const scratch = mkdtempSync(path.join(tmpdir(), 'aurora-layers-'));
-    try {
+    await withDir((scratch) => {
       for (const file of files) if (file.endsWith('.c')) symbols.set(unitOf(file), symbolsOf(file, scratch));
-    } finally {
-      rmSync(scratch, { recursive: true, force: true });
-    }
+    });
     const homes = new Map(
       [...symbols].flatMap(([unit, { defined }]) => defined.map((name) => [name, unit] as const)),
     );

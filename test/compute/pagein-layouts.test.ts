@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { MAJORS } from '../../src/engine/majors.js';
 import { testPostgres } from '../helpers/major.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const BASE = path.join(import.meta.dirname, '../../src/preload/base');
 
@@ -371,7 +371,7 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
   for (const major of MAJORS)
     describe(`compiled with the server headers of ${major.postgresMajor}`, () => {
       let includeDir: string;
-      let stubs: string;
+      const temp = useDirectory();
 
       /** Returns the compiler's error messages. */
       function compile(ours: string, checks: readonly string[]): string {
@@ -388,7 +388,7 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
             '-I',
             path.dirname(includeDir),
             '-idirafter',
-            stubs,
+            temp.dir,
             '-xc',
             '-',
           ],
@@ -402,10 +402,8 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
 
       // PostgreSQL from conda-forge was built with an old glibc, and includes a header that has since been removed.
       before(() => {
-        stubs = mkdtempSync(path.join(tmpdir(), 'aurora-layouts-'));
-        writeFileSync(path.join(stubs, 'xlocale.h'), '');
+        writeFileSync(temp.path('xlocale.h'), '');
       });
-      after(() => rmSync(stubs, { recursive: true, force: true }));
 
       before(async function () {
         if (process.platform !== 'linux') this.skip();

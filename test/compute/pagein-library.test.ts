@@ -28,13 +28,14 @@ import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 import { SmallDisk } from '../helpers/small-disk.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const BLOCK = 8192;
 const FILE = 'base/5/100';
 const BLOCKS = 300;
 
 describe('the page-in library', function () {
-  let root: string;
+  const temp = useDirectory('for each test');
   let program: string;
   let library: string;
   let source: FakePageSource;
@@ -52,15 +53,14 @@ describe('the page-in library', function () {
   });
 
   beforeEach(async () => {
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-pagein-'));
-    const original = path.join(root, 'storage');
+    const original = temp.path('storage');
     await fs.mkdir(path.join(original, 'base/5'), { recursive: true });
     await fs.writeFile(
       path.join(original, FILE),
       Buffer.concat(Array.from({ length: BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
     );
     source = new FakePageSource(original);
-    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create(FILE, BLOCKS, {
+    new RemoteFiles(temp.path('data'), temp.path('maps'), null).create(FILE, BLOCKS, {
       hasStamps: true,
     });
     agent = await startAgent();
@@ -72,13 +72,12 @@ describe('the page-in library', function () {
       await driver.end();
     }
     await agent.close();
-    rmSync(root, { recursive: true, force: true });
   });
 
   async function startAgent(): Promise<PageAgent> {
     const started = new PageAgent(source, {
-      socketPath: path.join(root, 'agent'),
-      maps: new MapFiles(path.join(root, 'maps')),
+      socketPath: temp.path('agent'),
+      maps: new MapFiles(temp.path('maps')),
       readAhead: { policy: defaultReadAhead({ windowBlocks: 0 }) },
     });
     await started.start();
@@ -88,20 +87,18 @@ describe('the page-in library', function () {
   function drive(timeoutMs = 10_000): Driver {
     const env = pageinEnvironment({
       library,
-      dataDir: path.join(root, 'data'),
-      mapsDir: path.join(root, 'maps'),
-      agentSocket: path.join(root, 'agent'),
+      dataDir: temp.path('data'),
+      mapsDir: temp.path('maps'),
+      agentSocket: temp.path('agent'),
       timeoutMs,
     });
-    const driver = new Driver(
-      spawn(program, { cwd: path.join(root, 'data'), env: { ...process.env, ...env } }),
-    );
+    const driver = new Driver(spawn(program, { cwd: temp.path('data'), env: { ...process.env, ...env } }));
     drivers.push(driver);
     return driver;
   }
 
-  const map = (): Buffer => readFileSync(path.join(root, 'maps', FILE)).subarray(0, BLOCKS);
-  const dataFile = (): string => path.join(root, 'data', FILE);
+  const map = (): Buffer => readFileSync(temp.path('maps', FILE)).subarray(0, BLOCKS);
+  const dataFile = (): string => temp.path('data', FILE);
 
   it('fetches what a read touches, and nothing else', async () => {
     const d = drive();
@@ -129,23 +126,23 @@ describe('the page-in library', function () {
 
   it('repairs a damaged page of a visibility map that has no bits', async () => {
     const file = `${FILE}_vm`;
-    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create(file, 1, {
+    new RemoteFiles(temp.path('data'), temp.path('maps'), null).create(file, 1, {
       hasStamps: true,
     });
     const d = drive();
     const fd = await d.call(`open ${file} w`);
     for (const write of ['8192 0 0', '8 12 1']) await d.call(`pwrite ${fd} ${write}`);
-    flipBit(path.join(root, 'data', file), 100);
+    flipBit(temp.path('data', file), 100);
     assert.equal(await d.call(`pread ${fd} 8192 0`), '8192 0x8192');
   });
 
   it('reads, and fails a write with ENOSPC, when the maps are on a full tmpfs', async function () {
-    truncateSync(path.join(root, 'maps', FILE), 0);
-    const disk = await SmallDisk.create(path.join(root, 'maps'), root, 1);
+    truncateSync(temp.path('maps', FILE), 0);
+    const disk = await SmallDisk.create(temp.path('maps'), temp.dir, 1);
     try {
       if (!disk.isInMemory) this.skip();
       // The copy into the new file system would have filled the map's hole.
-      truncateSync(path.join(root, 'maps', FILE), STAMPED_MAP_BYTES);
+      truncateSync(temp.path('maps', FILE), STAMPED_MAP_BYTES);
       disk.fill();
       const d = drive();
       const fd = await d.call(`open ${FILE} w`);
@@ -171,7 +168,7 @@ describe('the page-in library', function () {
     const d = drive();
     const fd = await d.call(`open ${dataFile()} r`);
     assert.equal(await d.call(`pread ${fd} 8192 0`), '8192 1x8192');
-    writeFileSync(path.join(root, 'data', 'other'), 'x'.repeat(10));
+    writeFileSync(temp.path('data', 'other'), 'x'.repeat(10));
     assert.equal(await d.call(`pread ${await d.call('open other r')} 100 0`), '10 120x10');
   });
 
@@ -207,20 +204,20 @@ describe('the page-in library', function () {
   });
 
   it('keeps writes beyond a map without stamps local', async () => {
-    truncateSync(path.join(root, 'maps', FILE), BLOCKS);
+    truncateSync(temp.path('maps', FILE), BLOCKS);
     const d = drive();
     const fd = await d.call(`open ${FILE} w`);
     assert.equal(await d.call(`pwrite ${fd} ${3 * BLOCK} ${(BLOCKS - 1) * BLOCK} 9`), '24576');
     assert.equal(await d.call(`pread ${fd} ${9 * BLOCK} ${(BLOCKS - 1) * BLOCK}`), '24576 9x24576');
     assert.equal(source.asked.size, 0);
-    assert.equal(statSync(path.join(root, 'maps', FILE)).size, BLOCKS);
+    assert.equal(statSync(temp.path('maps', FILE)).size, BLOCKS);
   });
 
   it('extends a map for the stamps of later blocks, also for a process that has it open', async () => {
     const [writer, reader] = [drive(), drive()];
     const [a, b] = [await writer.call(`open ${FILE} w`), await reader.call(`open ${FILE} r`)];
     assert.equal(await writer.call(`pwrite ${a} 8192 ${4095 * BLOCK} 8`), '8192');
-    assert.equal(statSync(path.join(root, 'maps', FILE)).size, STAMPED_MAP_BYTES);
+    assert.equal(statSync(temp.path('maps', FILE)).size, STAMPED_MAP_BYTES);
     assert.equal(await writer.call(`pwrite ${a} 8192 ${4096 * BLOCK} 9`), '8192');
     assert.equal(await reader.call(`pread ${b} ${3 * BLOCK} ${4094 * BLOCK}`), '24576 0x8192 8x8192 9x8192');
     overwrite(dataFile(), 4096 * BLOCK, Buffer.of(1));
@@ -231,7 +228,7 @@ describe('the page-in library', function () {
     const d = drive();
     const old = await d.call(`open ${FILE} w`);
     assert.equal(await d.call(`unlink ${FILE}`), '0');
-    assert.equal(existsSync(path.join(root, 'maps', FILE)), false);
+    assert.equal(existsSync(temp.path('maps', FILE)), false);
     const fd = await d.call(`open ${FILE} wcx`);
     assert.equal(await d.call(`pwrite ${fd} 8192 8192 5`), '8192');
     assert.equal(await d.call(`pread ${fd} ${2 * BLOCK} 0`), '16384 0x8192 5x8192');
@@ -249,7 +246,7 @@ describe('the page-in library', function () {
     const fd = await d.call(`open ${FILE} wc`);
     await d.call(`pwrite ${fd} 8192 8192 5`);
     assert.equal(await d.call(`pread ${fd} ${2 * BLOCK} 0`), '16384 0x8192 5x8192');
-    assert.equal(existsSync(path.join(root, 'maps', FILE)), false);
+    assert.equal(existsSync(temp.path('maps', FILE)), false);
   });
 
   it('empties the map for O_TRUNC, but not for O_CREAT alone', async () => {
@@ -264,11 +261,11 @@ describe('the page-in library', function () {
     const d = drive();
     await d.call(`pwrite ${await d.call(`open ${FILE} w`)} 8192 8192 44`);
     assert.equal(await d.call(`rename ${FILE} base/5/200`), '0');
-    assert.equal(existsSync(path.join(root, 'maps', FILE)), false);
+    assert.equal(existsSync(temp.path('maps', FILE)), false);
     const fd = await d.call('open base/5/200 r');
     assert.equal(await d.call(`pread ${fd} ${3 * BLOCK} 0`), '24576 1x8192 44x8192 3x8192');
     assert.equal(source.asked.size, BLOCKS - 1);
-    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create('base/6/1', 1);
+    new RemoteFiles(temp.path('data'), temp.path('maps'), null).create('base/6/1', 1);
     assert.match(await d.call('rename base/6 base/7'), /^-1 /);
   });
 
@@ -277,10 +274,7 @@ describe('the page-in library', function () {
     const from = await d.call(`open ${FILE} r`);
     const to = await d.call('open base/5/300 wcx');
     assert.equal(await d.call(`copy ${from} ${to} ${1 << 30}`), String(BLOCKS * BLOCK));
-    assert.deepEqual(
-      readFileSync(path.join(root, 'data/base/5/300')),
-      readFileSync(path.join(root, 'storage', FILE)),
-    );
+    assert.deepEqual(readFileSync(temp.path('data/base/5/300')), readFileSync(temp.path('storage', FILE)));
     assert.match(await d.call(`fopen ${FILE}`), /^2457600 1x8192 2x8192 /);
     const other = await d.call('open base/5/300 r');
     assert.equal(await d.call(`dup2 ${from} ${other}`), other);
@@ -380,8 +374,8 @@ describe('the page-in library', function () {
   it('sends the agent a hint before blocks are wanted', async () => {
     await agent.close();
     agent = new PageAgent(source, {
-      socketPath: path.join(root, 'agent'),
-      maps: new MapFiles(path.join(root, 'maps')),
+      socketPath: temp.path('agent'),
+      maps: new MapFiles(temp.path('maps')),
     });
     await agent.start();
     const d = drive();
@@ -406,7 +400,7 @@ describe('the page-in library', function () {
     });
 
     it('fetches it again, once, whatever the damage is', async () => {
-      const mapFile = path.join(root, 'maps', FILE);
+      const mapFile = temp.path('maps', FILE);
       const damages = [
         ...[0, 2048, 4097, 8191].map((at) => () => flipBit(dataFile(), BLOCK + at)),
         () => overwrite(dataFile(), BLOCK, Buffer.alloc(BLOCK)),
@@ -483,9 +477,7 @@ describe('the page-in library', function () {
     /** Runs while the damaged block is being fetched alone. */
     let meanwhile: () => Promise<void>;
     const marks = (first: number, end: number): string =>
-      readFileSync(path.join(root, 'maps', LARGE))
-        .subarray(first, end)
-        .join('');
+      readFileSync(temp.path('maps', LARGE)).subarray(first, end).join('');
     const read = async (block: number, value = (block % 255) + 1): Promise<void> =>
       assert.equal(await d.call(`pread ${fd} 8192 ${block * BLOCK}`), `8192 ${value}x8192`);
 
@@ -498,11 +490,11 @@ describe('the page-in library', function () {
       [isFull, damaged] = [false, -1];
       meanwhile = () => Promise.resolve();
       await fs.writeFile(
-        path.join(root, 'storage', LARGE),
+        temp.path('storage', LARGE),
         Buffer.concat(Array.from({ length: LARGE_BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
       );
       // As for a main fork, the map is longer than the file.
-      new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps')).create(LARGE, LARGE_BLOCKS, {
+      new RemoteFiles(temp.path('data'), temp.path('maps')).create(LARGE, LARGE_BLOCKS, {
         hasStamps: true,
       });
       await agent.close();
@@ -516,7 +508,7 @@ describe('the page-in library', function () {
           putFile: (name, content) => source.putFile(name, content),
           keeps: (_file, _first, _count, isScan) => !(isFull && isScan),
         },
-        { socketPath: path.join(root, 'agent'), maps: new MapFiles(path.join(root, 'maps')) },
+        { socketPath: temp.path('agent'), maps: new MapFiles(temp.path('maps')) },
       );
       await agent.start();
       d = drive();
@@ -547,7 +539,7 @@ describe('the page-in library', function () {
       await read(900);
       await read(1027);
       assert.equal(marks(1023, 1032), '022222200');
-      assert.equal((await fs.stat(path.join(root, 'data', LARGE))).size, LARGE_BLOCKS * BLOCK);
+      assert.equal((await fs.stat(temp.path('data', LARGE))).size, LARGE_BLOCKS * BLOCK);
     });
 
     it('does not fail a read because of a neighbour', async () => {
@@ -579,9 +571,7 @@ describe('the page-in library', function () {
 
   it('hands settings to the volume before the file has them', async () => {
     const d = drive();
-    const [tmp, conf] = ['postgresql.auto.conf.tmp', 'postgresql.auto.conf'].map((f) =>
-      path.join(root, 'data', f),
-    );
+    const [tmp, conf] = ['postgresql.auto.conf.tmp', 'postgresql.auto.conf'].map((f) => temp.path('data', f));
     writeFileSync(tmp!, "work_mem = '64MB'\n");
     source.putFailure = new DbError('QUORUM_LOST', 'no quorum', { reaction: 'usage' });
     assert.equal(await d.call('rename postgresql.auto.conf.tmp postgresql.auto.conf'), '-1 EIO');
@@ -594,7 +584,7 @@ describe('the page-in library', function () {
 
   it('records writes to free space maps and init forks, and to nothing else', async () => {
     const d = drive();
-    const warnings = path.join(root, 'maps', 'written');
+    const warnings = temp.path('maps', 'written');
     const writeTo = async (file: string): Promise<void> => {
       const fd = await d.call(`open ${file} wc`);
       assert.equal(await d.call(`pwrite ${fd} ${2 * BLOCK} ${3 * BLOCK} 7`), String(2 * BLOCK));

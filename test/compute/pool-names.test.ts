@@ -1,8 +1,6 @@
 /** The names of a region cost a storage node as much as dozens of reads. */
 import assert from 'node:assert/strict';
-import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
+import { closeSync, openSync } from 'node:fs';
 import { setImmediate as turn } from 'node:timers/promises';
 import { pino } from 'pino';
 import { PoolNames } from '../../src/compute/pagein/pool-names.js';
@@ -10,18 +8,17 @@ import { lsn } from '../../src/engine/lsn.js';
 import { packNames, REGION_BLOCKS } from '../../src/engine/pages/pool/names.js';
 import { PoolFile } from '../../src/engine/pages/pool/pool-file.js';
 import type { NamedRegion } from '../../src/net/storage-client.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const FILE = 'base/5/16384';
 const REGIONS = 100;
 
 describe("a branch's random reads of an inherited table", () => {
-  let mapsDir: string;
-  beforeEach(() => (mapsDir = mkdtempSync(path.join(tmpdir(), 'pool-names-'))));
-  afterEach(() => rmSync(mapsDir, { recursive: true }));
+  const temp = useDirectory('for each test');
 
   /** `pooled`: the blocks of each region that the pool has. */
   async function questions(pooled: number): Promise<number> {
-    const file = path.join(mapsDir, 'host-pool');
+    const file = temp.path('host-pool');
     const fd = openSync(file, 'w+');
     const pool = { path: file, poolId: PoolFile.create(fd, 64).id, sets: 64, isServed: false };
     closeSync(fd);
@@ -32,7 +29,7 @@ describe("a branch's random reads of an inherited table", () => {
       return Promise.resolve({ ...pool, ...region, pooled });
     };
     const names = new PoolNames({
-      mapsDir,
+      mapsDir: temp.dir,
       owner: null,
       namers: () => [{ nodeId: '1', name }],
       lsnOf: () => lsn(1),

@@ -4,14 +4,13 @@
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import path from 'node:path';
 import pino from 'pino';
 import type { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { PrimarySource } from '../../src/compute/pagein/primary-source.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
-import { tempDirectory } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const CATALOG = 'base/5/1259';
 const TABLE = 'base/5/16400';
@@ -19,18 +18,15 @@ const START = lsn(1000);
 const LATER = lsn(2000);
 
 describe('the blocks that a primary reads first', () => {
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory('for each test');
   let asked: string[];
   let sources: PrimarySource[];
 
-  beforeEach(async () => {
-    ({ dir, remove } = await tempDirectory());
+  beforeEach(() => {
     [asked, sources] = [[], []];
   });
-  afterEach(async () => {
+  afterEach(() => {
     for (const source of sources) source.close();
-    await remove();
   });
 
   interface Run {
@@ -51,7 +47,7 @@ describe('the blocks that a primary reads first', () => {
       reader as unknown as ReadRouter,
       START,
       () => Promise.resolve(),
-      dir,
+      temp.dir,
       pino({ level: 'silent' }),
     );
     sources.push(source);
@@ -67,7 +63,7 @@ describe('the blocks that a primary reads first', () => {
     ] as const)
       await source.fetch(file, block, 1);
     source.moveTo(LATER);
-    await eventually('they are noted', () => existsSync(path.join(dir, 'first-reads.json')));
+    await eventually('they are noted', () => existsSync(temp.path('first-reads.json')));
     asked = [];
   };
 

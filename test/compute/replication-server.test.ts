@@ -4,11 +4,8 @@
  * what no walreceiver would send ends the connection with a code.
  */
 import assert from 'node:assert/strict';
-import { promises as fs } from 'node:fs';
 import { once } from 'node:events';
 import net from 'node:net';
-import os from 'node:os';
-import path from 'node:path';
 import fc from 'fast-check';
 import { pino } from 'pino';
 import { LagMeter } from '../../src/compute/replica/lag-meter.js';
@@ -26,6 +23,7 @@ import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { isDbError } from '../../src/base/errors.js';
 import type { RecordToWrite } from '../../src/engine/wal/writer.js';
 import { arbitraryContent, buildLog, IDENTITY, SEGMENT } from '../engine/wal/log-builder.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const PAGE = 8192;
 const BEGIN = lsn(0x1000000);
@@ -116,13 +114,12 @@ describe('the timelines of a standby', () => {
 });
 
 describe('the replication server', () => {
-  let dir: string;
+  const temp = useDirectory('for each test');
   let server: ReplicationServer;
 
   beforeEach(async () => {
-    dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-repl-'));
     server = new ReplicationServer(new Source(), {
-      socketPath: path.join(dir, 'relay', '.s.PGSQL.5000'),
+      socketPath: temp.path('relay', '.s.PGSQL.5000'),
       owner: null,
       systemId: '7000000000000000001',
       timelines: new Timelines(
@@ -136,14 +133,11 @@ describe('the replication server', () => {
     await server.start();
   });
 
-  afterEach(async () => {
-    await server.close();
-    await fs.rm(dir, { recursive: true, force: true });
-  });
+  afterEach(() => server.close());
 
   const connect = (): Promise<ReplicationClient> =>
     ReplicationClient.connect({
-      socketDir: path.join(dir, 'relay'),
+      socketDir: temp.path('relay'),
       port: 5000,
       user: 'aurora',
       applicationName: 'r',
@@ -163,7 +157,7 @@ describe('the replication server', () => {
   });
 
   it('streams every byte once, and receives positions and feedback', async () => {
-    const socket = net.connect(path.join(dir, 'relay', '.s.PGSQL.5000'));
+    const socket = net.connect(temp.path('relay', '.s.PGSQL.5000'));
     socket.on('error', () => undefined); // closed by the server when it is closed
     socket.write(startup());
     socket.write(query('START_REPLICATION 0/1000000 TIMELINE 1'));
@@ -182,7 +176,7 @@ describe('the replication server', () => {
     }
     assert.ok(Buffer.concat(parts).equals(LOG.bytes));
     const heard = Promise.all([once(server, 'status'), once(server, 'feedback')]);
-    const again = net.connect(path.join(dir, 'relay', '.s.PGSQL.5000'));
+    const again = net.connect(temp.path('relay', '.s.PGSQL.5000'));
     again.on('error', () => undefined);
     again.write(startup());
     again.write(query('START_REPLICATION 0/1000000 TIMELINE 1'));
@@ -210,7 +204,7 @@ describe('the replication server', () => {
       Buffer.concat([startup(), Buffer.from('Q\x7f\xff\xff\xff', 'latin1')]),
       Buffer.concat([startup(), query('START_REPLICATION 0/1000000 TIMELINE 1'), Buffer.from('Qd')]),
     ]) {
-      const socket = net.connect(path.join(dir, 'relay', '.s.PGSQL.5000'));
+      const socket = net.connect(temp.path('relay', '.s.PGSQL.5000'));
       socket.on('error', () => undefined); // cut off is as good as closed
       socket.resume();
       socket.end(bytes);

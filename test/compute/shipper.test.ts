@@ -4,10 +4,8 @@
  * one long record), and asks only for what the WAL lacks.
  */
 import assert from 'node:assert/strict';
-import { promises as fs, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import type net from 'node:net';
-import os from 'node:os';
-import path from 'node:path';
 import { BACKLOG_BYTES_MAX, VolumeWriter } from '../../src/compute/shipping/volume-writer.js';
 import { Shipper } from '../../src/compute/shipping/shipper.js';
 import { StreamLimit, WalGate } from '../../src/compute/shipping/back-pressure.js';
@@ -19,6 +17,7 @@ import { eventually } from '../helpers/cluster.js';
 import { buildLog, SEGMENT } from '../engine/wal/log-builder.js';
 import { FakePostgres, KEEPALIVE, refusal, walData } from './fake-postgres.js';
 import { FakeLinks, FakeNode, settle, silent } from './fake-storage.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const X = lsn(SEGMENT + 8192 + 64);
 const SYSTEM = '7000000000000000001';
@@ -28,6 +27,7 @@ const config = new QuorumConfig({ voters: ['1', '2', '3'], writeQuorum: 2, readQ
 
 describe('Shipper', function () {
   this.timeout(60_000);
+  const temp = useDirectory('for each test');
   let nodes: FakeNode[];
   let links: FakeLinks;
   let writer: VolumeWriter;
@@ -128,8 +128,7 @@ describe('Shipper', function () {
   });
 
   it('is not throttled before it has caught up, since no commit returns until then, and allows no more writes meanwhile', async () => {
-    const dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-gate-'));
-    const file = path.join(dir, 'gate');
+    const file = temp.path('gate');
     const gate = WalGate.create(file, SEGMENT, X);
     const limit = (): number => Number(readFileSync(file).readBigUInt64LE(0));
     const atFirst = limit();
@@ -174,7 +173,6 @@ describe('Shipper', function () {
     } finally {
       slowed.close();
       gate.close();
-      await fs.rm(dir, { recursive: true, force: true });
     }
   });
 

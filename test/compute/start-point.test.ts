@@ -11,6 +11,7 @@ import { formatLsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const PAGE = 8192;
 const SEGMENT = 1024 * 1024;
@@ -37,9 +38,7 @@ describe('PostgreSQL starts from our checkpoint when', function () {
     await cluster.sql('create table t (id int primary key, v text)');
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   async function insert(): Promise<void> {
     await cluster.sql(

@@ -1,37 +1,32 @@
 /** The directories of a start: a disk error is reported, with the directory and a remedy. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, promises as fs, writeFileSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { computeDirs, newRunDirs, removeOtherRuns } from '../../src/compute/dirs.js';
 import { directoriesOfStart, onDisk } from '../../src/compute/run/start-steps.js';
 import { DbError, isDbError } from '../../src/base/errors.js';
 import type { RunContext } from '../../src/compute/run/context.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('the directories of a start', () => {
-  let dir: string;
+  const temp = useDirectory('for each test');
   const contextIn = (root: string): RunContext =>
     ({
-      config: { past: null, socketDir: path.join(dir, 'sockets') },
+      config: { past: null, socketDir: temp.path('sockets') },
       install: { runAs: null },
-      dirs: computeDirs(root, path.join(dir, 'sockets'), 'primary'),
+      dirs: computeDirs(root, temp.path('sockets'), 'primary'),
     }) as RunContext;
-
-  beforeEach(async () => {
-    dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-start-'));
-  });
-  afterEach(() => fs.rm(dir, { recursive: true }));
 
   it('are new ones, and removed when the start fails', async () => {
     const undo: (() => Promise<void> | void)[] = [];
-    const dirs = await directoriesOfStart(contextIn(path.join(dir, 'primary')), (step) => undo.push(step));
+    const dirs = await directoriesOfStart(contextIn(temp.path('primary')), (step) => undo.push(step));
     assert.ok(existsSync(path.dirname(dirs.data)));
     for (const step of undo) await step();
     assert.equal(existsSync(path.dirname(dirs.data)), false);
   });
 
   it('replace those of earlier runs, which cost the daemon next to nothing to remove', async () => {
-    const dirs = computeDirs(path.join(dir, 'primary'), path.join(dir, 'sockets'), 'primary');
+    const dirs = computeDirs(temp.path('primary'), temp.path('sockets'), 'primary');
     const [former, own] = [await newRunDirs(dirs), await newRunDirs(dirs)];
     for (const { data } of [former, own]) mkdirSync(data);
     for (let i = 0; i < 10_000; i++) writeFileSync(path.join(former.data, String(i)), '');
@@ -45,8 +40,8 @@ describe('the directories of a start', () => {
   });
 
   it('fail with a final error that names the directory and the cause when they cannot be created', async () => {
-    await fs.writeFile(path.join(dir, 'file'), '');
-    const root = path.join(dir, 'file', 'primary');
+    await fs.writeFile(temp.path('file'), '');
+    const root = temp.path('file', 'primary');
     await assert.rejects(
       directoriesOfStart(contextIn(root), () => assert.fail('there is nothing to undo')),
       (err) =>
@@ -59,7 +54,7 @@ describe('the directories of a start', () => {
 
   it('leave all other errors alone', async () => {
     const refused = new DbError('NODE_NONE_READABLE', 'no node');
-    const fails = onDisk(contextIn(dir), () => Promise.reject(refused));
+    const fails = onDisk(contextIn(temp.dir), () => Promise.reject(refused));
     await assert.rejects(fails, (err) => err === refused);
   });
 });

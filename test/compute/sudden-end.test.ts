@@ -1,7 +1,6 @@
 /** The cache of a run that has ended suddenly is refused if the evidence about it is in doubt. */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { crc32c } from '@node-rs/crc32';
 import { SPAN_BYTES_MAX, type BegunRun } from '../../src/compute/warm/rule.js';
@@ -11,6 +10,7 @@ import { walFileName } from '../../src/engine/control/names.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { majorOf } from '../../src/engine/majors.js';
 import { watchGuards } from '../helpers/guards.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 const END = lsn(SEGMENT + 4096);
@@ -38,6 +38,7 @@ function listOf({ hasFault = false, lostBytes = 0 } = {}): Buffer {
 
 describe('the cache of a run that has ended suddenly', () => {
   const assertReached = watchGuards();
+  const temp = useDirectory();
   let data: string;
 
   function write(file: string, content: Buffer): void {
@@ -62,10 +63,9 @@ describe('the cache of a run that has ended suddenly', () => {
   }
 
   before(() => {
-    data = path.join(fs.mkdtempSync(path.join(os.tmpdir(), 'oa-sudden-')), 'data');
+    data = temp.path('data');
     write(path.join(data, 'pg_wal', walFileName(1, END, SEGMENT)), Buffer.alloc(8192));
   });
-  after(() => fs.rmSync(path.dirname(data), { recursive: true }));
 
   it('is kept without the blocks that were in buffers', async () => {
     assert.deepEqual(await verdict(listOf()), [7]);

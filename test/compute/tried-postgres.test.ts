@@ -1,7 +1,6 @@
 /** PostgreSQL and the page-in library are tried once, and again when something about them has changed. */
 import assert from 'node:assert/strict';
 import { chownSync, existsSync, promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { execFileSync } from 'node:child_process';
 import pino from 'pino';
@@ -14,6 +13,7 @@ import {
   triedPostgres,
   currentInstall,
 } from '../../src/compute/run/tried-postgres.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 /** An account that owns nothing. */
 const NOBODY = 65534;
@@ -21,13 +21,13 @@ const log = pino({ level: 'silent' });
 
 describe("the cached check of the last start's PostgreSQL", function () {
   this.timeout(60_000);
-  let dir: string;
+  const temp = useDirectory();
   let program: string;
   let ran: string;
   const wishes = (sockets: string): Parameters<typeof triedPostgres>[0] => ({
-    pgBindir: path.join(dir, 'bin'),
+    pgBindir: temp.path('bin'),
     runAs: null,
-    socketDir: path.join(dir, sockets),
+    socketDir: temp.path(sockets),
   });
   /** How often the program was asked for its version since the last check. */
   const asked = async (): Promise<number> => {
@@ -37,16 +37,14 @@ describe("the cached check of the last start's PostgreSQL", function () {
   };
 
   before(async () => {
-    dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-tried-'));
-    await fs.chmod(dir, 0o777);
-    program = path.join(dir, 'bin', 'postgres');
-    ran = path.join(dir, 'ran');
-    for (const directory of ['bin', 'sockets', 'others']) await fs.mkdir(path.join(dir, directory));
+    await fs.chmod(temp.dir, 0o777);
+    program = temp.path('bin', 'postgres');
+    ran = temp.path('ran');
+    for (const directory of ['bin', 'sockets', 'others']) await fs.mkdir(temp.path(directory));
     const { bindir } = await findPostgres();
     await fs.writeFile(program, `#!/bin/sh\necho >> '${ran}'\nexec '${bindir}/postgres' "$@"\n`);
     await fs.chmod(program, 0o755);
   });
-  after(() => fs.rm(dir, { recursive: true }));
 
   it('saves the next start from running the program', async () => {
     assert.equal(lastInstall(wishes('sockets')), null);
@@ -96,13 +94,13 @@ describe("the cached check of the last start's PostgreSQL", function () {
   it('lets the server run with all groups of its account', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const runAs = { name: 'pg', uid: NOBODY, gid: NOBODY };
-    await fs.writeFile(path.join(dir, 'group'), 'ssl-cert:x:4101:www,pg\nother:x:4102:pg2\n');
+    await fs.writeFile(temp.path('group'), 'ssl-cert:x:4101:www,pg\nother:x:4102:pg2\n');
     await fs.writeFile(program, '#!/bin/sh\necho "$(id -u)|$(id -G)|$WORDS|$1"\n');
     const install = { bindir: path.dirname(program), version: '18.0', runAs };
-    const groups = otherGroups(runAs, path.join(dir, 'group'));
+    const groups = otherGroups(runAs, temp.path('group'));
     const { file, args, options } = serverCommand(install, ['a "b"'], { WORDS: '$c d' }, groups);
     assert.equal(
-      String(execFileSync(file, args, { ...options, cwd: dir })),
+      String(execFileSync(file, args, { ...options, cwd: temp.dir })),
       `${NOBODY}|${NOBODY} 4101|$c d|a "b"\n`,
     );
   });

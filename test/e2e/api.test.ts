@@ -24,7 +24,7 @@ import { whileChanging } from '../../src/cluster/directory/lock.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { connectCluster } from '../../src/index.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
@@ -66,11 +66,9 @@ describe('the HTTP API', function () {
     return JSON.parse(text) as T;
   }
 
-  async function command(...args: string[]): Promise<string> {
+  function command(...args: string[]): Promise<string> {
     const env = { AURORA_API_KEY: restricted };
-    const { status, stdout, stderr } = await aurora(['branch', ...args, '--api', api], { env });
-    assert.equal(status, 0, stderr);
-    return stdout;
+    return mustRun(['branch', ...args, '--api', api], { env });
   }
 
   before(async () => {

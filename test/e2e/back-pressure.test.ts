@@ -11,6 +11,7 @@ import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const LOAD_MIB = Number(process.env['LOAD_MIB'] ?? 100);
@@ -50,9 +51,7 @@ describe('e2e: back-pressure', function () {
     await cluster.sql('create table bulk (id int, filler text)');
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const status = (): Promise<ComputeStatus> =>
     controlRequest<ComputeStatus>(controlSocketPath(cluster.socketDir, 'primary'), 'GET', '/status', 10_000);

@@ -8,7 +8,7 @@ import path from 'node:path';
 import pg from 'pg';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { aurora } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 
 const REFUSED = /may not connect to other servers; .*aurora branch allow BRANCH \S+/;
@@ -48,11 +48,8 @@ describe('a copy of a database that uses other servers', function () {
   let isSubscribed = false;
   let ofMain: number;
 
-  const ok = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
-    assert.equal(status, 0, stderr);
-    return stdout;
-  };
+  const ok = (...args: string[]): Promise<string> =>
+    mustRun(args, { env: { AURORA_HOME: cluster.layout.root } });
   const serverOf = async (name: string): Promise<Server> =>
     defaultServer((await cluster.manager.forRunningBranch(name)).root)!;
   const at = (port: number): Server => ({ ...defaultServer(cluster.layout.root)!, port });

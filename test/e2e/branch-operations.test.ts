@@ -1,9 +1,6 @@
 /** What a branch keeps over switchover, reset, rename, restore and a restart of its cluster; and commands at once. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import pg from 'pg';
 import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
 import { createBranch, makeFrom } from '../../src/cluster/branches/create/create.js';
@@ -17,13 +14,14 @@ import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { printOnFailure, succeeded, useDirectory } from '../helpers/fixture.js';
 
 const PASSWORD = 'secret';
 
 describe('a branch in use', function () {
   this.timeout(PATIENCE_MS * 4);
   let cluster: TestCluster;
-  let backups: string;
+  const temp = useDirectory();
   let name = `feature/${'long.'.repeat(10)}name1`;
   const gateway: { child?: ChildProcess; ended?: Promise<CliResult> } = {};
   let front: number;
@@ -31,11 +29,8 @@ describe('a branch in use', function () {
 
   const attempt = (...args: string[]): Promise<CliResult> =>
     aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
-  const run = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await attempt(...args);
-    assert.equal(status, 0, `aurora ${args.join(' ')}: ${stderr}`);
-    return stdout.trim();
-  };
+  const run = async (...args: string[]): Promise<string> =>
+    succeeded(await attempt(...args), args.join(' ')).stdout.trim();
   const onBranch = (...args: string[]): Promise<string> => run(...args, '--branch', name);
   const status = async (): Promise<ClusterReport> =>
     JSON.parse(await onBranch('status', '--json')) as ClusterReport;
@@ -78,18 +73,14 @@ describe('a branch in use', function () {
 
   before(async () => {
     cluster = await TestCluster.start({ storageNodes: 1, password: PASSWORD });
-    backups = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-branch-backups-'));
     await run('branch', 'create', name, '--suspend-after', '1h');
   });
   after(async () => {
     gateway.child?.kill();
     await gateway.ended;
     await cluster?.destroy();
-    await fs.rm(backups, { recursive: true, force: true });
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   it('is named in the hints of commands and daemons', async () => {
     assert.ok(
@@ -103,7 +94,7 @@ describe('a branch in use', function () {
   });
 
   it('keeps its computes, URL, settings, history, backups and gateway over a reset and a restore', async () => {
-    await onBranch('backup', 'configure', '--to', `file://${backups}`);
+    await onBranch('backup', 'configure', '--to', `file://${temp.dir}`);
     await onBranch('storage', 'configure', '--history-window', '2d');
     await onBranch('promote', 'reader');
     assert.deepEqual(idleTimes(), [3_600_000, 3_600_000], 'a replica has the idle time of its primary');

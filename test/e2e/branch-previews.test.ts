@@ -28,6 +28,7 @@ import type { TlsFiles } from '../../src/net/security/tls.js';
 import { md5Verifier } from '../../src/pgwire/client/password.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 
@@ -109,9 +110,10 @@ describe('a branch for a pull request', function () {
     await gateway.ended;
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(gateway.output, await cluster.logs(30));
-  });
+  printOnFailure(
+    () => gateway.output,
+    () => cluster.logs(30),
+  );
 
   it('is masked, and has a URL whose password opens nothing else', async () => {
     const flags = ['--password', '--role', 'app', '--init-sql', script(MASK), '--suspend-after', '1h'];
@@ -307,7 +309,7 @@ describe('a branch for a pull request', function () {
     const entry = BranchRegistry.use(root, (registry) => registry.get(NAME));
     await withNodes(root, 'test', (nodes) => discardBranch(root, entry, nodes));
     assert.deepEqual(await branches.list(), []);
-    assert.equal((await command(['delete', NAME, '--if-exists'])).status, 0);
+    succeeded(await command(['delete', NAME, '--if-exists']));
     assert.equal(volumes(), 0);
     assert.deepEqual(readdirSync(path.join(cluster.layout.root, 'branches')), []);
   });

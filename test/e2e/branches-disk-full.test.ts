@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { listBranches } from '../../src/cluster/branches/list/list.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
@@ -40,8 +40,7 @@ describe('branches on a full disk', function () {
     for (let i = 0; i < BUSY; i++) busy.push(await cluster.branch(`busy${i}`));
     const env = { AURORA_HOME: cluster.layout.root };
     for (let i = 0; i < IDLE; i++) {
-      const { status, stderr } = await aurora(['branch', 'create', `idle${i}`, '--no-compute'], { env });
-      assert.equal(status, 0, stderr);
+      await mustRun(['branch', 'create', `idle${i}`, '--no-compute'], { env });
     }
   });
   after(async () => {

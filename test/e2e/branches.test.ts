@@ -2,21 +2,19 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import type { ListedBranch } from '../../src/cluster/branches/list/list.js';
 import { readIfThere } from '../../src/base/absent-files.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('branches', function () {
   this.timeout(PATIENCE_MS * 3);
   useColdStarts();
   let cluster: TestCluster;
 
-  const run = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
-    assert.equal(status, 0, `aurora ${args.join(' ')}: ${stderr}`);
-    return stdout.trim();
-  };
+  const run = async (...args: string[]): Promise<string> =>
+    (await mustRun(args, { env: { AURORA_HOME: cluster.layout.root } })).trim();
   const fails = async (code: RegExp, ...args: string[]): Promise<void> => {
     const { status, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
     assert.equal(status, 1, stderr);
@@ -36,9 +34,7 @@ describe('branches', function () {
     );
   });
   after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   it('each have their own data, plus the data as of their creation', async () => {
     await run('branch', 'create', 'dev');
@@ -119,8 +115,7 @@ describe('branches', function () {
       ['createdb', '-T', 'postgres', 'shop'],
       ['config', 'set', 'work_mem=7MB'],
     ]) {
-      const { status, stderr } = await aurora([...args, '--branch', 'dev'], { env });
-      assert.equal(status, 0, stderr);
+      await mustRun([...args, '--branch', 'dev'], { env });
     }
     const seen = `select current_setting('work_mem'), count(*) from pg_database where datname = 'shop'`;
     assert.equal(await sql('dev', seen), '7MB|1');

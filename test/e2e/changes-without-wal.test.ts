@@ -20,6 +20,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainOptions, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 const SETTINGS = {
@@ -210,9 +211,7 @@ describe('what a primary changes without WAL gives no wrong answer', function ()
     // Its WAL is the archive of the recoveries.
     await standby.stop();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs());
-  });
+  printOnFailure(() => cluster.logs());
   after(async () => {
     await Promise.all(servers.map((server) => server.destroy()));
     await computes?.close();

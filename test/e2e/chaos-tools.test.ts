@@ -7,12 +7,11 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { promises as fs, readFileSync } from 'node:fs';
 import net from 'node:net';
-import os from 'node:os';
-import path from 'node:path';
 import { buildFaultIo, FaultIo } from '../chaos/fault-io.js';
 import { FaultNet } from '../../lab/servers/fault-net.js';
 import { flatness, slope } from '../chaos/flatness.js';
 import { eventually } from '../helpers/cluster.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('among the tools of the fault matrix,', function () {
   this.timeout(60_000);
@@ -90,22 +89,18 @@ describe('among the tools of the fault matrix,', function () {
   });
 
   describe('in the disk and clock library,', () => {
-    let dir: string;
+    const temp = useDirectory();
     let io: FaultIo;
 
     before(async () => {
-      dir = await fs.realpath(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-faultio-')));
-      await fs.mkdir(path.join(dir, 'disk'));
-      io = new FaultIo(await buildFaultIo(dir), path.join(dir, 'control'), path.join(dir, 'disk'));
+      await fs.mkdir(temp.path('disk'));
+      io = new FaultIo(await buildFaultIo(temp.dir), temp.path('control'), temp.path('disk'));
     });
-    after(async () => {
-      io.close();
-      await fs.rm(dir, { recursive: true });
-    });
+    after(() => io.close());
 
     /** Runs a script in a Node.js of its own under the library; returns what it prints as JSON. */
     async function under(script: string): Promise<Record<string, unknown>> {
-      const code = `const fs = require('node:fs'); const at = (name) => require('node:path').join(${JSON.stringify(path.join(dir, 'disk'))}, name);
+      const code = `const fs = require('node:fs'); const at = (name) => require('node:path').join(${JSON.stringify(temp.path('disk'))}, name);
         (async () => { ${script} })().then((found) => console.log(JSON.stringify(found)));`;
       const child = spawn(process.execPath, ['-e', code], {
         env: { ...process.env, ...io.environment },
@@ -129,7 +124,7 @@ describe('among the tools of the fault matrix,', function () {
         return { first, overwritten, code, bavail };`);
       assert.deepEqual(found, { first: 10_000, overwritten: 9000, code: 'ENOSPC', bavail: 0 });
       assert.ok(io.bites().writesRefused >= 2);
-      assert.deepEqual([...new Set(readFileSync(path.join(dir, 'disk', 'file')))], [3, 2]);
+      assert.deepEqual([...new Set(readFileSync(temp.path('disk', 'file')))], [3, 2]);
       io.setRoom(null);
       assert.deepEqual(await under(`fs.appendFileSync(at('file'), 'more'); return {};`), {});
     });

@@ -5,14 +5,12 @@
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { promisify } from 'node:util';
 import { aurora, type CliOptions } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { openOlderServer, type OlderServer } from '../helpers/older-server.js';
 import { SETUP } from '../psql/describe-cases.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 
@@ -61,10 +59,9 @@ describe('client programs on a cluster', function () {
   this.timeout(120_000);
   let cluster: TestCluster | undefined;
   let door: OlderServer | undefined;
-  let directory: string;
+  const temp = useDirectory();
 
   before(async () => {
-    directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-dump-'));
     cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1 });
     await cluster.sql('create database shop', 'postgres');
     await cluster.sql('create database shop_again', 'postgres');
@@ -73,7 +70,6 @@ describe('client programs on a cluster', function () {
   after(async () => {
     await door?.close();
     await cluster?.destroy();
-    await fs.rm(directory, { recursive: true, force: true });
   });
 
   /**
@@ -83,8 +79,8 @@ describe('client programs on a cluster', function () {
   async function environment(): Promise<NodeJS.ProcessEnv> {
     const { stdout } = await run('pg_dump', ['--version']);
     const isOlder = Number(/(\d+)/.exec(stdout)![1]) < 18;
-    if (isOlder) door ??= await openOlderServer(cluster!, directory, '14.20');
-    const PGHOST = isOlder ? directory : cluster!.socketDir;
+    if (isOlder) door ??= await openOlderServer(cluster!, temp.dir, '14.20');
+    const PGHOST = isOlder ? temp.dir : cluster!.socketDir;
     return { ...process.env, PGHOST, PGPORT: String(cluster!.port), PGUSER: cluster!.superuser };
   }
 
@@ -98,12 +94,12 @@ describe('client programs on a cluster', function () {
     const before = await dump('shop');
     assert.match(before, /COPY app\.customers /);
     assert.match(before, /^3000\tname 3000\t/m);
-    const archive = path.join(directory, 'shop.dump');
+    const archive = temp.path('shop.dump');
     await run('pg_dump', ['-Fc', '-f', archive, 'shop'], { env });
     await run('pg_restore', ['--exit-on-error', '-d', 'shop_again', archive], { env });
     assert.equal(await dump('shop_again'), before);
     // Once more with several connections that share a snapshot, over what is there.
-    const parallel = path.join(directory, 'shop.dir');
+    const parallel = temp.path('shop.dir');
     await run('pg_dump', ['-Fd', '-j', '2', '-f', parallel, 'shop'], { env });
     await run(
       'pg_restore',
@@ -119,7 +115,7 @@ describe('client programs on a cluster', function () {
 
     it('reach the cluster, with their own options, input, output and exit status', async () => {
       // -D is --no-createdb here.
-      assert.equal((await inCluster(['createuser', '-D', 'alice'])).status, 0);
+      succeeded(await inCluster(['createuser', '-D', 'alice']));
       const again = await inCluster(['createuser', 'alice']);
       assert.deepEqual([again.status, /^createuser: error: .* already exists/.test(again.stderr)], [1, true]);
       assert.match(

@@ -7,6 +7,7 @@ import { strict as assert } from 'node:assert';
 import type pg from 'pg';
 import { TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const BUFFERS_MB = THOROUGH ? 16 : 8;
 const ROWS = THOROUGH ? 144_000 : 72_000;
@@ -48,9 +49,7 @@ describe('e2e: on a cold compute,', function () {
     await startCold();
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   async function startCold(): Promise<void> {
     await cluster.stop();

@@ -12,6 +12,7 @@ import { lsn, parseLsn } from '../../src/engine/lsn.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { freeze, hasSignalPending } from '../helpers/freeze.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const SETTINGS = {
@@ -63,9 +64,7 @@ describe('e2e: the commit path', function () {
       where pg_relation_size(oid, fork) > 0`);
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(30));
-  });
+  printOnFailure(() => cluster?.logs(30));
 
   const one = async (sql: string): Promise<unknown> =>
     Object.values((await watcher.query(sql)).rows[0] ?? {})[0];

@@ -12,6 +12,7 @@ import { caughtUp, Computes } from '../helpers/computes.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const DISK_MIB = 200;
 const INODES = 3000;
@@ -43,9 +44,7 @@ describe("e2e: a compute's full disk", function () {
     await withEnvironment(disk.environment, () => cluster.start());
     await createBank(await computes.client('primary'));
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(12));
-  });
+  printOnFailure(() => cluster.logs(12));
   after(async () => {
     await computes?.close();
     disk?.destroy();

@@ -14,6 +14,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 const NAME = '"odd ""name"""';
@@ -30,8 +31,7 @@ describe('on copies and rewinds, the cluster', function () {
   const connections: net.Socket[] = [];
   const plain: PlainPostgres[] = [];
   const ok = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
-    assert.equal(status, 0, stderr);
+    const { stdout, stderr } = succeeded(await aurora(args, { env: { AURORA_HOME: cluster.layout.root } }));
     return stdout + stderr;
   };
   const value = async (query: string, ...where: string[]): Promise<string> =>
@@ -89,9 +89,7 @@ describe('on copies and rewinds, the cluster', function () {
     publisher?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   it('disables subscriptions in a branch that starts later, until the user enables them', async () => {
     const said = await ok('branch', 'create', 'dev', '--no-compute');

@@ -5,6 +5,7 @@
 import { strict as assert } from 'node:assert';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const KIB = 1024;
 
@@ -21,9 +22,7 @@ describe('e2e: databases are copied', function () {
     );
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   /** KiB of WAL that a statement writes. */
   async function logOf(sql: string): Promise<number> {

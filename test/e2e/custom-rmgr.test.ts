@@ -10,6 +10,7 @@ import { isDbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { buildCustomRmgr, type CustomRmgrLibraries } from '../helpers/custom-rmgr.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: custom resource managers', function () {
   this.timeout(120_000);
@@ -24,9 +25,7 @@ describe('e2e: custom resource managers', function () {
     await cluster?.destroy();
     await libraries?.remove();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const start = (settings: Record<string, string>): Promise<unknown> =>
     startCluster({ root: cluster.layout.root, timeoutMs: 60_000, wait: true, settings });

@@ -6,6 +6,7 @@ import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { flipBit } from '../helpers/damage-file.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SETTINGS = { autovacuum: 'off', bgwriter_lru_maxpages: '0' };
 /** In pd_lower: the page stays valid for PostgreSQL, with another number of rows. */
@@ -26,9 +27,7 @@ describe("a damaged block in a compute's files", function () {
       create table t (n int primary key); insert into t select generate_series(1, 200); create unlogged table loose (n int)`);
     await client.query('vacuum freeze t');
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(25));
-  });
+  printOnFailure(() => cluster.logs(25));
   after(async () => {
     await computes?.close();
     await cluster?.destroy();

@@ -16,6 +16,7 @@ import { PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { startPlainPostgres, type PlainOptions, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 type Server = Pick<TestCluster, 'sql'>;
 
@@ -156,9 +157,8 @@ describe('no index loses a row to a mark on a dead entry', function () {
     }
   }
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed')
-      for (const cluster of clusters) console.log(await cluster.logs());
+  printOnFailure(async () => (await Promise.all(clusters.map((cluster) => cluster.logs()))).join('\n'));
+  afterEach(async () => {
     await Promise.all(owned.map((one) => one.destroy()));
     [owned, clusters] = [[], []];
   });

@@ -12,6 +12,7 @@ import { Computes } from '../helpers/computes.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const LIMIT = (THOROUGH ? 12 : 8) * MIB;
@@ -35,9 +36,7 @@ describe('e2e: a compute whose disk is smaller than the database', function () {
     await withEnvironment(SETTINGS, () => cluster.start());
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const withinLimit = (): Promise<unknown> =>
     eventually('the disk is within its limit', async () => cluster.bytesOnDisk() <= LIMIT);

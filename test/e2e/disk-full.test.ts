@@ -14,6 +14,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const SETTINGS = {
@@ -60,9 +61,7 @@ describe('e2e: a full disk', function () {
     for (const disk of disks.values()) disk.destroy();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const journalRows = async (): Promise<number> =>
     (await watcher.query('select count(*)::int as n from journal')).rows[0].n as number;

@@ -9,6 +9,7 @@ import { createBank, runBank, auditBank } from '../helpers/bank.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { IS_SOAK, rounds, SOAK_MS } from '../soak/budget.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ROUNDS = THOROUGH ? 3 : 2;
 const LOAD_MS = IS_SOAK ? 3000 : 1500;
@@ -22,9 +23,7 @@ describe('e2e: a compute whose disk is only a cache', function () {
     cluster = await TestCluster.start({ settings: { max_prepared_transactions: '20' } });
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   it('survives rounds of kill -9, erase, start', async () => {
     const setUp = await cluster.client();

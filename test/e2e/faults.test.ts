@@ -21,6 +21,7 @@ import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { freeze, hasSignalPending } from '../helpers/freeze.js';
 import { gone, isAlive } from '../../src/base/daemon/pid-file.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const CLIENTS = 8;
 const SEGMENT_BYTES = 16 * 1024 * 1024;
@@ -40,9 +41,7 @@ describe('e2e: under faults,', function () {
     await createBank(await cluster.client());
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   function note(result: BankResult): void {
     for (const id of result.acknowledged) acknowledged.add(id);

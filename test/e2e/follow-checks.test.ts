@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
@@ -18,6 +17,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { PASSWORD, startFollowedServer, type FollowedServer } from '../helpers/followed-server.js';
 import { TEST_MAJOR, testPostgres } from '../helpers/major.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
+import { printOnFailure, succeeded, useDirectory } from '../helpers/fixture.js';
 
 const env = { PGPASSWORD: PASSWORD };
 const MISSING_LOCALE = "update pg_database set datctype = 'xx_ZZ.UTF-8' where datname = 'template0'";
@@ -34,6 +34,7 @@ describe('the checks of a move', function () {
   let source: FollowedServer;
   let cluster: TestCluster;
   /** The source's postgresql.conf, which is outside its data directory. */
+  const temp = useDirectory();
   let conf: string;
   const configure = (values: Record<string, string>): Promise<void> =>
     fs.appendFile(
@@ -80,9 +81,9 @@ describe('the checks of a move', function () {
   const NO_LOGIN = /superuser "postgres", which has NOLOGIN/;
 
   before(async () => {
-    conf = path.join(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-etc-')), 'postgresql.conf');
+    conf = temp.path('postgresql.conf');
     await fs.writeFile(conf, '');
-    for (const file of [path.dirname(conf), conf]) await giveTo(await testPostgres(TEST_MAJOR), file);
+    for (const file of [temp.dir, conf]) await giveTo(await testPostgres(TEST_MAJOR), file);
     const settings = { config_file: conf, IntervalStyle: 'iso_8601' };
     source = await startFollowedServer({ settings }, [
       'create role replicator login replication in role pg_read_all_settings',
@@ -90,14 +91,10 @@ describe('the checks of a move', function () {
     await source.sql('create role admin login superuser; create role app login; create table t (n int)');
     cluster = await TestCluster.place();
   });
-  afterEach(async function () {
-    if (this.currentTest?.isFailed() && existsSync(cluster.layout.manifest))
-      console.error(await cluster.logs());
-  });
+  printOnFailure(() => (existsSync(cluster.layout.manifest) ? cluster.logs() : ''));
   after(async () => {
     await cluster.destroy();
     await source.destroy();
-    await fs.rm(path.dirname(conf), { recursive: true });
   });
 
   it('name a locale, a library and a superuser that cannot log in, before anything is copied', async () => {
@@ -236,8 +233,7 @@ describe('the checks of a move', function () {
     await eventually('the restart is replayed', () =>
       cluster.sql('table public.restarted').catch(() => false),
     );
-    const { status, stderr } = await aurora(['follow', 'promote', '--check', '-D', cluster.layout.root]);
-    assert.equal(status, 0, stderr);
+    const { stderr } = succeeded(await aurora(['follow', 'promote', '--check', '-D', cluster.layout.root]));
     assertAll(stderr, [
       /has other settings.*timezone = 'Europe\/Paris'/,
       /has other settings.*app.tenant = 'two'/,

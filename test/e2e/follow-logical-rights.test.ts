@@ -15,6 +15,7 @@ import { inBranch } from '../logical/contents.js';
 import { Followed } from '../logical/followed.js';
 import { DATABASE } from '../logical/source.js';
 import { askAsTenants, askAt, TENANT_ROLES, TENANT_SCHEMA, TenantChanges } from '../logical/tenant.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const PATIENCE_MS = 120_000;
 const S = 'unfollowed_by_model';
@@ -73,9 +74,7 @@ describe('the rights and definitions of a logical follower', function () {
     await followed.start();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') await followed.printState();
-  });
+  printOnFailure(() => followed.describe());
 
   after(() => followed?.destroy());
 

@@ -10,6 +10,7 @@ import { eventually } from '../helpers/cluster.js';
 import { watchGuards } from '../helpers/guards.js';
 import { Followed } from '../logical/followed.js';
 import { DATABASE, env, startManagedSource } from '../logical/source.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SCHEMA = 'create table orders (id int primary key, note text); create table idle (id int primary key)';
 
@@ -53,9 +54,7 @@ describe('the source of logical following', function () {
     await followed.source.sql(SCHEMA);
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') await followed.printState();
-  });
+  printOnFailure(() => followed.describe());
 
   after(() => followed?.destroy());
 

@@ -7,6 +7,7 @@ import { eventually } from '../helpers/cluster.js';
 import { inBranch } from '../logical/contents.js';
 import { Followed } from '../logical/followed.js';
 import { DATABASE } from '../logical/source.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SCHEMA = `create table idle (id int primary key); create table staging (id int primary key);
   create function new_id() returns uuid language sql as 'select gen_random_uuid()';
@@ -39,9 +40,7 @@ describe('the tables of a database that is followed by logical replication', fun
     await followed.start({ refreshMs: 1000 });
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') await followed.printState();
-  });
+  printOnFailure(() => followed.describe());
 
   after(() => followed?.destroy());
 

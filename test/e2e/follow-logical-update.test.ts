@@ -7,24 +7,24 @@ import path from 'node:path';
 import { buildCommit } from '../../bench/builds.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { FollowStatus } from '../../src/compute/control/status.js';
-import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
+import { aurora, PROGRAM } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 import { DATABASE, env, startManagedSource, type ManagedSource } from '../logical/source.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 describe('a cluster that release 0.10.2 has made follow a database', function () {
   this.timeout(900_000);
-  let temporary: Awaited<ReturnType<typeof tempDirectory>>;
+  const temporary = useDirectory();
   let source: ManagedSource;
   let earlier: string;
 
   const attempt = (program: string, ...args: string[]): ReturnType<typeof aurora> =>
     aurora(args, {
       program,
-      env: { ...env, AURORA_HOME: path.join(temporary.dir, 'c'), PGDATABASE: DATABASE },
+      env: { ...env, AURORA_HOME: temporary.path('c'), PGDATABASE: DATABASE },
     });
   const run = async (program: string, ...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await attempt(program, ...args);
-    assert.equal(status, 0, stderr);
+    const { stdout, stderr } = succeeded(await attempt(program, ...args));
     return stdout + stderr;
   };
   const streaming = (): Promise<unknown> =>
@@ -41,7 +41,7 @@ describe('a cluster that release 0.10.2 has made follow a database', function ()
     );
 
   before(async () => {
-    [temporary, source] = [await tempDirectory(), await startManagedSource('rds')];
+    source = await startManagedSource('rds');
     const build = process.env['EARLIER_BUILD'] ?? buildCommit('ed8e0d01');
     earlier = path.join(build, 'bin/run.js');
     await source.sql(
@@ -61,7 +61,6 @@ describe('a cluster that release 0.10.2 has made follow a database', function ()
   after(async () => {
     await attempt(PROGRAM, 'stop', '-m', 'immediate');
     await source?.server.destroy();
-    await temporary?.remove();
   });
 
   it('is not consistent until its tables have been compared, and gets the missing rows', async () => {

@@ -12,6 +12,7 @@ import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { contentsOf, inBranch } from '../logical/contents.js';
 import { DATABASE, env, sourceMajor, startManagedSource, type ManagedSource } from '../logical/source.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const SCHEMA = `
   create extension citext;
@@ -84,9 +85,7 @@ describe('a cluster that follows a database by logical replication', function ()
     cluster = await TestCluster.place();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed' && cluster.port) console.log(await cluster.logs(40));
-  });
+  printOnFailure(() => (cluster.port ? cluster.logs(40) : ''));
 
   after(async () => {
     await cluster?.destroy();
@@ -337,8 +336,7 @@ describe('a cluster that follows a database by logical replication', function ()
     assert.equal((await status()).state, 'stopped');
     await assert.rejects(main('delete from audit'), /read-only transaction/);
     await source.sql('delete from audit; drop table token');
-    const again = await command('follow', 'start', '--logical', source.url);
-    assert.equal(again.status, 0, again.stderr);
+    const again = succeeded(await command('follow', 'start', '--logical', source.url));
     assert.match(again.stderr, /warning: --exclude-table "token" matches nothing/);
     await assertEqual();
     await source.sql('drop table unfollowed.secret');
@@ -356,8 +354,7 @@ describe('a cluster that follows a database by logical replication', function ()
     await writer.query('commit');
     await writer.end();
     const end = (await source.sql('select pg_current_wal_lsn() as lsn'))[0]!['lsn'] as string;
-    const promoted = await command('follow', 'promote', '--json');
-    assert.equal(promoted.status, 0, promoted.stderr);
+    const promoted = succeeded(await command('follow', 'promote', '--json'));
     assert.ok(parseLsn((JSON.parse(promoted.stdout) as { lsn: string }).lsn) >= parseLsn(end));
     await assertEqual();
     assert.deepEqual(await leftAtSource(), []);

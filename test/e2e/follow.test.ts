@@ -20,6 +20,7 @@ import { metric, metricsOfCompute } from '../helpers/prometheus.js';
 import { difference, exactFingerprint } from '../helpers/sql-fingerprint.js';
 import { thorough } from '../helpers/thorough.js';
 import { DISABLED, EMPTY, hasValue, holds, NONE, PAGE, tableOf, UNREADABLE } from '../states/table.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const env = { PGPASSWORD: PASSWORD };
 type Sql = Pick<TestCluster, 'sql'>;
@@ -133,10 +134,7 @@ describe('a cluster that follows PostgreSQL', function () {
     cluster = await TestCluster.place();
     main = serverAt(cluster, async () => (await cluster.status()).computes[0]!.port);
   });
-  afterEach(async function () {
-    if (this.currentTest?.isFailed() && existsSync(cluster.layout.manifest))
-      console.error(await cluster.logs());
-  });
+  printOnFailure(() => (existsSync(cluster.layout.manifest) ? cluster.logs() : ''));
   after(async () => {
     await cluster.destroy();
     await source.destroy();
@@ -360,9 +358,7 @@ describe('a cluster whose source goes wrong', function () {
   this.timeout(300_000);
   const cleanUps: (() => Promise<void>)[] = [];
   let cluster: TestCluster;
-  afterEach(async function () {
-    if (this.currentTest?.isFailed()) console.error(await cluster.logs());
-  });
+  printOnFailure(() => cluster.logs());
   after(async () => {
     for (const step of cleanUps.reverse()) await step();
   });

@@ -13,6 +13,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { SOAK_MS } from '../soak/budget.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 /** The minimum WAL and the minimum duration of each of two loads. */
@@ -43,9 +44,7 @@ describe('e2e: garbage collection', function () {
     );
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   async function nodes(): Promise<NodeStatus[]> {
     const secret = loadSecret(cluster.layout.secret);

@@ -15,6 +15,7 @@ import { Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { GatewayProcess } from '../helpers/gateway-process.js';
 import { metric } from '../helpers/prometheus.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 
@@ -45,9 +46,10 @@ describe('the gateway', function () {
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(gateway?.output, await cluster?.logs(40));
-  });
+  printOnFailure(
+    () => gateway?.output,
+    () => cluster?.logs(40),
+  );
 
   const connect = async (port: number): Promise<pg.Client> => {
     const client = new pg.Client({ host: '127.0.0.1', port, user: cluster.superuser, database: 'postgres' });

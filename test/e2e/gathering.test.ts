@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseLsn } from '../../src/engine/lsn.js';
-import { aurora } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
@@ -87,7 +87,7 @@ describe('WAL that gathers', function () {
       await cluster.sql('create role dismissed login; checkpoint');
       const file = path.join(cluster.computeDir, 'pgdata', 'pg_hba.conf');
       await fs.writeFile(file, `local all dismissed reject\n${await fs.readFile(file, 'utf8')}`);
-      assert.equal((await aurora(['reload', '-D', cluster.layout.root])).status, 0);
+      await mustRun(['reload', '-D', cluster.layout.root]);
       await mark('replica');
       await computes.add('r1');
       const replica = await computes.client('r1');
@@ -105,8 +105,7 @@ describe('WAL that gathers', function () {
     it('is in an export', async () => {
       await mark('export');
       const dir = path.join(cluster.root, 'exported');
-      const { status, stderr } = await aurora(['export', '-D', dir, '--cluster', cluster.layout.root]);
-      assert.equal(status, 0, stderr);
+      await mustRun(['export', '-D', dir, '--cluster', cluster.layout.root]);
       const plain = await startPlainPostgres({ copyOf: dir });
       try {
         assert.deepEqual(await plain.sql(marked('export')), [{ n: 1 }]);
@@ -117,8 +116,7 @@ describe('WAL that gathers', function () {
 
     it('is ingested before it is archived, so that the backups know its settings files', async () => {
       const run = async (...args: string[]): Promise<void> => {
-        const { status, stderr } = await aurora(['backup', ...args, '-D', cluster.layout.root]);
-        assert.equal(status, 0, stderr);
+        await mustRun(['backup', ...args, '-D', cluster.layout.root]);
       };
       const backups = path.join(cluster.root, 'backups');
       await fs.mkdir(backups);

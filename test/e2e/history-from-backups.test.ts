@@ -12,18 +12,18 @@ import { readPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
-import { processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
+import { processesWith, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { FROM_BACKUPS, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';
 import { OLD, UPGRADE } from '../helpers/upgrade.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROWS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
 const NOBODY = 65534;
 
 describe('e2e: history from the backups', function () {
   this.timeout(PATIENCE_MS * 5);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let history: ShortHistory;
   let run: string;
   let first: Past;
@@ -58,13 +58,11 @@ describe('e2e: history from the backups', function () {
   };
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
-    for (const name of ['backups', 'tmp']) await fs.mkdir(path.join(dir, name));
+    for (const name of ['backups', 'tmp']) await fs.mkdir(temp.path(name));
     const isRoot = process.getuid!() === 0;
-    if (isRoot)
-      for (const name of ['.', 'backups', 'tmp']) await fs.chown(path.join(dir, name), NOBODY, NOBODY);
-    const env = { TMPDIR: path.join(dir, 'tmp'), ...(isRoot && { HOME: dir }) };
-    history = new ShortHistory(path.join(dir, 'c'), { env, ...(isRoot && { uid: NOBODY }) });
+    if (isRoot) for (const name of ['.', 'backups', 'tmp']) await fs.chown(temp.path(name), NOBODY, NOBODY);
+    const env = { TMPDIR: temp.path('tmp'), ...(isRoot && { HOME: temp.dir }) };
+    history = new ShortHistory(temp.path('c'), { env, ...(isRoot && { uid: NOBODY }) });
     run = path.join(history.root, 'run');
     const port = String(await freePort());
     await history.said(
@@ -88,7 +86,7 @@ describe('e2e: history from the backups', function () {
     );
     await history.write(`create table large (v text); alter table large alter v set storage plain;
       insert into large select repeat(md5(g::text), 200) from generate_series(1, 6000) g`);
-    await history.said('backup', 'configure', '--to', `file://${dir}/backups`);
+    await history.said('backup', 'configure', '--to', `file://${temp.dir}/backups`);
     await history.said('backup', 'start', '--wait');
     first = await insert('first');
     await history.write(`alter role ann password 'now'`);
@@ -96,19 +94,14 @@ describe('e2e: history from the backups', function () {
   });
 
   async function passwordFile(): Promise<string> {
-    const file = path.join(dir, 'password');
+    const file = temp.path('password');
     await fs.writeFile(file, 'superuser\n', { mode: 0o644 });
     return file;
   }
 
-  after(async () => {
-    await history?.run(['stop', '-m', 'immediate']);
-    await remove?.();
-  });
+  after(() => history?.run(['stop', '-m', 'immediate']));
 
-  afterEach(async () => {
-    await history.tidy();
-  });
+  afterEach(() => history.tidy());
 
   it('asks for the passwords of that moment, and runs no background work', async () => {
     const asAnn = (password: string): Promise<CliResult> =>
@@ -128,7 +121,7 @@ describe('e2e: history from the backups', function () {
       child.kill(signal);
       await ended;
       await history.tidy();
-      assert.deepEqual(await tracesIn(path.join(dir, 'backups')), []);
+      assert.deepEqual(await tracesIn(temp.path('backups')), []);
     }
     let command: ChildProcess | undefined;
     const args = ['table', 'restore', 'postgres', 'large', '--as-of', first.time];
@@ -142,7 +135,7 @@ describe('e2e: history from the backups', function () {
   });
 
   it('fetches only what is read, under a pin, and fails while the backups are away', async () => {
-    const backups = path.join(dir, 'backups');
+    const backups = temp.path('backups');
     const { child, ended, report } = await openSession();
     const client = new pg.Client({
       host: report.socketDir,
@@ -188,7 +181,7 @@ describe('e2e: history from the backups', function () {
   });
 
   it('names a destination that is away', async () => {
-    const backups = path.join(dir, 'backups');
+    const backups = temp.path('backups');
     await fs.rename(backups, `${backups}.away`);
     const { stderr } = await history
       .run([...ROWS, '--as-of', first.time])
@@ -199,7 +192,7 @@ describe('e2e: history from the backups', function () {
   it("reads a branch's own backups, and main's before the branch point", async () => {
     const dev = ['--branch', 'dev'];
     await history.said('branch', 'create', 'dev');
-    await history.said('backup', 'configure', '--to', `file://${dir}/backups`, ...dev);
+    await history.said('backup', 'configure', '--to', `file://${temp.dir}/backups`, ...dev);
     await history.said('backup', 'start', '--wait', ...dev);
     const own = await insert('dev', ...dev);
     await insert('more', ...dev);

@@ -8,6 +8,7 @@ import { thorough } from '../helpers/thorough.js';
 import { clusterOn, join, missingRows, PORT, statusOn, Writer } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('a cluster on three hosts', function () {
   this.timeout(PATIENCE_MS * 4);
@@ -27,9 +28,7 @@ describe('a cluster on three hosts', function () {
   });
 
   after(() => hosts?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await hosts!.computeLogs([1, 2, 3], 40));
-  });
+  printOnFailure(() => hosts!.computeLogs([1, 2, 3], 40));
 
   it('has a copy and a compute on each, as every host reports', async () => {
     for (const host of [1, 3]) {

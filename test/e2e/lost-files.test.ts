@@ -14,6 +14,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ROWS = 20_000;
 const SETTINGS = { autovacuum: 'off', max_prepared_transactions: '2' };
@@ -125,10 +126,8 @@ describe('e2e: files that a running compute loses', function () {
     await cluster.stopPrimary();
     await cluster.startPrimary(SETTINGS);
   });
-  afterEach(async function () {
-    await Promise.allSettled(sessions.splice(0).map((session) => session.end()));
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(12));
-  });
+  afterEach(() => Promise.allSettled(sessions.splice(0).map((session) => session.end())));
+  printOnFailure(() => cluster.logs(12));
   after(async () => {
     await computes?.close();
     await cluster?.destroy();

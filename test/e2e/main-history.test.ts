@@ -11,6 +11,7 @@ import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
 import { aurora } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ROWS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
 const DAY_MS = 86_400_000;
@@ -62,9 +63,7 @@ describe("e2e: main's history", function () {
     await write('mistake');
   });
   after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(20));
-  });
+  printOnFailure(() => cluster.logs(20));
 
   it('has no trace of a restore that was killed before the exchange, after any other command', async () => {
     await rig.killedAt(/is a branch now/, 'restore', '--to', beforeMistake);

@@ -6,10 +6,11 @@
  */
 import { strict as assert } from 'node:assert';
 import { promises as fs } from 'node:fs';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: in changes of membership,', function () {
   this.timeout(600_000);
@@ -31,9 +32,7 @@ describe('e2e: in changes of membership,', function () {
     stop.abort();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(25));
-  });
+  printOnFailure(() => cluster?.logs(25));
 
   async function startLoad(): Promise<void> {
     stop = new AbortController();
@@ -57,11 +56,8 @@ describe('e2e: in changes of membership,', function () {
     await auditBank(await cluster.client(), acknowledged, new Set());
   }
 
-  const storage = async (...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(['storage', ...args, '-D', cluster.layout.root]);
-    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
-    return stdout;
-  };
+  const storage = (...args: string[]): Promise<string> =>
+    mustRun(['storage', ...args, '-D', cluster.layout.root]);
 
   const members = async (): Promise<string> => {
     const { storage: nodes, volume } = await cluster.status();

@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { promises as fs, readFileSync } from 'node:fs';
-import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
-import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
+import { aurora, PROGRAM } from '../commands/cli.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 const PAGE = readFileSync(new URL('../../docs/migrate/MOVING.md', import.meta.url), 'utf8');
@@ -113,7 +113,7 @@ describe('the recipes for moving in and out', function () {
   this.timeout(180_000);
   let old: PlainPostgres;
   let cluster: TestCluster;
-  let work: Awaited<ReturnType<typeof tempDirectory>>;
+  const work = useDirectory();
 
   const shell = (block: string, env: Record<string, string>): Promise<unknown> =>
     run('bash', ['-eo', 'pipefail', '-c', `aurora() { "$NODE" "$PROGRAM" "$@"; }\n${block}`], {
@@ -145,7 +145,6 @@ describe('the recipes for moving in and out', function () {
   }
 
   before(async () => {
-    work = await tempDirectory();
     old = await startPlainPostgres({ settings: LOGICAL });
     await execute(old, 'postgres', SERVER);
     await execute(old, 'app', [DATABASE]);
@@ -155,7 +154,6 @@ describe('the recipes for moving in and out', function () {
   after(async () => {
     await cluster?.destroy();
     await old?.destroy();
-    await work?.remove();
   });
 
   // In CI, e2e/client-programs dumps and restores.
@@ -198,7 +196,7 @@ describe('the recipes for moving in and out', function () {
   thorough('"From a data directory" moves everything', async () => {
     const expected = await contentsOf(old);
     await old.stop();
-    const [home, port] = [path.join(work.dir, 'aurora-data'), await freePort()];
+    const [home, port] = [work.path('aurora-data'), await freePort()];
     try {
       const env = { OLD_DATA: old.dataDir, PGPORT: String(port) };
       const { stdout } = (await shell(blocksUnder('From a data directory')[0]!, env)) as { stdout: string };

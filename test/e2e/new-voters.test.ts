@@ -6,6 +6,7 @@ import { eventually, TestCluster, type TestClusterOptions } from '../helpers/clu
 import { MembersRig } from '../helpers/members-rig.js';
 import { thoroughSuite } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: a moment that the voters have no history of', function () {
   this.timeout(900_000);
@@ -25,9 +26,7 @@ describe('e2e: a moment that the voters have no history of', function () {
     moment = await sql('select pg_current_wal_flush_lsn()');
     await sql('delete from numbers');
   }
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-  });
+  printOnFailure(() => cluster?.logs(12));
 
   thoroughSuite('after all votes have passed to new nodes', () => {
     const MEMBERS = ['(1) (2) (3) 4 5 6'];

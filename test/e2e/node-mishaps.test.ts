@@ -18,12 +18,13 @@ import path from 'node:path';
 import type pg from 'pg';
 import { isStorageActive } from '../../src/cluster/directory/running.js';
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { freeze } from '../helpers/freeze.js';
 import { assertSamePages } from '../helpers/same-pages.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 /** Small memtables make files to damage, and the scrub reads them soon. */
 const SETTINGS = { pages: { memtableBytes: 1024 * 1024 }, scrub: { pagesIntervalMs: 3000, dutyPercent: 30 } };
@@ -45,11 +46,9 @@ describe('e2e: running storage nodes under a writer', function () {
     load = runBank([await cluster.client(), await cluster.client()], 1_000_000, stop.signal, LONG_IDLE_MS);
     await progress();
   });
-  afterEach(async function () {
-    stop?.abort();
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-    await cluster?.destroy();
-  });
+  afterEach(() => stop?.abort());
+  printOnFailure(() => cluster?.logs());
+  afterEach(() => cluster?.destroy());
 
   const dirOf = (id: string): string => cluster.storageNodes.find((node) => node.id === id)!.dir;
   const reportOf = async (id: string): Promise<StorageNodeReport> =>
@@ -136,8 +135,7 @@ describe('e2e: running storage nodes under a writer', function () {
   async function followHint(id: string): Promise<void> {
     await eventually(`node ${id} has exited`, () => !isStorageActive(cluster.layout, id));
     const command = /: aurora (.*)$/.exec((await reportOf(id)).hint!)![1]!;
-    const { status, stderr } = await aurora(command.split(' '));
-    assert.equal(status, 0, stderr);
+    await mustRun(command.split(' '));
     await eventually(
       'the check passes',
       async () => (await aurora(['status', '--check', '-D', cluster.layout.root])).status === 0,

@@ -21,6 +21,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 /** Duration of the transfers before the first moment. */
@@ -47,9 +48,7 @@ describe('point-in-time computes', function () {
     await plain?.destroy();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   async function connect({
     host,

@@ -1,7 +1,6 @@
 /** The page pool under real computes, with every hit compared with the page that storage builds. */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { statusText } from '../../src/cli/output/status-text.js';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
@@ -14,6 +13,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure, succeeded, useDirectory } from '../helpers/fixture.js';
 
 const ROWS = 20_000;
 const DIGEST = `select md5(string_agg(id || ':' || n, ',' order by id)) as digest from t`;
@@ -32,16 +32,14 @@ describe('e2e: the page pool', function () {
   useColdStarts();
   const environment = { ...process.env };
   let cluster: TestCluster;
-  let scratch: string;
+  const temp = useDirectory();
   let differences: string;
   let blocks = 0;
   let second: TestCluster;
   let disk: SmallDisk | undefined;
 
   before(async () => {
-    scratch = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-pool-'));
-    fs.chmodSync(scratch, 0o711);
-    differences = path.join(scratch, 'differences');
+    differences = temp.path('differences');
     Object.assign(process.env, {
       AURORA_POOL_CHECK: differences,
       AURORA_COMPUTE_SETTINGS: JSON.stringify({ switches }),
@@ -60,10 +58,9 @@ describe('e2e: the page pool', function () {
     delete process.env['AURORA_POOL_CHECK'];
     delete process.env['AURORA_COMPUTE_SETTINGS'];
     Object.assign(process.env, environment);
-    fs.rmSync(scratch, { recursive: true, force: true });
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
+  printOnFailure(() => cluster?.logs());
+  afterEach(() => {
     assert.equal(fs.existsSync(differences) ? fs.readFileSync(differences, 'utf8') : '', '');
   });
 
@@ -218,7 +215,7 @@ describe('e2e: the page pool', function () {
   });
 
   it('says in the status why it cannot be used, and shows what the environment overrides', async () => {
-    const directory = path.join(scratch, 'listable');
+    const directory = temp.path('listable');
     fs.mkdirSync(directory);
     fs.chmodSync(directory, 0o755);
     const expected = await digest(cluster);
@@ -270,14 +267,14 @@ describe('e2e: the page pool', function () {
   });
 
   it('outlasts a clean stop in a directory of its own, but not storage that was put back', async () => {
-    const directory = path.join(scratch, 'pool');
-    assert.equal((await configure('--pool-dir', directory)).status, 0);
+    const directory = temp.path('pool');
+    succeeded(await configure('--pool-dir', directory));
     await cluster.stop();
     await startCold();
     const expected = await digest(cluster);
     await cluster.stop();
     const { dir } = cluster.storageNodes[0]!;
-    const saved = path.join(scratch, 'saved');
+    const saved = temp.path('saved');
     fs.cpSync(dir, saved, { recursive: true });
     await startCold();
     assert.equal(await digest(cluster), expected);
@@ -298,7 +295,7 @@ describe('e2e: the page pool', function () {
   });
 
   it('keeps its settings when others are refused or cannot be written', async () => {
-    const open = path.join(scratch, 'open');
+    const open = temp.path('open');
     fs.mkdirSync(open);
     fs.chmodSync(open, 0o755);
     assert.match((await configure('--size', '1GB', '--pool-dir', open)).stderr, /with mode 0711/);
@@ -311,23 +308,23 @@ describe('e2e: the page pool', function () {
     assert.equal(warned, process.geteuid!() === 0);
     assert.equal((await configure('--size', '0')).stderr, '');
     assert.match((await configure('--pool-dir', open)).stderr, /no pool until it has a size/);
-    await configure('--size', '32MB', '--pool-dir', path.join(scratch, 'pool'));
+    await configure('--size', '32MB', '--pool-dir', temp.path('pool'));
     // The settings cannot be written while this is in the way.
     const draft = path.join(cluster.layout.root, 'pool.json.new');
     fs.mkdirSync(draft);
     assert.equal((await configure('--size', '1GB')).status, 1);
     fs.rmdirSync(draft);
     assert.deepEqual(JSON.parse((await configure('--json')).stdout), {
-      pool: { bytes: 32 * 1024 ** 2, directory: path.join(scratch, 'pool') },
+      pool: { bytes: 32 * 1024 ** 2, directory: temp.path('pool') },
       fabric: { provider: null, host: '', port: 0 },
     });
   });
 
   it('leaves room in a small file system, and costs only time when that is full', async function () {
-    const directory = path.join(scratch, 'small');
+    const directory = temp.path('small');
     fs.mkdirSync(directory, { mode: 0o711 });
     // It holds a third of the table.
-    disk = await SmallDisk.create(directory, scratch, 3);
+    disk = await SmallDisk.create(directory, temp.dir, 3);
     if (!disk.isInMemory) return this.skip();
     fs.chmodSync(directory, 0o711);
     assert.match((await configure('--pool-dir', directory)).stderr, /will take only 1\.5 MB/);

@@ -21,6 +21,7 @@ import { withStorageSettings } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
 import { TEST_MAJOR } from '../helpers/major.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 /** Without slots the nodes would keep next to no WAL. */
@@ -42,9 +43,7 @@ describe('publishing', function () {
     await cluster.sql('create table t (v text)');
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(30));
-  });
+  printOnFailure(() => cluster?.logs(30));
 
   const one = async (sql: string): Promise<string> => String(Object.values((await cluster.sql(sql))[0]!)[0]);
   const create = (name: string): Promise<unknown> =>

@@ -13,6 +13,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { assertSamePages } from '../helpers/same-pages.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: the rebuild of a storage node', function () {
   this.timeout(300_000);
@@ -36,9 +37,7 @@ describe('e2e: the rebuild of a storage node', function () {
     stop.abort();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const journalRows = async (): Promise<number> =>
     (await watcher.query('select count(*)::int as n from journal')).rows[0].n as number;

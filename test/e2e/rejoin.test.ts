@@ -9,6 +9,7 @@ import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 describe('e2e: a rebuilt storage node', function () {
   this.timeout(PATIENCE_MS * 10);
@@ -18,9 +19,7 @@ describe('e2e: a rebuilt storage node', function () {
   const attempt = (...args: string[]): Promise<CliResult> =>
     aurora(args, { env: { AURORA_HOME: cluster.layout.root, PGUSER: 'postgres' } });
   async function run(...args: string[]): Promise<string> {
-    const { status, stdout, stderr } = await attempt(...args);
-    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
-    return stdout;
+    return succeeded(await attempt(...args), args.join(' ')).stdout;
   }
   const sql = (branch: string, text: string): Promise<string> =>
     run('psql', 'postgres', '--branch', branch, '-qXAtc', text);
@@ -48,9 +47,7 @@ describe('e2e: a rebuilt storage node', function () {
     await run('compute', 'suspend', 'primary', '--branch', 'asleep');
   });
   after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   it('fails "status --check" until it votes in the branches too', async () => {
     // The node's own command has to wait for this lock.

@@ -8,6 +8,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('replicas of a cluster that was imported with wal_level=minimal', function () {
   this.timeout(PATIENCE_MS * 2);
@@ -48,9 +49,7 @@ describe('the limits of a replica', function () {
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   const restartPrimary = async (settings: Record<string, string>): Promise<void> => {
     await computes.close();

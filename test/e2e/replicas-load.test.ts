@@ -13,6 +13,7 @@ import { TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { SOAK_MS } from '../soak/budget.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 /** The time of all stages together. */
 const LOAD_MS = Math.max(12_000, SOAK_MS);
@@ -55,9 +56,7 @@ describe('replicas under TPC-B load', function () {
     await cluster?.destroy();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(40));
-  });
+  printOnFailure(() => cluster.logs(40));
 
   const target = (): PgbenchTarget => ({
     host: cluster.socketDir,

@@ -15,7 +15,7 @@ import { DbState, parseControlFile } from '../../src/engine/control/index.js';
 import { crc32c } from '../../src/engine/wal/crc32c.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import type { TopReport } from '../../src/inspect/live/top.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { auditBank, type BankResult, createBank, readAlong, runBank } from '../helpers/bank.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
@@ -24,6 +24,7 @@ import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
 import { TEST_MAJOR } from '../helpers/major.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const LOAD_MS = 2000;
 const REPLICAS = Number(process.env['REPLICAS'] ?? (THOROUGH ? 2 : 1));
@@ -57,9 +58,7 @@ describe('read replicas', function () {
     await cluster?.destroy();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(40));
-  });
+  printOnFailure(() => cluster.logs(40));
 
   async function removeFresh(): Promise<void> {
     await removeReplica({ root: cluster.layout.root, name: 'fresh', mode: 'fast', timeoutMs: PATIENCE_MS });
@@ -122,7 +121,7 @@ describe('read replicas', function () {
           ),
         ),
       );
-    assert.equal((await aurora(['config', 'set', 'work_mem=7MB'], { env })).status, 0);
+    await mustRun(['config', 'set', 'work_mem=7MB'], { env });
     await becomes('work_mem', '7MB');
     const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
     await fs.appendFile(file, "\nlog_min_duration_statement = '71s'\n");
@@ -141,7 +140,7 @@ describe('read replicas', function () {
     await computes.kill('r1');
     await computes.start('r1');
     assert.equal(await shown('r1', 'work_mem'), '9MB');
-    assert.equal((await aurora(['config', 'reset', 'work_mem'], { env })).status, 0);
+    await mustRun(['config', 'reset', 'work_mem'], { env });
     await becomes('work_mem', '4MB');
   });
 
@@ -520,19 +519,18 @@ describe('read replicas', function () {
       '-o',
       '-c work_mem=3MB',
     ];
-    const made = await aurora(['compute', 'start', 'made', ...options], { env });
-    assert.equal(made.status, 0, made.stderr);
-    assert.match(made.stdout, /replica "made" started on port \d+/);
+    const made = await mustRun(['compute', 'start', 'made', ...options], { env });
+    assert.match(made, /replica "made" started on port \d+/);
     const client = await computes.client('made');
     await caughtUp(primary, client);
     assert.equal((await client.query('show work_mem')).rows[0].work_mem, '3MB');
     await client.end();
     const report = (await cluster.status()).computes.find(({ name }) => name === 'made');
     assert.deepEqual([report?.replica?.failover, report?.replica?.priority], [false, 7]);
-    assert.equal((await aurora(['compute', 'stop', 'made'], { env })).status, 0);
+    await mustRun(['compute', 'stop', 'made'], { env });
     const again = await aurora(['compute', 'start', 'made', '--role', 'replica'], { env });
     assert.match(again.stdout, /compute "made" started/, again.stderr);
-    assert.equal((await aurora(['replica', 'remove', 'made'], { env })).status, 0);
+    await mustRun(['replica', 'remove', 'made'], { env });
   });
 
   it('end with the cluster and come back with it, and not with the primary alone', async () => {

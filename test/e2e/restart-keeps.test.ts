@@ -6,6 +6,7 @@ import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('a restart keeps', function () {
   this.timeout(4 * PATIENCE_MS);
@@ -32,9 +33,7 @@ describe('a restart keeps', function () {
     await cluster.sql('alter system set hot_standby_feedback = on');
     await cluster.sql('create table event (id int primary key)');
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
   after(async () => {
     await computes?.close();
     await cluster?.destroy();

@@ -16,6 +16,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const DELAY = 'recovery_min_apply_delay';
 const SETTINGS = { autovacuum: 'off', checkpoint_timeout: '1h' };
@@ -47,8 +48,7 @@ describe('restarts', function () {
       'RecoveryApplyDelay',
     );
   async function run(...args: string[]): Promise<string> {
-    const { status, stderr } = await aurora([...args, '-D', cluster.layout.root]);
-    assert.equal(status, 0, stderr);
+    const { stderr } = succeeded(await aurora([...args, '-D', cluster.layout.root]));
     return stderr;
   }
   async function begin(): Promise<void> {
@@ -64,9 +64,7 @@ describe('restarts', function () {
   const STATE = 'select state from invoice';
   const pay = (state: string): Promise<unknown> => cluster.sql(`update invoice set state = '${state}'`);
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   describe('of a cluster with a replica', () => {
     before(async () => {

@@ -21,10 +21,11 @@ import {
   restoreInPlace,
   type RestoredInPlace,
 } from '../../src/cluster/restore/in-place.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const PASSWORD = 'through the gateway';
 
@@ -59,9 +60,7 @@ describe('restore in place', function () {
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   it('brings back rows deleted by mistake, and keeps the settings of backups and history', async () => {
     const env = { AURORA_HOME: cluster.layout.root };
@@ -72,8 +71,7 @@ describe('restore in place', function () {
       ['backup', 'configure', '--to', backups],
       ['storage', 'configure', '--history-window', '20min'],
     ]) {
-      const { status, stderr } = await aurora(args, { env });
-      assert.equal(status, 0, stderr);
+      await mustRun(args, { env });
     }
     const client = await cluster.client();
     await client.query(`alter role "${cluster.superuser}" password '${PASSWORD}'`);
@@ -145,10 +143,9 @@ describe('restore in place', function () {
   });
 
   it('has a server that summarizes its WAL, as has its replica', async () => {
-    const set = await aurora(['config', 'set', 'summarize_wal=on'], {
+    await mustRun(['config', 'set', 'summarize_wal=on'], {
       env: { AURORA_HOME: cluster.layout.root },
     });
-    assert.equal(set.status, 0, set.stderr);
     const [row] = await cluster.sql('select pg_current_wal_flush_lsn()::text as at');
     await cluster.sql('checkpoint');
     const summaries = `select from pg_available_wal_summaries() where end_lsn >= '${String(row!['at'])}'`;
@@ -196,8 +193,7 @@ describe('restore in place', function () {
     await cluster.stop();
     await cluster.start();
     const env = { AURORA_HOME: cluster.layout.root };
-    const replaced = await aurora(['storage', 'replace', '2', '--delete-data'], { env });
-    assert.equal(replaced.status, 0, replaced.stderr);
+    await mustRun(['storage', 'replace', '2', '--delete-data'], { env });
     for (const id of ['1', '3', '4']) {
       const { configuration } = await cluster.withNode(id, async (node) => (await node.status()).membership);
       assert.deepEqual(
@@ -256,8 +252,7 @@ describe('restore in place', function () {
   });
 
   it('refuses a moment that is too old as such, also when a node is away', async () => {
-    const stopped = await aurora(['storage', 'stop', '4'], { env: { AURORA_HOME: cluster.layout.root } });
-    assert.equal(stopped.status, 0, stopped.stderr);
+    await mustRun(['storage', 'stop', '4'], { env: { AURORA_HOME: cluster.layout.root } });
     await assert.rejects(restore('5 hours ago'), { code: 'MOMENT_TOO_OLD' });
   });
 });

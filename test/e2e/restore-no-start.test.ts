@@ -9,6 +9,7 @@ import { keptStates, restoreInPlace } from '../../src/cluster/restore/in-place.j
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { succeeded } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 
@@ -24,8 +25,7 @@ describe('a restore to a branch that cannot start', function () {
   const run = (...args: string[]): Promise<CliResult> =>
     aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
   async function ok(...args: string[]): Promise<void> {
-    const { status, stderr } = await run(...args);
-    assert.equal(status, 0, stderr);
+    succeeded(await run(...args));
   }
   const sqlOn = (branch: string, sql: string): Promise<void> =>
     ok('psql', 'postgres', '--branch', branch, '-c', sql);

@@ -26,6 +26,7 @@ import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '.
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SETTINGS = {
   scrub: { intervalMs: 2000, pagesIntervalMs: 200, dutyPercent: 60 },
@@ -66,9 +67,7 @@ describe('e2e: the scrub', function () {
     stop.abort();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const directory = (id: string): string => cluster.storageNodes.find((node) => node.id === id)!.dir;
   const start = (id: string): Promise<void> => withStorageSettings(SETTINGS, () => cluster.startStorage(id));

@@ -17,7 +17,7 @@ import { isDbError } from '../../src/base/errors.js';
 import { GossipTool } from '../../src/inspect/live/gossip.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { TlsCredentials } from '../../src/net/security/tls.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { GatewayProcess } from '../helpers/gateway-process.js';
@@ -101,8 +101,7 @@ describe('a cluster with TLS, from outside', function () {
     'a node joins, a replica follows, takes over and hands back, each with a certificate of its own',
     async () => {
       const { root } = cluster.layout;
-      const added = await aurora(['storage', 'add', '4', '-D', root]);
-      assert.equal(added.status, 0, added.stderr);
+      await mustRun(['storage', 'add', '4', '-D', root]);
       const computes = new Computes(cluster);
       await computes.add('r1', { failover: true });
       const primary = await computes.client('primary');

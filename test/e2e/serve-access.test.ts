@@ -11,6 +11,7 @@ import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import type { Login } from '../hosts/logins.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const PGBOUNCER = '/usr/sbin/pgbouncer';
 const SCRAM = 'scram-sha-256';
@@ -129,9 +130,7 @@ describe("the ways in, beside PostgreSQL's own port", function () {
     await start(2, `${aurora} gateway -D ${hosts.directory(1)} --listen 0.0.0.0`, /writers go to \S+ at/);
     data = path.join(await sql('show data_directory'), '../../pgdata');
   });
-  afterEach(function () {
-    if (this.currentTest?.state === 'failed') console.error(output.slice(-4000));
-  });
+  printOnFailure(() => output.slice(-4000));
   after(() => hosts?.destroy());
 
   it('trust only a client that is on loopback itself, and offer no TLS while PostgreSQL has none', async () => {

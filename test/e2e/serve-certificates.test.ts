@@ -12,9 +12,10 @@ import { freePort } from '../../src/cluster/ports.js';
 import { selfSigned } from '../../src/cluster/tls/certificates.js';
 import { notAfterOf } from '../../src/net/security/tls.js';
 import { SSL_REQUEST_PACKET } from '../../src/pgwire/startup.js';
-import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, mustRun, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure, useDirectory } from '../helpers/fixture.js';
 
 const PASSWORD = 'of-the-superuser';
 const LIFETIME_SECONDS = 60;
@@ -32,7 +33,7 @@ const NAMES = [
 describe('the certificates of aurora serve', function () {
   this.timeout(PATIENCE_MS * 5);
   this.bail(true);
-  let temp: Awaited<ReturnType<typeof tempDirectory>>;
+  const temp = useDirectory();
   let cluster: ClusterManager;
   const env: Record<string, string> = {
     POSTGRES_PASSWORD: PASSWORD,
@@ -123,21 +124,17 @@ describe('the certificates of aurora serve', function () {
   }
 
   before(async () => {
-    temp = await tempDirectory();
-    cluster = new ClusterManager(path.join(temp.dir, 'cluster'));
+    cluster = new ClusterManager(temp.path('cluster'));
     const ports: number[] = [];
     while (ports.length <= NAMES.length) ports.push(await freePort('127.0.0.1', ports));
     NAMES.forEach((name, i) => (env[`AURORA_${name}PORT`] = String(ports[i])));
     // With an advertised address, the members use TLS too.
     Object.assign(env, { AURORA_HOME: cluster.root, AURORA_ADVERTISE: `127.0.0.1:${ports.at(-1)}` });
   });
-  afterEach(function () {
-    if (this.currentTest?.state === 'failed') console.error(output.slice(-8000));
-  });
+  printOnFailure(() => output.slice(-8000));
   after(async () => {
     child?.kill('SIGTERM');
     await ended;
-    await temp?.remove();
   });
 
   it('refuses settings that cannot work, before it makes anything', async () => {
@@ -156,8 +153,7 @@ describe('the certificates of aurora serve', function () {
   it("are renewed by the cluster's CA, for members and for clients", async () => {
     const lifetime = { AURORA_CERTIFICATE_DAYS: String(LIFETIME_SECONDS / 86_400) };
     await restart({ ...lifetime, AURORA_SSL: 'on', AURORA_SSL_HOSTS: 'db.example.org' });
-    const made = await aurora(['branch', 'create', 'dev', '-D', cluster.root], { env: lifetime });
-    assert.equal(made.status, 0, made.stderr);
+    await mustRun(['branch', 'create', 'dev', '-D', cluster.root], { env: lifetime });
     const before = await pids();
     const verified = { ca: authority(), servername: 'db.example.org' };
     const expiries = async (): Promise<number[]> => {
@@ -188,7 +184,7 @@ describe('the certificates of aurora serve', function () {
   });
 
   it('follow given files that others can read, and outlast a renewal that is half done', async () => {
-    const [cert, key] = ['tls.crt', 'tls.key'].map((name) => path.join(temp.dir, name)) as [string, string];
+    const [cert, key] = ['tls.crt', 'tls.key'].map((name) => temp.path(name)) as [string, string];
     const first = await selfSigned();
     for (const file of [cert, key]) writeFileSync(file, first, { mode: 0o644 });
     await restart({ AURORA_SSL_CERT: cert, AURORA_SSL_KEY: key, AURORA_BACKUP_TO: 'file:///nonesuch' });
@@ -214,6 +210,6 @@ describe('the certificates of aurora serve', function () {
   it('are no longer shown without the settings', async () => {
     await restart({});
     assert.equal(await shownAt(port(''), true, {}), null);
-    assert.equal((await aurora(['status', '--check', '-D', cluster.root])).status, 0);
+    await mustRun(['status', '--check', '-D', cluster.root]);
   });
 });

@@ -10,6 +10,7 @@ import { PASSWORD } from '../hosts/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { MEMBERS, SECRET, ServedHosts } from '../hosts/served.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('aurora serve on three hosts', function () {
   this.timeout(PATIENCE_MS * 10);
@@ -45,9 +46,7 @@ describe('aurora serve on three hosts', function () {
   });
 
   after(() => served?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await served.describe());
-  });
+  printOnFailure(() => served.describe());
 
   it('makes no cluster while a peer is silent, or has another secret', async () => {
     served.start(3);

@@ -9,6 +9,7 @@ import { PATIENCE_MS } from '../helpers/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { MEMBERS, ServedHosts } from '../hosts/served.js';
 import { Budget, IS_SOAK, SEED, SOAK_MS } from '../soak/budget.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const KILLS_PER_CLUSTER = 5;
 /** Of each kind, at least. */
@@ -48,10 +49,8 @@ describe('aurora serve, killed while it forms a cluster', function () {
     this.skip();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await served?.describe());
-    await served?.destroy();
-  });
+  printOnFailure(() => served?.describe());
+  afterEach(() => served?.destroy());
 
   /** Counts only kills that come before the host has started. */
   async function killDuring(what: keyof typeof STEPS, host: number, count: number): Promise<void> {

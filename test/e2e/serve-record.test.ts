@@ -8,6 +8,7 @@ import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { statusOn } from '../hosts/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { MEMBERS, ServedHosts } from '../hosts/served.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const API_PORT = '8080';
 
@@ -58,9 +59,7 @@ describe("the cluster's record of what should run", function () {
     await served.ready(...MEMBERS);
   });
   after(() => served?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await served.describe());
-  });
+  printOnFailure(() => served.describe());
 
   it("has each host's branches, which every gateway serves", async () => {
     await aurora(3, 'branch', 'create', 'dev');

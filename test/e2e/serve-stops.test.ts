@@ -16,6 +16,7 @@ import { PASSWORD, statusOn } from '../hosts/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { hostAt } from '../hosts/scenario.js';
 import { MEMBERS, ServedHosts } from '../hosts/served.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const others = (host: number): number[] => MEMBERS.filter((other) => other !== host);
 
@@ -87,9 +88,7 @@ describe('a host that stops', function () {
     await served.sql(1, 'create table written (id int primary key)');
   });
   after(() => served?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await served.describe());
-  });
+  printOnFailure(() => served.describe());
 
   it('shows clients the same certificate as the others, and has the same backups', async () => {
     const certificate = (host: number): string =>
@@ -214,9 +213,7 @@ thoroughSuite('a host that stops while it follows another server', function () {
     served = await ServedHosts.create(1);
   });
   after(() => served?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await served.describe());
-  });
+  printOnFailure(() => served.describe());
 
   it('hands over to a host that knows the source, and to no other', async () => {
     const { hosts } = served;

@@ -11,14 +11,15 @@ import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { isAlive } from '../../src/base/daemon/pid-file.js';
 import { wantedIn } from '../../src/base/daemon/wanted-file.js';
-import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, mustRun, processesWith, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
+import { printOnFailure, useDirectory } from '../helpers/fixture.js';
 
 const [USER, PASSWORD, DATABASE] = ['Ünal', 'voilà, the job', 'my "shop"'];
 
 describe('aurora serve on one host', function () {
   this.timeout(PATIENCE_MS * 5);
-  let temp: Awaited<ReturnType<typeof tempDirectory>>;
+  const temp = useDirectory();
   let root: string;
   let env: Record<string, string>;
   let child: ChildProcess | undefined;
@@ -58,12 +59,11 @@ describe('aurora serve on one host', function () {
   }
 
   before(async () => {
-    temp = await tempDirectory();
-    root = path.join(temp.dir, 'cluster');
-    mkdirSync(path.join(temp.dir, 'backups'));
+    root = temp.path('cluster');
+    mkdirSync(temp.path('backups'));
     env = {
       AURORA_HOME: root,
-      AURORA_CACHE_DIR: path.join(temp.dir, 'cache'),
+      AURORA_CACHE_DIR: temp.path('cache'),
       // As Kubernetes sets it for a service of that name.
       AURORA_PEER_PORT: 'tcp://192.0.2.1:5439',
       AURORA_BACKUP_TO: `file://${temp.dir}/backups`,
@@ -76,15 +76,12 @@ describe('aurora serve on one host', function () {
       env[`AURORA_${name}PORT`] = String(await freePort('127.0.0.1', Object.values(env).map(Number)));
   });
 
-  afterEach(function () {
-    if (this.currentTest?.state === 'failed') console.error(output.slice(-8000));
-  });
+  printOnFailure(() => output.slice(-8000));
 
   after(async () => {
     child?.kill('SIGTERM');
     await ended;
     await aurora(['stop', '-D', root, '-m', 'immediate']);
-    await temp.remove();
   });
 
   it('refuses bad settings with status 2, before it makes anything', async () => {
@@ -163,26 +160,26 @@ describe('aurora serve on one host', function () {
   });
 
   it('restarts a compute that dies while a person has stopped its storage node', async () => {
-    assert.equal((await aurora(['storage', 'stop', '1', '-D', root])).status, 0);
+    await mustRun(['storage', 'stop', '1', '-D', root]);
     const [killed, seen] = [pidOf('compute-compute1'), output.length];
     process.kill(killed, 'SIGKILL');
     await eventually('it has noticed', () => output.slice(seen).includes('compute-compute1 has ended'));
     assert.doesNotMatch(output.slice(seen), /storage-1 has ended/);
-    assert.equal((await aurora(['storage', 'start', '1', '-D', root])).status, 0);
+    await mustRun(['storage', 'start', '1', '-D', root]);
     await eventually('it is ready again', isReady);
     assert.notEqual(pidOf('compute-compute1'), killed);
   });
 
   it('leaves a cluster that a person has stopped, and spawns the daemons that a person starts', async () => {
     process.kill(pidOf('compute-compute1'), 'SIGKILL');
-    assert.equal((await aurora(['stop', '-D', root])).status, 0);
+    await mustRun(['stop', '-D', root]);
     const layout = clusterLayout(root);
     assert.deepEqual(
       [layout, ...branchLayouts(layout)].flatMap(({ run }) => wantedIn(run)),
       [],
     );
     assert.equal(await isReady(), false);
-    assert.equal((await aurora(['start', '-D', root])).status, 0);
+    await mustRun(['start', '-D', root]);
     await eventually('it is ready again', isReady);
     for (const name of ['storage-1', 'compute-compute1'])
       assert.match(
@@ -200,10 +197,7 @@ describe('aurora serve on one host', function () {
       [PASSWORD, 200],
     ] as const) {
       const alter = `alter role current_user password '${password}'`;
-      assert.equal(
-        (await aurora(['psql', '-c', alter, 'postgres'], { env: { AURORA_HOME: root } })).status,
-        0,
-      );
+      await mustRun(['psql', '-c', alter, 'postgres'], { env: { AURORA_HOME: root } });
       assert.equal(await status(), expected);
     }
   });
@@ -237,8 +231,7 @@ describe('aurora serve on one host', function () {
     const refused = await aurora(['serve'], { env });
     assert.equal(refused.status, 1);
     const [, advice] = /has backups of one\n.*or run: aurora (.*)\. A new/.exec(refused.stderr) ?? [];
-    const restored = await aurora(advice?.split(' ') ?? assert.fail(refused.stderr));
-    assert.equal(restored.status, 0, restored.stderr);
+    await mustRun(advice?.split(' ') ?? assert.fail(refused.stderr));
     await start();
     assert.deepEqual(await query('table t'), [{ place: 'main' }]);
   });
@@ -249,7 +242,7 @@ describe('aurora serve on one host', function () {
     rmSync(root, { recursive: true });
     env['AURORA_RESTORE_FROM'] = `${env['AURORA_BACKUP_TO']}/${firstVolume}`;
     assert.match((await aurora(['serve'], { env })).stderr, /has backups of one/);
-    mkdirSync(path.join(temp.dir, 'second'));
+    mkdirSync(temp.path('second'));
     env['AURORA_BACKUP_TO'] = `file://${temp.dir}/second`;
     await start();
     assert.match(output, /restored up to/);

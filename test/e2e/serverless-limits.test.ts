@@ -29,6 +29,7 @@ import {
   withWebSocket,
 } from '../helpers/serverless.js';
 import { thorough, THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 2 ** 20;
 const SIZE_MIB = THOROUGH ? 16 : 2;
@@ -116,9 +117,12 @@ describe("the limits of a gateway's SQL port", function () {
     assert.deepEqual([ended.status, ended.stderr], [0, '']);
     assert.doesNotMatch(ended.stdout, /secret|failed/);
   });
-  afterEach(async function () {
-    disconnect();
-    if (this.currentTest?.state === 'failed') console.error(gateway.output, await cluster.logs(10));
+  afterEach(() => disconnect());
+  printOnFailure(
+    () => gateway.output,
+    () => cluster.logs(10),
+  );
+  afterEach(() => {
     if (THOROUGH) console.log(`      peak: ${gateway.peakMib.toFixed(0)} MiB`);
     assert.ok(gateway.peakMib < PEAK_MIB, `the gateway has had ${gateway.peakMib} MiB`);
   });

@@ -8,6 +8,7 @@ import { neon } from '@neondatabase/serverless';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
 import { SqlGateway, startWithApp, urlOf, withWebSocket } from '../helpers/serverless.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const BRANCHES = ['main', 'sleepy', 'reset', ...(THOROUGH ? ['calm1', 'calm2'] : [])];
 const CLIENTS_EACH = THOROUGH ? 40 : 4;
@@ -110,11 +111,11 @@ describe("many clients of Neon's driver", function () {
     await gateway?.stop();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state !== 'failed') return;
-    const answers = all.map((one) => [one.branch, one.acknowledged.size, new Set(one.failed.values())]);
-    console.error(answers, gateway.output, await cluster.logs(30));
-  });
+  printOnFailure(
+    () => all.map((one) => [one.branch, one.acknowledged.size, new Set(one.failed.values())]),
+    () => gateway.output,
+    () => cluster.logs(30),
+  );
 
   it('lose, repeat and misplace no row through a failover, a sleep and a reset', async () => {
     const sleepy = all[1]!;

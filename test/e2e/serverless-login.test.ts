@@ -14,6 +14,7 @@ import { aurora } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
 import { PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const STATE = `select session_user, current_user, current_schemas(false)::text path, current_setting('app.tenant', true) tenant,
   has_table_privilege('item', 'delete') may_delete, to_regclass('pg_temp.mine')::text temporary,
@@ -125,9 +126,10 @@ describe('a login through the gateway', function () {
     await gateway?.stop();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(gateway.output, await cluster.logs(30));
-  });
+  printOnFailure(
+    () => gateway.output,
+    () => cluster.logs(30),
+  );
 
   it('follows each change of a role, a database or a login trigger', async () => {
     for (const [what, change, undo, first = 'select'] of CHANGES) {

@@ -29,6 +29,7 @@ import {
   urlOf,
   withWebSocket,
 } from '../helpers/serverless.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ORIGIN = 'https://app.example.org';
 const WRONG_PASSWORD = { code: '28P01' };
@@ -125,9 +126,10 @@ describe("Neon's serverless driver", function () {
     assert.deepEqual([ended.status, ended.stderr], [0, '']);
     assert.doesNotMatch(ended.stdout, /secret|failed/);
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(gateway.output, await cluster.logs(30));
-  });
+  printOnFailure(
+    () => gateway.output,
+    () => cluster.logs(30),
+  );
 
   it('gets the values and errors that pg gets, with neon(), Pool and Client', async () => {
     const full = neon(urlOf(), { fullResults: true });

@@ -24,8 +24,9 @@ import { Cluster } from '../../src/cluster/records/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
 import { hasErrno } from '../../src/base/errors.js';
-import { aurora, PROGRAM } from '../commands/cli.js';
+import { aurora, mustRun, PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const DISK_MIB = 900;
@@ -39,11 +40,9 @@ describe('e2e: a cluster on one small disk', function () {
   let isMounted = false;
   let rounds = 0;
 
-  async function run(...args: string[]): Promise<string> {
+  function run(...args: string[]): Promise<string> {
     const env = { AURORA_HOME: home, AURORA_STORAGE_SETTINGS: JSON.stringify(SETTINGS) };
-    const { status, stdout, stderr } = await aurora(args, { env });
-    assert.equal(status, 0, `aurora ${args.join(' ')}: ${stderr}`);
-    return stdout;
+    return mustRun(args, { env });
   }
 
   before(async function () {
@@ -65,12 +64,11 @@ describe('e2e: a cluster on one small disk', function () {
     }
     for (const dir of [disk, backups]) rmSync(dir, { recursive: true, force: true });
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed')
-      for (const args of [['status'], ['logs', '-n', '60']])
-        console.error((await aurora([...args, '-D', home])).stdout);
-    rmSync(others, { recursive: true, force: true });
-  });
+  printOnFailure(
+    async () => (await aurora(['status', '-D', home])).stdout,
+    async () => (await aurora(['logs', '-n', '60', '-D', home])).stdout,
+  );
+  afterEach(() => rmSync(others, { recursive: true, force: true }));
 
   async function sql(text: string): Promise<Record<string, unknown>[]> {
     const client = new pg.Client({ host: '127.0.0.1', port, user: 'postgres', query_timeout: PATIENCE_MS });

@@ -12,6 +12,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ROWS = THOROUGH ? 20_000 : 8000;
 /** VACUUM does not wait for its WAL to be durable; this commit does. */
@@ -34,9 +35,7 @@ describe('e2e: for free space and unlogged indexes,', function () {
     await cluster.sql(`checkpoint`);
   });
   after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   const pages = async (table: string): Promise<number> =>
     Number((await cluster.sql(`select pg_relation_size('${table}') / 8192 as pages`))[0]!['pages']);

@@ -13,12 +13,13 @@ import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import { PAGES_DIRECTORY } from '../../src/storage/directories.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
 import { DROP_TEMPLATES, DROPS_TEMPLATES } from '../helpers/small-catalog.js';
 import { announce, renamed } from '../helpers/spread.js';
 import { join, PORT } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const ROWS = "select count(*) || ' ' || sum(hashtext(item::text)) as rows from item";
 
@@ -64,8 +65,7 @@ describe('backups of a spread cluster', function () {
     const copy = await place();
     const walDir = path.join(copy.root, 'wal');
     const flags = ['--storage-nodes', '4', '--copies', '3', '--wal-dir', walDir, '-p', String(copy.port)];
-    const { status, stdout, stderr } = await aurora([...command, '-D', copy.layout.root, ...flags]);
-    assert.equal(status, 0, stderr);
+    const { stdout, stderr } = succeeded(await aurora([...command, '-D', copy.layout.root, ...flags]));
     assert.match(stdout, /into storage nodes 1 to 4, each with its share of the pages/);
     copy.poll();
     await startCluster({ root: copy.layout.root, timeoutMs: 5 * PATIENCE_MS, wait: true });
@@ -90,9 +90,8 @@ describe('backups of a spread cluster', function () {
     await source.sql(`create table item (id int primary key, name text) with (autovacuum_enabled = off);
       insert into item select i, repeat(md5(i::text), 8) from generate_series(1, 16000) i`);
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed')
-      console.error(await (copies.findLast(({ computeDir }) => computeDir !== '') ?? source)?.logs(4));
+  printOnFailure(() => (copies.findLast(({ computeDir }) => computeDir !== '') ?? source)?.logs(4));
+  afterEach(async () => {
     for (const copy of copies) await copy.destroy();
     copies = [];
   });
@@ -153,8 +152,7 @@ describe('backups of a spread cluster', function () {
 
   it('have the rows of an export, which is imported in shares', async () => {
     const plain = path.join(source.root, 'plain');
-    const exported = await aurora(['export', '--cluster', source.layout.root, '-D', plain]);
-    assert.equal(exported.status, 0, exported.stderr);
+    await mustRun(['export', '--cluster', source.layout.root, '-D', plain]);
     const { copy } = await spreadBy(['import', plain]);
     assert.equal(await rowsOf(copy), target.rows);
   });
@@ -285,8 +283,7 @@ describe('backups of a spread cluster', function () {
   });
 
   it('pass a trial restore', async () => {
-    const { status, stdout, stderr } = await aurora(['backup', 'verify', url, '--restore']);
-    assert.equal(status, 0, stderr);
+    const stdout = await mustRun(['backup', 'verify', url, '--restore']);
     assert.match(stdout, /databases and \d+ B-tree indexes are sound/);
   });
 });

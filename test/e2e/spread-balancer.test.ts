@@ -11,6 +11,7 @@ import { votersOf } from '../../src/engine/quorum/index.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { settled, spreadOf } from '../helpers/spread.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: the balancer', function () {
   this.timeout(600_000);
@@ -24,14 +25,11 @@ describe('e2e: the balancer', function () {
     dev = await cluster.branch('dev');
   });
   after(() => rig?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state !== 'failed') return;
-    const statuses = (await spreadOf(cluster))?.statuses;
-    console.error(
-      await cluster.logs(12),
-      JSON.stringify(statuses?.map(({ balancer, moves }) => [balancer, moves])),
-    );
-  });
+  printOnFailure(
+    () => cluster.logs(12),
+    async () =>
+      JSON.stringify((await spreadOf(cluster))?.statuses?.map(({ balancer, moves }) => [balancer, moves])),
+  );
 
   const isEmpty = (id: string) => (placement: Placement) => namedGroups(placement, id).length === 0;
   const hasShare = (id: string) => (placement: Placement) => namedGroups(placement, id).length >= 16;

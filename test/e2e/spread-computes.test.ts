@@ -9,7 +9,7 @@ import pg from 'pg';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { namedNodes } from '../../src/engine/placement/placement.js';
-import { aurora } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { freeze } from '../helpers/freeze.js';
@@ -19,6 +19,7 @@ import { settled } from '../helpers/spread.js';
 import { difference, exactFingerprint } from '../helpers/sql-fingerprint.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 /** One block each, so the table has a stripe in every group. */
 const ROWS = 520;
@@ -63,16 +64,15 @@ describe('e2e: the computes of a spread cluster', function () {
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(gateway?.output, await cluster?.logs(15));
-    await computes?.close();
-  });
+  printOnFailure(
+    () => gateway?.output,
+    () => cluster?.logs(15),
+  );
+  afterEach(() => computes?.close());
 
-  async function command(...args: string[]): Promise<string> {
+  function command(...args: string[]): Promise<string> {
     const env = { ...TINY_CACHE, AURORA_HOME: cluster.layout.root, AURORA_RESTART: 'off' };
-    const { status, stdout, stderr } = await aurora(args, { env });
-    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
-    return stdout;
+    return mustRun(args, { env });
   }
 
   function statusOf(name: string): Promise<ComputeStatus> {

@@ -1,8 +1,9 @@
 /** A spread cluster whose disks are all full gets space back from a new node. */
 import assert from 'node:assert/strict';
-import { aurora } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { groupsIn } from '../../src/engine/placement/group-mask.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: with full disks, a spread cluster', function () {
   this.timeout(600_000);
@@ -12,16 +13,13 @@ describe('e2e: with full disks, a spread cluster', function () {
     cluster = await TestCluster.start({ storageNodes: 3, copies: 3 });
   });
   after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-  });
+  printOnFailure(() => cluster?.logs(12));
 
   it('adds a node while a commit waits and a branch has no compute, and hands over groups', async () => {
     const { root } = cluster.layout;
     const run = async (args: string[], settings = '{}'): Promise<void> => {
       const env = { AURORA_HOME: root, AURORA_RESTART: 'off', AURORA_STORAGE_SETTINGS: settings };
-      const { status, stderr } = await aurora(args, { env });
-      assert.equal(status, 0, stderr);
+      await mustRun(args, { env });
     };
     const restart = async (settings?: string): Promise<void> => {
       for (const id of ['1', '2', '3']) await run(['storage', 'stop', id]);

@@ -3,28 +3,25 @@
  * the members, while a branch has its server on the first.
  */
 import assert from 'node:assert/strict';
-import path from 'node:path';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import type { StorageList } from '../../src/cluster/members/nodes.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
-import { aurora, tempDirectory } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 import { commandsIn } from '../helpers/members-rig.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('e2e: a spread cluster on two hosts', function () {
   this.timeout(900_000);
   useColdStarts();
-  let temporary: Awaited<ReturnType<typeof tempDirectory>>;
+  const temporary = useDirectory();
   let branchStart: string;
 
-  const directory = (host: number): string => path.join(temporary.dir, `host${host}`);
-  const on = async (host: number, ...args: string[]): Promise<string> => {
-    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: directory(host) } });
-    assert.equal(status, 0, `${args.join(' ')} on host ${host}: ${stdout}${stderr}`);
-    return stdout;
-  };
+  const directory = (host: number): string => temporary.path(`host${host}`);
+  const on = (host: number, ...args: string[]): Promise<string> =>
+    mustRun(args, { env: { AURORA_HOME: directory(host) } });
   const address = async (host: number): Promise<string[]> => {
     const at = `127.0.0.${host}`;
     return ['--listen', at, '--advertise', `${at}:${await freePort(at)}`, '-p', String(await freePort(at))];
@@ -38,7 +35,6 @@ describe('e2e: a spread cluster on two hosts', function () {
   const STARTED = 'select pg_postmaster_start_time()';
 
   before(async () => {
-    temporary = await tempDirectory();
     await on(
       1,
       'initdb',
@@ -59,7 +55,6 @@ describe('e2e: a spread cluster on two hosts', function () {
   });
   after(async () => {
     for (const host of [1, 2, 3, 4]) await aurora(['stop', '-m', 'immediate', '-D', directory(host)]);
-    await temporary.remove();
   });
 
   it('gets a page node from a host that joins', async () => {

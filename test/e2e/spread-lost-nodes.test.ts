@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { commandsIn, MembersRig } from '../helpers/members-rig.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const SUM = 'select sum(n) from numbers';
 const EXPECTED = '200010000\n';
@@ -25,10 +26,8 @@ describe('e2e: a spread cluster', function () {
     for (const id of ids) await cluster.killStorage(id);
     for (const id of ids) await fs.rm(dirOf(id), { recursive: true });
   }
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-    await rig?.destroy();
-  });
+  printOnFailure(() => cluster?.logs(12));
+  afterEach(() => rig?.destroy());
 
   it('with a branch gets a lost zone back by the hint of its status', async () => {
     await begin(6, ['a', 'b', 'c']);
@@ -94,13 +93,10 @@ describe('e2e: a spread cluster', function () {
     const asOf = /--as-of \S+/.exec(exported.stderr)?.[0].split(' ');
     assert.match(exported.stderr, /only 1 of 3 storage nodes/);
     if (asOf) exported = await aurora([...command, ...asOf]);
-    assert.equal(exported.status, 0, exported.stderr);
+    succeeded(exported);
     await cluster.stop('immediate');
-    const inNew = async (...args: string[]): Promise<string> => {
-      const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: beside('new') } });
-      assert.equal(status, 0, `${args.join(' ')}: ${stderr}`);
-      return stdout;
-    };
+    const inNew = (...args: string[]): Promise<string> =>
+      mustRun(args, { env: { AURORA_HOME: beside('new') } });
     await inNew('import', beside('plain'), '-p', String(await freePort()));
     try {
       await inNew('start');

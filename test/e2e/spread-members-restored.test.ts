@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SUM = 'select sum(n) from numbers';
 const EXPECTED = '200010000\n';
@@ -20,9 +21,7 @@ describe('e2e: a spread cluster of four nodes', function () {
     await rig.aurora('branch', 'create', 'dev', '--no-compute');
   });
   after(() => rig?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-  });
+  printOnFailure(() => cluster?.logs(12));
 
   it('restarts while its page node cannot start', async () => {
     await cluster.killStorage('4');

@@ -8,6 +8,7 @@ import { namedGroups, type Placement } from '../../src/engine/placement/placemen
 import { SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { settled } from '../helpers/spread.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SUM = `select count(*) || ' ' || md5(string_agg(filler, '' order by id)) from ballast`;
 
@@ -28,9 +29,7 @@ describe('e2e: in a spread cluster,', function () {
     await configurePlacement(cluster.layout.root, { copies: 3, striping: SMALL_STRIPES });
   });
   after(() => rig?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-  });
+  printOnFailure(() => cluster?.logs(12));
 
   const has = (id: string) => (placement: Placement) => namedGroups(placement, id).length > 0;
 

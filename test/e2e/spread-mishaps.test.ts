@@ -8,12 +8,13 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
 import { namedGroups } from '../../src/engine/placement/placement.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { settled } from '../helpers/spread.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SUM = `select count(*) || ' ' || md5(string_agg(filler, '' order by id)) from ballast`;
 
@@ -45,9 +46,7 @@ describe('e2e: a spread cluster whose members change', function () {
     await computes?.close();
     await rig?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-  });
+  printOnFailure(() => cluster?.logs(12));
 
   it('undoes a vote that has passed halfway', async () => {
     await rig.underLoad(async () => {
@@ -68,12 +67,11 @@ describe('e2e: a spread cluster whose members change', function () {
   it('passes a vote while the primary dies and a replica takes over', async () => {
     await computes.add('r1', { failover: true });
     const pids = await computes.pids('primary');
-    const { status, stdout, stderr } = await aurora(['storage', 'vote', '4', '--from', '1'], {
+    await mustRun(['storage', 'vote', '4', '--from', '1'], {
       env: { AURORA_HOME: cluster.layout.root },
       onOutput: (text) =>
         /gets its vote/.test(text) && pids.splice(0).map((pid) => process.kill(pid, 'SIGKILL')),
     });
-    assert.equal(status, 0, stdout + stderr);
     assert.deepEqual([pids, await rig.members()], [[], ['(1) 2 3 4']]);
     await computes.is('r1', 'primary');
     await computes.start('primary');

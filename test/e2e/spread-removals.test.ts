@@ -7,9 +7,10 @@ import { configurePlacement } from '../../src/cluster/spread/configure.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
 import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { settled } from '../helpers/spread.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 describe('e2e: in a spread cluster,', function () {
   this.timeout(900_000);
@@ -24,9 +25,10 @@ describe('e2e: in a spread cluster,', function () {
   });
   after(() => cluster?.destroy());
   beforeEach(() => (said = []));
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(said, await cluster?.logs(12));
-  });
+  printOnFailure(
+    () => said,
+    () => cluster?.logs(12),
+  );
 
   const progress = (line: string): void => void said.push(line);
   const options = () => ({ root, timeoutMs: 4 * PATIENCE_MS, force: false, deleteData: true, progress });
@@ -40,7 +42,7 @@ describe('e2e: in a spread cluster,', function () {
       AURORA_RESTART: 'off',
       AURORA_STORAGE_SETTINGS: '{"disk": {"reserveBytes": 1e15}}',
     };
-    assert.equal((await aurora(['storage', 'start', '4'], { env })).status, 0);
+    await mustRun(['storage', 'start', '4'], { env });
     const stop = new AbortController();
     const removal = removeMember({
       ...options(),
@@ -54,7 +56,7 @@ describe('e2e: in a spread cluster,', function () {
     await assert.rejects(removal, { code: 'INTERRUPTED' });
     await assert.rejects(configurePlacement(root, { copies: 5 }), { code: 'MEMBER_CHANGING' });
     await cluster.killStorage('4');
-    assert.equal((await run('storage', 'start', '4')).status, 0);
+    succeeded(await run('storage', 'start', '4'));
     await addMember({ ...options(), id: '5' });
     await settled(cluster);
   });
@@ -107,21 +109,13 @@ describe('e2e: in a spread cluster,', function () {
     assert.match(warnings(), /^warning: without storage node \d, the history begins /);
     const { history } = await clusterStatus(root);
     for (const moment of [history!.lsn, history!.since!]) {
-      const { status, stderr } = await run(
-        'psql',
-        '--as-of',
-        moment,
-        '-Atc',
-        'select count(*) from t',
-        'postgres',
-      );
-      assert.equal(status, 0, stderr);
+      succeeded(await run('psql', '--as-of', moment, '-Atc', 'select count(*) from t', 'postgres'));
     }
   });
 
   it('status --check fails while there are fewer nodes than copies', async () => {
     await settled(cluster);
-    assert.equal((await run('status', '--check')).status, 0);
+    succeeded(await run('status', '--check'));
     assert.match((await run('storage', 'configure', '--copies', '4')).stderr, /fewer than 4 copies/);
     const { status, stdout } = await run('status', '--check');
     assert.equal(status, 1);

@@ -5,6 +5,7 @@ import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { statusOn } from '../hosts/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { MEMBERS, ServedHosts } from '../hosts/served.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const FOURTH = 4;
 const ALL = [...MEMBERS, FOURTH];
@@ -24,9 +25,7 @@ describe('aurora serve on a spread cluster', function () {
     await served.hosts.aurora(1, 'storage', 'configure', '--copies', '3');
   });
   after(() => served?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await served.describe());
-  });
+  printOnFailure(() => served.describe());
 
   it('takes a fourth host as a page node', async () => {
     served.configure(ALL);

@@ -7,6 +7,7 @@ import { Cluster } from '../../src/cluster/records/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: a cluster that is spread while it runs', function () {
   this.timeout(600_000);
@@ -22,9 +23,7 @@ describe('e2e: a cluster that is spread while it runs', function () {
     await rig.aurora('branch', 'create', 'idle', '--no-compute');
   });
   after(() => rig?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(12));
-  });
+  printOnFailure(() => cluster?.logs(12));
 
   it('refuses the settings of a placement until it has one, and gets none while a node is down', async () => {
     assert.match(await rig.aurora('storage', 'configure'), /^history is kept [^\n]*\n$/);

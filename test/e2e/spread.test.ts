@@ -15,6 +15,7 @@ import { MembersRig } from '../helpers/members-rig.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { settled } from '../helpers/spread.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ROWS = 6000;
 /** The rows on about two pages. */
@@ -53,9 +54,7 @@ describe('e2e: a spread cluster', function () {
     await cluster.startPrimary({ autovacuum: 'off' });
   });
   after(() => rig?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(20));
-  });
+  printOnFailure(() => cluster?.logs(20));
 
   /** Runs transfers, and reads rows that have not been read since the server's start. */
   async function underLoad(work: () => Promise<void>): Promise<void> {

@@ -15,6 +15,7 @@ import type { DbError } from '../../src/base/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { buildCustomRmgr, type CustomRmgrLibraries } from '../helpers/custom-rmgr.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('e2e: among unsupported operations,', function () {
   this.timeout(120_000);
@@ -29,9 +30,7 @@ describe('e2e: among unsupported operations,', function () {
     await cluster?.destroy();
     await libraries?.remove();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   it('a tablespace with a location of its own is refused, and leaves nothing behind', async () => {
     const outside = path.join(cluster.root, 'space');

@@ -14,6 +14,7 @@ import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { controlSocketPath } from '../../src/compute/control/status.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 const COPY_ROWS = THOROUGH ? 100_000 : 20_000;
@@ -28,9 +29,7 @@ describe('e2e: across sessions and restarts,', function () {
     cluster = await TestCluster.start({ storageNodes: 1, settings: { max_prepared_transactions: '20' } });
   });
   after(async () => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   async function one(client: pg.Client, sql: string): Promise<unknown> {
     return Object.values((await client.query(sql)).rows[0] as object)[0];

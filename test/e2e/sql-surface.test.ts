@@ -12,6 +12,7 @@ import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql
 import { runStep, schemaSteps, STEP_SINCE_18, type SqlStep } from '../helpers/sql-schema.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 /** Nothing runs on its own, so that one row more or less is our fault. */
 const SETTINGS = { autovacuum: 'off', shared_buffers: '32MB' };
@@ -39,9 +40,7 @@ describe('e2e: the SQL surface', function () {
     await plain?.destroy();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   /**
    * On both servers, in a session of its own: a database may have none when it is copied, moved or dropped.

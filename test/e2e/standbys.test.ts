@@ -10,6 +10,7 @@ import { Computes } from '../helpers/computes.js';
 import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 
@@ -27,9 +28,7 @@ describe('an ordinary standby', function () {
     await standby?.destroy();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
 
   const directory = (name: string): string => path.join(path.dirname(cluster.layout.root), name);
   const program = async (name: string, port: number, ...args: string[]): Promise<unknown> =>

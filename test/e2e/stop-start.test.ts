@@ -25,6 +25,7 @@ import { THOROUGH } from '../helpers/thorough.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/postgres/process.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 describe('e2e: on stop and start,', function () {
   this.timeout(300_000);
@@ -40,9 +41,7 @@ describe('e2e: on stop and start,', function () {
   after(async () => {
     if (cluster && existsSync(cluster.root)) await cluster.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   /** Stops without ending the test's own sessions first. */
   const stop = (mode: StopMode, timeoutMs = PATIENCE_MS): Promise<void> =>
@@ -351,7 +350,7 @@ describe('e2e: on stop and start,', function () {
     await stopCompute();
     await fs.rm(library);
     await assert.rejects(cluster.start(), /does not start with "shared_preload_libraries"/);
-    assert.equal((await run('config', 'reset', 'shared_preload_libraries')).status, 0);
+    succeeded(await run('config', 'reset', 'shared_preload_libraries'));
     await cluster.start();
     assert.equal(await setting('shared_preload_libraries'), '');
   });
@@ -511,14 +510,12 @@ describe('e2e: on stop and start,', function () {
         await session.query(`alter ${level} set ${name} = ${value}`);
     await stopCompute();
     await cluster.start();
-    const changed = await run('config', 'set', 'work_mem=7777kB');
-    assert.equal(changed.status, 0, changed.stderr);
+    succeeded(await run('config', 'set', 'work_mem=7777kB'));
     await suspendCompute(cluster.layout.root, 'primary', PATIENCE_MS);
     assert.equal((await run('config', 'get', 'work_mem')).stdout, '7777kB\n');
     const { computes } = JSON.parse((await run('status', '--json')).stdout) as ClusterReport;
     assert.deepEqual([computes[0]!.problem, typeof computes[0]!.cacheHitRatio], [null, 'number']);
-    const undone = await run('config', 'reset', ...defaults.map(([name]) => name));
-    assert.equal(undone.status, 0, undone.stderr);
+    succeeded(await run('config', 'reset', ...defaults.map(([name]) => name)));
   });
 
   it('a destroyed cluster leaves nothing behind', async () => {

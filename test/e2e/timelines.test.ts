@@ -3,11 +3,12 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { RestoredInPlace } from '../../src/cluster/restore/in-place.js';
-import { aurora } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 
@@ -19,11 +20,8 @@ for (const layout of THOROUGH ? [{ storageNodes: 3 }, { storageNodes: 4, copies:
     let far: PlainPostgres, farther: PlainPostgres, connected: PlainPostgres;
     let first: RestoredInPlace;
 
-    const ok = async (...args: string[]): Promise<string> => {
-      const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: cluster.layout.root } });
-      assert.equal(status, 0, stderr);
-      return stdout;
-    };
+    const ok = (...args: string[]): Promise<string> =>
+      mustRun(args, { env: { AURORA_HOME: cluster.layout.root } });
     const restore = async (to: string): Promise<RestoredInPlace> =>
       JSON.parse(await ok('restore', '--to', to, '--json')) as RestoredInPlace;
     /** Inserts each row in a WAL segment of its own, and returns the LSN after the last. */
@@ -58,9 +56,7 @@ for (const layout of THOROUGH ? [{ storageNodes: 3 }, { storageNodes: 4, copies:
       for (const server of standbys) await server.destroy();
       await cluster?.destroy();
     });
-    afterEach(async function () {
-      if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-    });
+    printOnFailure(() => cluster.logs(30));
 
     it('follows from several segments and timelines back', async () => {
       const good = await insert('a', 'b', 'c');

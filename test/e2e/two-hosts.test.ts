@@ -17,6 +17,7 @@ import { openSqlite } from '../../src/base/sqlite.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 /** A directory that knows the cluster and keeps nothing of it, as on another host. */
 function directoryOfAnotherHost(from: ClusterLayout, root: string): ClusterLayout {
@@ -48,9 +49,7 @@ describe('two hosts that change the members of a cluster', function () {
       await cluster?.destroy();
     }
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(8));
-  });
+  printOnFailure(() => cluster?.logs(8));
 
   const storage = (layout: ClusterLayout, ...args: string[]): Promise<CliResult> =>
     aurora(['storage', ...args, '-D', layout.root]);
@@ -83,8 +82,7 @@ describe('two hosts that change the members of a cluster', function () {
       results[late]!.stderr,
       /another host has changed the members|is being added: one change at a time/,
     );
-    const again = await add(directories[late]!, late);
-    assert.equal(again.status, 0, again.stdout + again.stderr);
+    succeeded(await add(directories[late]!, late));
     assert.equal(await members(directories[0]!), '5: 1 2 3 4 5; gone: ');
     assert.equal(await members(directories[1]!), '5: 1 2 3 4 5; gone: ');
   });
@@ -93,16 +91,14 @@ describe('two hosts that change the members of a cluster', function () {
     const { manifest } = cluster.layout;
     renameSync(manifest, `${manifest}.lost`);
     try {
-      const removed = await storage(other!, 'remove', '1');
-      assert.equal(removed.status, 0, removed.stdout + removed.stderr);
+      succeeded(await storage(other!, 'remove', '1'));
     } finally {
       renameSync(`${manifest}.lost`, manifest);
     }
     assert.equal(await members(other!), '6: 2 3 4 5; gone: 1');
     // The node runs here: this host still has to end it.
     assert.equal(await members(cluster.layout), '6: 2 3 4 5; gone: ');
-    const ended = await storage(cluster.layout, 'remove', '1', '--delete-data');
-    assert.equal(ended.status, 0, ended.stdout + ended.stderr);
+    succeeded(await storage(cluster.layout, 'remove', '1', '--delete-data'));
     assert.equal(await members(cluster.layout), '6: 2 3 4 5; gone: 1');
     await cluster.sql('create table still_there ()');
   });

@@ -9,6 +9,7 @@ import { Computes } from '../helpers/computes.js';
 import { evicted } from '../helpers/major.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ENVIRONMENT = {
   AURORA_STORAGE_SETTINGS: JSON.stringify({
@@ -38,9 +39,7 @@ describe('e2e: for pages that only storage has changed, the cluster', function (
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
 
   /** Returns when all history up to now is removed. The horizon moves only while WAL is written. */
   async function historyPasses(): Promise<void> {

@@ -9,6 +9,7 @@ import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { runStep, schemaSteps } from '../helpers/sql-schema.js';
 import { NEW, OLD, UPGRADE, valueOn } from '../helpers/upgrade.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 /** All that is lost has "lost" in its name, or is built in. */
 const ODD = String.raw`
@@ -125,17 +126,9 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
 
   /** Returns the columns of the new table that are NOT NULL, and what the command has said. */
   async function restored(table: string, asOf: string, as: string): Promise<[string, string]> {
-    const { status, stdout, stderr } = await run(
-      'table',
-      'restore',
-      'postgres',
-      table,
-      '--as-of',
-      asOf,
-      '--as',
-      as,
+    const { stdout, stderr } = succeeded(
+      await run('table', 'restore', 'postgres', table, '--as-of', asOf, '--as', as),
     );
-    assert.equal(status, 0, stderr);
     return [await valueOn(cluster, NOT_NULL(as)), stdout + stderr];
   }
 
@@ -166,9 +159,7 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
     await cluster.sql('drop table parent cascade');
   });
   after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(20));
-  });
+  printOnFailure(() => cluster.logs(20));
 
   it('restores tables with the NOT NULL constraints that all their rows have', async () => {
     assert.equal((await restored('item', early, 'item_old'))[0], 'id name');
@@ -178,8 +169,7 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
   });
 
   it('has a trial branch with the same warnings and schema, and with statistics after init SQL', async () => {
-    const { status, stderr } = await run('branch', 'create', 'trial', `--pg-version=${NEW}`);
-    assert.equal(status, 0, stderr);
+    const { stderr } = succeeded(await run('branch', 'create', 'trial', `--pg-version=${NEW}`));
     assert.match(stderr, /"words": .*REINDEX.*by_trigram/);
     assert.doesNotMatch(
       await rig.aurora('branch', 'schema-diff', 'main', 'trial', '--database=words'),
@@ -189,8 +179,7 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
 
     const script = `${cluster.root}/init.sql`;
     await writeFile(script, 'select 1;');
-    const masked = await run('branch', 'create', 'masked', '--no-compute', '--init-sql', script);
-    assert.equal(masked.status, 0, masked.stderr);
+    const masked = succeeded(await run('branch', 'create', 'masked', '--no-compute', '--init-sql', script));
     assert.doesNotMatch(masked.stderr, /no statistics/);
     await rig.aurora('branch', 'delete', 'masked');
   });
@@ -221,8 +210,7 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
       return rows;
     };
     const before = await rowsSince(firstXid);
-    const { status, stdout, stderr } = await run(...UPGRADE, '--json');
-    assert.equal(status, 0, stderr);
+    const { stdout, stderr } = succeeded(await run(...UPGRADE, '--json'));
     const { cautions = [] } = JSON.parse(stdout) as Upgraded;
     const named = cautions.map(({ database, kind, objects }) => [
       `${database ?? ''} ${kind}`.trim(),

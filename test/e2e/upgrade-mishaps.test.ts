@@ -19,6 +19,7 @@ import { schemaSteps } from '../helpers/sql-schema.js';
 import { assertWhole, dumpOf, loadSteps, majorOn, NEW, OLD, UPGRADE, valueOn } from '../helpers/upgrade.js';
 import { clusterOn, missingRows, statusOn, Writer } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const WRAP = 2 ** 32;
 
@@ -61,8 +62,8 @@ describe('e2e: an upgrade', function () {
     return cluster;
   }
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(20));
+  printOnFailure(() => cluster?.logs(20));
+  afterEach(async () => {
     await cluster?.destroy();
     cluster = undefined;
   });
@@ -99,8 +100,7 @@ describe('e2e: an upgrade', function () {
     for (const args of [UPGRADE, ['start', '--silent'], ['psql', '-c', 'select']]) {
       if (args[0] === 'start') await fs.writeFile(path.join(main.layout.root, 'upgrade.json'), earlier);
       else await fs.writeFile(file, journal);
-      const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: main.layout.root } });
-      assert.equal(status, 0, stderr);
+      const { stdout, stderr } = succeeded(await aurora(args, { env: { AURORA_HOME: main.layout.root } }));
       assert.match(stderr, /warning: database "words": .*by_place/);
       assert.match(stdout + stderr, /"words":\n {2}REINDEX INDEX CONCURRENTLY public\.by_place;/);
     }

@@ -11,6 +11,7 @@ import { databaseSteps, dataSteps } from '../helpers/sql-data.js';
 import { schemaSteps } from '../helpers/sql-schema.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { assertWhole, dumpOf, loadSteps, majorOn, NEW, OLD, UPGRADE, valueOn } from '../helpers/upgrade.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const STATISTICS = `select count(*) || ' ' || md5(string_agg(concat_ws(' ', attname, n_distinct, histogram_bounds), ''
   order by tablename, attname)) from pg_stats where schemaname = 'public'`;
@@ -40,9 +41,7 @@ describe(`e2e: a cluster of PostgreSQL ${OLD}`, function () {
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(20));
-  });
+  printOnFailure(() => cluster.logs(20));
 
   it('fails over, with every commit', async () => {
     assert.equal(await majorOn(cluster), OLD);

@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
-import { aurora } from '../commands/cli.js';
+import { mustRun } from '../commands/cli.js';
 import { auditBank, createBank, LONG_IDLE_MS, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const SETTINGS = { logFileBytes: 200_000, branches: { idleMs: 1000 }, gossip: { intervalMs: 200 } };
 const FILLER = `select pg_logical_emit_message(true, 'filler', repeat('x', 250000))`;
@@ -19,16 +20,12 @@ describe('e2e: lost WAL files', function () {
   before(async () => {
     cluster = await withStorageSettings(SETTINGS, () => TestCluster.start());
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
-  });
+  printOnFailure(() => cluster?.logs());
   after(() => cluster?.destroy());
 
-  async function ok(...args: string[]): Promise<string> {
+  function ok(...args: string[]): Promise<string> {
     const env = { AURORA_HOME: cluster.layout.root, AURORA_STORAGE_SETTINGS: JSON.stringify(SETTINGS) };
-    const { status, stdout, stderr } = await aurora(args, { env });
-    assert.equal(status, 0, stderr);
-    return stdout;
+    return mustRun(args, { env });
   }
   const sqlOn = (branch: string, ...sql: string[]): Promise<string> =>
     ok('psql', 'postgres', '--branch', branch, '-At', ...sql.flatMap((one) => ['-c', one]));

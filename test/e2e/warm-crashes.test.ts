@@ -18,6 +18,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { BATCH_ROWS, BY_INDEX, ROWS, SCHEMA, SCRIPTS, SETTINGS } from '../helpers/mixed-load.js';
 import { IS_SOAK, rounds, SEED, SOAK_MS } from '../soak/budget.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ANSWERS = `select sum(balance)::int as total, count(*)::int as accounts, md5(string_agg(balance::text, ',' order by id)) as digest,
   (select count(*)::int from event) as events from account`;
@@ -81,9 +82,7 @@ describe(`the cache of a compute that is killed under load (seed ${SEED})`, func
     await computes.add(names.replica, { settings: SETTINGS });
     for (const [name, [, sql]] of Object.entries(SCRIPTS)) writeFileSync(path.join(cluster.root, name), sql);
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(25));
-  });
+  printOnFailure(() => cluster.logs(25));
   after(async () => {
     delete process.env['AURORA_POOL_CHECK'];
     Object.assign(process.env, environment);

@@ -21,6 +21,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const ROWS = 3000;
 const TABLE_BYTES = (ROWS / 8) * BLCKSZ;
@@ -53,9 +54,7 @@ describe('a warm start', function () {
     );
     await client.query('vacuum big');
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(25));
-  });
+  printOnFailure(() => cluster.logs(25));
   after(async () => {
     delete process.env['AURORA_POOL_SIZE'];
     await computes?.close();

@@ -10,6 +10,7 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { fabricChildren, isRunning, needFabric } from './helpers.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const BLOCKS = 2000;
 /** Blocks that are this far apart are not fetched with their neighbours. */
@@ -81,8 +82,8 @@ describe('remote memory', function () {
       insert into item select g, g * g, '' from generate_series(1, ${BLOCKS}) g`);
     expected = await cluster.sql(SUM);
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(25));
+  printOnFailure(() => cluster.logs(25));
+  afterEach(() => {
     assert.equal(existsSync(differences()) ? readFileSync(differences(), 'utf8') : '', '');
   });
   after(() => cluster?.destroy());

@@ -4,8 +4,6 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import fs from 'node:fs';
 import net from 'node:net';
-import os from 'node:os';
-import path from 'node:path';
 import { until } from '../../lab/servers/waiting.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
@@ -15,6 +13,7 @@ import { FabricServer, type Ticket } from '../../src/net/fabric/server.js';
 import { daemonLogger } from '../../src/base/daemon/daemon-log.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { fabricChildren, needFabric } from './helpers.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const REL = { spcOid: 1663, dbOid: 5, relNumber: 16_384 };
 const NAME = { space: randomBytes(8), since: lsn(100), at: lsn(200) };
@@ -44,7 +43,7 @@ async function send(socketPath: string, bytes: Buffer): Promise<Buffer | null> {
 
 describe('the programs for remote memory', function () {
   this.timeout(90_000);
-  let dir: string;
+  const temp = useDirectory();
   let pool: PoolFile;
   let server: FabricServer;
   let reader: FabricReader;
@@ -53,7 +52,7 @@ describe('the programs for remote memory', function () {
   const counters: FabricCounters = { hits: 0, misses: 0, failures: 0 };
 
   const serve = (provider: string, host: string): FabricServer =>
-    new FabricServer({ provider, host, port: 0, file: path.join(dir, 'pool'), dir, log });
+    new FabricServer({ provider, host, port: 0, file: temp.path('pool'), dir: temp.dir, log });
   const read = (name: string, changes: Partial<Ticket> = {}): FabricReader =>
     new FabricReader({
       nodeId: name,
@@ -61,17 +60,17 @@ describe('the programs for remote memory', function () {
         await eventually('the server does not listen', () => server.listening !== null);
         return { provider: 'tcp', host: '127.0.0.1', ...server.listening!, ...changes };
       },
-      socketPath: path.join(dir, name),
+      socketPath: temp.path(name),
       owner: null,
       delayUs: 0,
-      dir,
+      dir: temp.dir,
       counters,
       log,
     });
 
   /** Returns the blocks that were found, after checking their bytes; null if there was no answer. */
   async function ask(blocks: readonly number[], at = 150): Promise<number[] | null> {
-    const reply = await send(path.join(dir, 'good'), request(blocks, at));
+    const reply = await send(temp.path('good'), request(blocks, at));
     if (reply === null) return null;
     const found = blocks.filter((_, i) => reply[i] === 1);
     assert.ok(reply.subarray(POOL_RUN).equals(Buffer.concat(found.map((block) => PAGES[block]!))));
@@ -87,8 +86,7 @@ describe('the programs for remote memory', function () {
 
   before(function () {
     needFabric(this);
-    dir = fs.mkdtempSync(path.join(os.tmpdir(), 'fabric-'));
-    pool = PoolFile.create(fs.openSync(path.join(dir, 'pool'), 'w+'), 200);
+    pool = PoolFile.create(fs.openSync(temp.path('pool'), 'w+'), 200);
     const run = { rel: REL, first: 0, names: PAGES.map(() => NAME) };
     pool.probe(run);
     const pages = PAGES.map((page, index) => ({ index, page, from: NAME.since, isUnmarked: false }));
@@ -98,10 +96,9 @@ describe('the programs for remote memory', function () {
   });
 
   after(async () => {
-    if (!dir) return;
+    if (!pool) return;
     await Promise.all([reader.close(), server.close()]);
     fs.closeSync(pool.fd);
-    fs.rmSync(dir, { recursive: true });
     assert.deepEqual([...fabricChildren(process.pid, 'serve'), ...fabricChildren(process.pid, 'read')], []);
   });
 
@@ -111,13 +108,13 @@ describe('the programs for remote memory', function () {
     assert.deepEqual(await answer([7], 201), []);
     const lists = [1, 2, 3, 5, 7, 11].map((step) => ALL.filter((block) => block % step === 0));
     assert.deepEqual(await Promise.all(lists.map((blocks) => answer(blocks))), lists);
-    assert.equal(fs.statSync(path.join(dir, 'good')).mode & 0o777, 0o600);
+    assert.equal(fs.statSync(temp.path('good')).mode & 0o777, 0o600);
     assert.match(logged, /serving the page pool as remote memory; this traffic is not encrypted/);
     assert.match(logged, /reading a page pool as remote memory; this traffic is not encrypted/);
   });
 
   it('do not return a page whose bytes have changed', async () => {
-    const at = fs.readFileSync(path.join(dir, 'pool')).indexOf(PAGES[3]!) + 4000;
+    const at = fs.readFileSync(temp.path('pool')).indexOf(PAGES[3]!) + 4000;
     fs.writeSync(pool.fd, Buffer.of(PAGES[3]![4000]! ^ 1), 0, 1, at);
     assert.deepEqual(await answer([2, 3, 4]), [2, 4]);
     // After some single pages, the reader guesses where the next one is.
@@ -137,7 +134,7 @@ describe('the programs for remote memory', function () {
 
   it('end a session that sends a bad request, and no other', async () => {
     for (const bytes of [Buffer.alloc(3), request([], 150), request([1], 150).fill(0xff, 0, 4)])
-      assert.equal(await send(path.join(dir, 'good'), bytes), null);
+      assert.equal(await send(temp.path('good'), bytes), null);
     assert.deepEqual(await answer([1]), [1]);
   });
 
@@ -156,7 +153,7 @@ describe('the programs for remote memory', function () {
 
   it("keep the pool's name out of the list of processes", () => {
     const [pid] = fabricChildren(process.pid, 'serve');
-    assert.ok(!fs.readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(path.join(dir, 'pool')));
+    assert.ok(!fs.readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(temp.path('pool')));
   });
 
   it('give up on a server that hangs, and continue when it does', async () => {
@@ -180,7 +177,7 @@ describe('the programs for remote memory', function () {
   });
 
   it('serve a file without holes, from a read-only mapping, and only if it leaves the reserve free', async () => {
-    const file = path.join(dir, 'pool');
+    const file = temp.path('pool');
     const { size, blocks } = fs.fstatSync(pool.fd);
     assert.ok(blocks * 512 >= size);
     const maps = fs.readFileSync(`/proc/${fabricChildren(process.pid, 'serve')[0]}/maps`, 'utf8').split('\n');
@@ -189,10 +186,10 @@ describe('the programs for remote memory', function () {
       ['r--s'],
     );
 
-    const sparse = path.join(dir, 'sparse');
+    const sparse = temp.path('sparse');
     fs.writeFileSync(sparse, '');
     fs.truncateSync(sparse, size);
-    const options = { provider: 'tcp', host: '127.0.0.1', port: 0, file: sparse, dir, log };
+    const options = { provider: 'tcp', host: '127.0.0.1', port: 0, file: sparse, dir: temp.dir, log };
     const failing = new FabricServer({ ...options, reserveBytes: Number.MAX_SAFE_INTEGER });
     await eventually('no reason', () => logged.includes('too little space for the pool')).finally(() =>
       failing.close(),
@@ -210,19 +207,23 @@ describe('the programs for remote memory', function () {
 });
 
 describe('remote memory without libfabric', () => {
+  const temp = useDirectory('for each test');
+
   it('logs what to install, and leaves no file', async () => {
-    const dir = fs.mkdtempSync(path.join(os.tmpdir(), 'fabric-'));
     let logged = '';
     const log = daemonLogger('test', 'info', {}, { write: (line: string) => void (logged += line) });
-    try {
-      await withEnvironment({ CC: 'cc -nostdinc' }, async () => {
-        const server = new FabricServer({ provider: 'tcp', host: '127.0.0.1', port: 0, file: '', dir, log });
-        await eventually('nothing was logged', () => logged !== '').finally(() => server.close());
+    await withEnvironment({ CC: 'cc -nostdinc' }, async () => {
+      const server = new FabricServer({
+        provider: 'tcp',
+        host: '127.0.0.1',
+        port: 0,
+        file: '',
+        dir: temp.dir,
+        log,
       });
-      assert.match(logged, /libfabric-dev.*could not compile the program for libfabric/);
-      assert.deepEqual(fs.readdirSync(dir), []);
-    } finally {
-      fs.rmSync(dir, { recursive: true });
-    }
+      await eventually('nothing was logged', () => logged !== '').finally(() => server.close());
+    });
+    assert.match(logged, /libfabric-dev.*could not compile the program for libfabric/);
+    assert.deepEqual(fs.readdirSync(temp.dir), []);
   }).timeout(60_000);
 });

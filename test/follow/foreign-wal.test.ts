@@ -8,6 +8,7 @@ import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { replayed, Source } from './source.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe("a cluster that replays another server's WAL", function () {
   this.timeout(240_000);
@@ -27,9 +28,7 @@ describe("a cluster that replays another server's WAL", function () {
     await source.value('create table t (n serial primary key)');
     cluster = await source.follower({ storageNodes: 1 });
   });
-  afterEach(async function () {
-    if (this.currentTest?.isFailed()) console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
   after(async () => {
     await cluster?.destroy();
     await source?.destroy();

@@ -11,6 +11,7 @@ import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 describe('a follower whose source changes', function () {
   this.timeout(240_000);
@@ -54,9 +55,7 @@ describe('a follower whose source changes', function () {
     await cluster.manager.follow.start(url, { port: await freePort(), storageNodes: 1, checkpoint: 'fast' });
     cluster.poll();
   });
-  afterEach(async function () {
-    if (this.currentTest?.isFailed()) console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
   after(async () => {
     await cluster?.destroy();
     for (const server of servers) await server.destroy();

@@ -1,11 +1,11 @@
 /** Which gateway the URLs of branches lead to, and by which host. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { addressOfGateway } from '../../src/cluster/branches/access.js';
 import { throughGateway } from '../../src/cluster/branches/url.js';
 import { announce, announcedGateways, type Announcement } from '../../src/gateway/announcement.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const on = (host: string, more: Partial<Announcement> = {}, port = 6432): Announcement => ({
   listen: { host, port },
@@ -16,6 +16,8 @@ const on = (host: string, more: Partial<Announcement> = {}, port = 6432): Announ
 });
 
 describe("a branch's URL through a gateway", () => {
+  const temp = useDirectory('for each test');
+
   it('has a host that the clients of the branch can reach', () => {
     const connection = { host: '10.0.0.1', port: 31731, role: 'app', password: 'pw', database: 'shop' };
     const domain = 'db.test';
@@ -43,26 +45,21 @@ describe("a branch's URL through a gateway", () => {
   });
 
   it('names only a gateway that runs, and with this very directory', () => {
-    const root = mkdtempSync(path.join(os.tmpdir(), 'aurora-announcement-'));
-    const [run, copy] = [path.join(root, 'run'), path.join(root, 'copy')];
+    const [run, copy] = [temp.path('run'), temp.path('copy')];
     const ports = (dir: string): number[] => announcedGateways(dir).map(({ listen }) => listen.port);
-    try {
+    assert.deepEqual(ports(run), []);
+    announce(run, on('127.0.0.1', {}, 1));
+    const withdraw = announce(run, on('127.0.0.1', { hasSqlPort: true }, 2));
+    assert.deepEqual(ports(run), [2, 1]);
+    cpSync(run, copy, { recursive: true });
+    assert.deepEqual(ports(copy), []);
+    withdraw();
+    assert.deepEqual(ports(run), [1]);
+    const file = path.join(run, readdirSync(run)[0]!);
+    const stored = JSON.parse(readFileSync(file, 'utf8')) as object;
+    for (const left of [{ ...stored, pid: 2 ** 31 - 1 }, { ...stored, argument: 'another program' }, '']) {
+      writeFileSync(file, left === '' ? left : JSON.stringify(left));
       assert.deepEqual(ports(run), []);
-      announce(run, on('127.0.0.1', {}, 1));
-      const withdraw = announce(run, on('127.0.0.1', { hasSqlPort: true }, 2));
-      assert.deepEqual(ports(run), [2, 1]);
-      cpSync(run, copy, { recursive: true });
-      assert.deepEqual(ports(copy), []);
-      withdraw();
-      assert.deepEqual(ports(run), [1]);
-      const file = path.join(run, readdirSync(run)[0]!);
-      const stored = JSON.parse(readFileSync(file, 'utf8')) as object;
-      for (const left of [{ ...stored, pid: 2 ** 31 - 1 }, { ...stored, argument: 'another program' }, '']) {
-        writeFileSync(file, left === '' ? left : JSON.stringify(left));
-        assert.deepEqual(ports(run), []);
-      }
-    } finally {
-      rmSync(root, { recursive: true });
     }
   });
 });

@@ -2,6 +2,7 @@
 import { TestCluster } from './cluster.js';
 import { Computes, type ReplicaOptions } from './computes.js';
 import { WatchedBank } from './watched-bank.js';
+import { printOnFailure } from './fixture.js';
 
 export interface BankCluster {
   cluster: TestCluster;
@@ -33,7 +34,5 @@ export function bankCluster(
     await cluster?.destroy();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(40));
-  });
+  printOnFailure(() => cluster?.logs(40));
 }

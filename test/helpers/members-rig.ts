@@ -7,6 +7,7 @@ import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { aurora, type CliOptions, type CliResult } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from './bank.js';
 import { PATIENCE_MS, type TestCluster } from './cluster.js';
+import { succeeded } from './fixture.js';
 
 /** The longest pause between two transfers. */
 const IDLE_MS = 300;
@@ -30,9 +31,7 @@ export class MembersRig {
 
   /** Returns the output of a command that must succeed. */
   async aurora(...args: string[]): Promise<string> {
-    const { status, stdout, stderr } = await this.run(args);
-    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
-    return stdout;
+    return succeeded(await this.run(args), args.join(' ')).stdout;
   }
 
   async refuses(why: RegExp, ...args: string[]): Promise<void> {

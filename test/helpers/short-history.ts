@@ -7,6 +7,7 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora, processesWith, type CliOptions, type CliResult } from '../commands/cli.js';
 import { eventually } from './cluster.js';
+import { succeeded } from './fixture.js';
 
 export const SHORT_HISTORY = {
   retention: { timeMs: 200, leaseMs: 3000 },
@@ -40,9 +41,7 @@ export class ShortHistory {
   }
 
   async said(...args: string[]): Promise<string> {
-    const { status, stdout, stderr } = await this.run(args);
-    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
-    return stdout.trim();
+    return succeeded(await this.run(args), args.join(' ')).stdout.trim();
   }
 
   /** Commits `sql`, and returns the moment after it. */

@@ -11,7 +11,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import { findPostgres } from '../../src/postgres/install.js';
 import { errorMessage } from '../../src/base/errors.js';
 import { ownRelease } from '../../src/base/package-root.js';
-import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, processesWith, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { missingLine, runTranscript } from './transcript.js';
 import {
@@ -24,6 +24,7 @@ import {
   sqliteWithoutCompiling,
   stopIfRunning,
 } from './user.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 /** Whether this Node.js uses better-sqlite3 12, whose binary comes from an install script. */
@@ -32,45 +33,42 @@ const NODE_BIN = path.dirname(process.execPath);
 
 describe('installed by npm', function () {
   this.timeout(600_000);
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   let env: NodeJS.ProcessEnv;
   let packed: string;
   /** Has `aurora`, installed for all users. */
   let bin: string;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     const authorities = process.env['OA_TEST_AUTHORITIES'] ?? process.env['NODE_EXTRA_CA_CERTS'];
     env = {
       ...process.env,
       NODE_EXTRA_CA_CERTS: authorities,
-      ...(await sqliteWithoutCompiling(dir, NEEDS_SCRIPT)),
+      ...(await sqliteWithoutCompiling(temp.dir, NEEDS_SCRIPT)),
     };
-    const { stdout } = await run('npm', ['pack', '--ignore-scripts', '--pack-destination', dir], {
+    const { stdout } = await run('npm', ['pack', '--ignore-scripts', '--pack-destination', temp.dir], {
       cwd: ROOT,
     });
-    packed = path.join(dir, stdout.trim().split('\n').at(-1)!);
+    packed = temp.path(stdout.trim().split('\n').at(-1)!);
     await install('all', ['--global', packed]);
-    bin = path.join(dir, 'all/bin');
+    bin = temp.path('all/bin');
     // As in a user's own clone, V8's compiled code can be kept. Otherwise every command and daemon compiles its
     // bundle again; versions.ts runs a read-only installation.
     if (!THOROUGH)
       for (const bundles of ['cli', 'daemons'])
-        await fs.chmod(path.join(dir, 'all/lib/node_modules/openaurora/dist', bundles), 0o777);
+        await fs.chmod(temp.path('all/lib/node_modules/openaurora/dist', bundles), 0o777);
   });
-  after(() => remove());
 
   /** Runs npm install in a directory of its own. Returns the program that it installed there. */
   async function install(directory: string, args: readonly string[]): Promise<string> {
-    const prefix = path.join(dir, directory);
+    const prefix = temp.path(directory);
     await fs.mkdir(prefix, { recursive: true });
     await run(
       'npm',
       ['install', '--prefer-offline', '--no-audit', '--no-fund', '--prefix', prefix, ...args],
       {
         env,
-        cwd: dir,
+        cwd: temp.dir,
         maxBuffer: 64 * 1024 * 1024,
       },
     );
@@ -84,30 +82,27 @@ describe('installed by npm', function () {
    */
   async function withoutScripts(): Promise<string> {
     if (THOROUGH) return install('scripts-off', ['--ignore-scripts', packed]);
-    const copy = path.join(dir, 'scripts-off');
-    await run('cp', ['-al', path.join(dir, 'all/lib/node_modules/openaurora'), copy]);
+    const copy = temp.path('scripts-off');
+    await run('cp', ['-al', temp.path('all/lib/node_modules/openaurora'), copy]);
     await fs.rm(path.join(copy, 'node_modules/better-sqlite3/build'), { recursive: true });
     return path.join(copy, 'bin/run.js');
   }
 
-  const ok = (ran: CliResult): string => {
-    assert.equal(ran.status, 0, ran.stderr);
-    return ran.stdout;
-  };
+  const ok = (ran: CliResult): string => succeeded(ran).stdout;
 
   it('an ordinary user sees the commit that was packed', async () => {
-    const user = await ordinaryUser(path.join(dir, 'version'), [bin, NODE_BIN]);
+    const user = await ordinaryUser(temp.path('version'), [bin, NODE_BIN]);
     assert.equal(await releaseOf(user), ownRelease());
     if (existsSync(path.join(ROOT, '.git'))) assert.match(ownRelease(), /^\d+\.\d+\.\d+\+[0-9a-f]{8}/);
   });
 
   // In CI: the "global" installation of versions.ts.
   thorough('an ordinary user runs a cluster without a compiler', async () => {
-    await mainJob(await ordinaryUser(path.join(dir, 'home'), [bin, NODE_BIN]), 3);
+    await mainJob(await ordinaryUser(temp.path('home'), [bin, NODE_BIN]), 3);
   });
 
   it("an ordinary user follows the README's transcript", async () => {
-    const user = await ordinaryUser(path.join(dir, 'readme'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    const user = await ordinaryUser(temp.path('readme'), [bin, NODE_BIN, '/usr/bin', '/bin']);
     // As the quick start leaves it. That builds the clone, so only versions.ts runs it.
     await auroraOf(user, 'initdb', '-D', 'aurora-data', '-p', String(await freePort()));
     await auroraOf(user, 'start', '-D', 'aurora-data');
@@ -116,7 +111,7 @@ describe('installed by npm', function () {
   });
 
   it('an ordinary user follows the tutorial', async () => {
-    const user = await ordinaryUser(path.join(dir, 'tutorial'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    const user = await ordinaryUser(temp.path('tutorial'), [bin, NODE_BIN, '/usr/bin', '/bin']);
     let page = await fs.readFile(path.join(ROOT, 'docs/start/TUTORIAL.md'), 'utf8');
     for (const port of [/\b5544\b/g, /\b5545\b/g]) page = page.replace(port, String(await freePort()));
     await followPage(user, page, 'aurora-tutorial');
@@ -130,7 +125,7 @@ describe('installed by npm', function () {
 
   it("the guide's line points PostgreSQL's own createdb and psql at a cluster", async () => {
     const { bindir } = await findPostgres();
-    const shell = await ordinaryUser(path.join(dir, 'plain'), [bin, NODE_BIN, bindir, '/usr/bin', '/bin']);
+    const shell = await ordinaryUser(temp.path('plain'), [bin, NODE_BIN, bindir, '/usr/bin', '/bin']);
     // Neither the directory, nor the port, nor the role is one that those programs would find by themselves.
     const user = { ...shell, env: { ...shell.env, AURORA_HOME: 'my data' } };
     await auroraOf(user, 'initdb', '--storage-nodes=1', '-U', 'owner', '-p', String(await freePort()));
@@ -143,7 +138,7 @@ describe('installed by npm', function () {
   });
 
   thorough("the guide's six copies commit without a zone", async () => {
-    const user = await ordinaryUser(path.join(dir, 'six'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    const user = await ordinaryUser(temp.path('six'), [bin, NODE_BIN, '/usr/bin', '/bin']);
     const page = (await guide("Aurora's own layout")).replace('5544', String(await freePort()));
     await followPage(user, page, 'aurora-six', 6);
   });
@@ -156,7 +151,7 @@ describe('installed by npm', function () {
   });
 
   it('as a library: the import works beside it, with types, and so does the example', async () => {
-    const project = path.join(dir, 'all/lib/project');
+    const project = temp.path('all/lib/project');
     await fs.mkdir(path.join(project, 'pg_wal'), { recursive: true });
     await fs.writeFile(path.join(project, 'package.json'), '{ "type": "module" }');
     await fs.writeFile(
@@ -179,7 +174,7 @@ describe('installed by npm', function () {
   });
 
   it("as a library: the example for Neon's driver passes, and leaves nothing behind", async () => {
-    const project = path.join(dir, 'all/lib/serverless');
+    const project = temp.path('all/lib/serverless');
     await fs.cp(path.join(project, '../node_modules/openaurora/examples/serverless'), project, {
       recursive: true,
     });
@@ -190,7 +185,7 @@ describe('installed by npm', function () {
         path.join(ROOT, 'node_modules', name),
         path.join(project, 'node_modules', name),
       ]);
-    const user = await ordinaryUser(path.join(dir, 'serverless'), [NODE_BIN, '/usr/bin', '/bin']);
+    const user = await ordinaryUser(temp.path('serverless'), [NODE_BIN, '/usr/bin', '/bin']);
     const options = { ...user, env: { ...user.env, TMPDIR: user.cwd } };
     const { stdout } = await run(process.execPath, [path.join(project, 'bank.test.mjs')], options);
     assert.match(stdout, /^. pass 2$/m);
@@ -199,7 +194,7 @@ describe('installed by npm', function () {
   });
 
   it('a copy of an example that cannot import the library is told how to get it, and that helps', async () => {
-    const user = await ordinaryUser(path.join(dir, 'lab'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    const user = await ordinaryUser(temp.path('lab'), [bin, NODE_BIN, '/usr/bin', '/bin']);
     await fs.copyFile(path.join(ROOT, 'examples/balancing-policy.mjs'), path.join(user.cwd, 'mine.mjs'));
     const experiment = (): Promise<string> => auroraOf(user, 'lab', 'run', './mine.mjs', '--quick');
     const refusal = await experiment().catch(errorMessage);
@@ -215,7 +210,7 @@ describe('installed by npm', function () {
     const initdb = [
       'initdb',
       '-D',
-      path.join(dir, 'later'),
+      temp.path('later'),
       '--storage-nodes',
       '1',
       '-p',
@@ -233,19 +228,11 @@ describe('installed by npm', function () {
   });
 
   it('without its optional packages: the first command that needs SQLite says to install again', async () => {
-    const copy = path.join(dir, 'optional-off');
-    await run('cp', ['-al', path.join(dir, 'all/lib/node_modules/openaurora'), copy]);
+    const copy = temp.path('optional-off');
+    await run('cp', ['-al', temp.path('all/lib/node_modules/openaurora'), copy]);
     for (const name of ['better-sqlite3', 'better-sqlite3-13'])
       await fs.rm(path.join(copy, 'node_modules', name), { recursive: true, force: true });
-    const args = [
-      'initdb',
-      '-D',
-      path.join(dir, 'never'),
-      '--storage-nodes',
-      '1',
-      '-p',
-      String(await freePort()),
-    ];
+    const args = ['initdb', '-D', temp.path('never'), '--storage-nodes', '1', '-p', String(await freePort())];
     const { status, stderr } = await aurora(args, { program: path.join(copy, 'bin/run.js') });
     assert.equal(status, 1);
     assert.match(
@@ -270,7 +257,7 @@ describe('installed by npm', function () {
   });
 
   it('in a built clone, "npx aurora" does not build again', async () => {
-    const tools = path.join(dir, 'tools');
+    const tools = temp.path('tools');
     await fs.mkdir(tools);
     await fs.writeFile(path.join(tools, 'npm'), '#!/bin/sh\necho built\n', { mode: 0o755 });
     const prepare = async (command: string): Promise<string> => {
@@ -281,7 +268,7 @@ describe('installed by npm', function () {
   });
 
   it('a program that was never built says so in a line', async () => {
-    const directory = path.join(dir, 'unbuilt');
+    const directory = temp.path('unbuilt');
     await fs.cp(path.join(ROOT, 'bin'), path.join(directory, 'bin'), { recursive: true });
     const ran = await aurora(['--version'], { program: path.join(directory, 'bin/run.js') });
     assert.deepEqual(ran, {

@@ -1,10 +1,10 @@
 /** A platform that cannot run a cluster is refused with the reason and a way out, before anything is installed or built. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { existsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { platformProblem, thisPlatform, type Platform } from '../../src/postgres/platform.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const DEBIAN: Platform = {
@@ -18,6 +18,7 @@ const DEBIAN: Platform = {
 
 describe('the platform', function () {
   this.timeout(60_000);
+  const temp = useDirectory('for each test');
 
   const refused: [string, Partial<Platform>, RegExp, RegExp][] = [
     ['macOS', { os: 'darwin', arch: 'arm64' }, /Linux, and this is macOS/, /docker build/],
@@ -62,19 +63,14 @@ describe('the platform', function () {
 
   for (const script of ['quickstart.js', 'test.js', 'prepare.js'])
     it(`is checked by bin/${script} before npm runs`, () => {
-      const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-platform-'));
-      try {
-        writeFileSync(path.join(dir, 'npm'), `#!/bin/sh\n: > ${dir}/ran\nexit 1\n`, { mode: 0o755 });
-        const pretend = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"freebsd"})';
-        const args = ['--import', pretend, path.join(ROOT, 'bin', script)];
-        const { status, stderr } = spawnSync(process.execPath, args, {
-          env: { PATH: dir },
-          encoding: 'utf8',
-        });
-        assert.match(stderr, /needs Linux, and this is freebsd\n.*container.*\n {4}docker build /);
-        assert.deepEqual([status, existsSync(path.join(dir, 'ran'))], [1, false]);
-      } finally {
-        rmSync(dir, { recursive: true });
-      }
+      writeFileSync(temp.path('npm'), `#!/bin/sh\n: > ${temp.dir}/ran\nexit 1\n`, { mode: 0o755 });
+      const pretend = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"freebsd"})';
+      const args = ['--import', pretend, path.join(ROOT, 'bin', script)];
+      const { status, stderr } = spawnSync(process.execPath, args, {
+        env: { PATH: temp.dir },
+        encoding: 'utf8',
+      });
+      assert.match(stderr, /needs Linux, and this is freebsd\n.*container.*\n {4}docker build /);
+      assert.deepEqual([status, existsSync(temp.path('ran'))], [1, false]);
     });
 });

@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { installCommand, onPath } from '../../src/postgres/machine.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const IS_ROOT = process.getuid?.() === 0;
@@ -17,8 +17,8 @@ const NOBODY = 65534;
 for (const script of ['quickstart.js', 'test.js'])
   describe(`bin/${script} without a compiler`, function () {
     this.timeout(60_000);
-    let dir: string;
-    const at = (name: string): string => path.join(dir, name);
+    const temp = useDirectory('for each test');
+    const at = (name: string): string => temp.path(name);
     const calls = (): string => fs.readFileSync(at('calls'), 'utf8');
     const program = (name: string, text: string): void =>
       fs.writeFileSync(at(`tools/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
@@ -27,7 +27,6 @@ for (const script of ['quickstart.js', 'test.js'])
       if (installCommand({ compiler: true }) === null) this.skip(); // no command is known for this system
     });
     beforeEach(() => {
-      dir = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-set-up-'));
       fs.mkdirSync(at('tools'));
       fs.writeFileSync(at('calls'), '');
       for (const name of ['.', 'tools', 'calls']) fs.chmodSync(at(name), 0o777);
@@ -41,12 +40,11 @@ for (const script of ['quickstart.js', 'test.js'])
       program('micromamba', 'exit 1'); // so that PostgreSQL is not missing
       program('npm', `echo "npm $1" >> ${at('calls')}; exit 1`);
     });
-    afterEach(() => fs.rmSync(dir, { recursive: true }));
 
     function run(args: string[], { asRoot = false, env = {} } = {}): SpawnSyncReturns<string> {
       return spawnSync(process.execPath, [at(`bin/${script}`), ...args], {
-        cwd: dir,
-        env: { PATH: at('tools'), HOME: dir, ...env },
+        cwd: temp.dir,
+        env: { PATH: at('tools'), HOME: temp.dir, ...env },
         encoding: 'utf8',
         ...(IS_ROOT && !asRoot ? { uid: NOBODY, gid: NOBODY } : {}),
       });
@@ -78,7 +76,7 @@ for (const script of ['quickstart.js', 'test.js'])
 
     it('asks once on a terminal, and obeys the answer', async function () {
       if (!hasTerminal()) this.skip();
-      const command = `cd ${dir} && PATH=${at('tools')} ${process.execPath} bin/${script}`;
+      const command = `cd ${temp.dir} && PATH=${at('tools')} ${process.execPath} bin/${script}`;
       const answer = async (keys: string): Promise<string> => {
         const play = (screen: string): string | null => (screen.includes('[y/N]') ? keys : null);
         return (await playTerminal(command, { rows: 24, columns: 200 }, play)).screen;
@@ -102,7 +100,7 @@ for (const script of ['quickstart.js', 'test.js'])
     });
 
     it('refuses an AURORA_PG_BINDIR without PostgreSQL', () => {
-      const { status, stderr } = run(['--yes'], { env: { AURORA_PG_BINDIR: dir } });
+      const { status, stderr } = run(['--yes'], { env: { AURORA_PG_BINDIR: temp.dir } });
       assert.match(stderr, /there is no PostgreSQL 18 in /);
       assert.deepEqual([status, calls()], [1, '']);
     });
@@ -110,25 +108,21 @@ for (const script of ['quickstart.js', 'test.js'])
 
 describe('npm run bench without sysbench', function () {
   this.timeout(60_000);
+  const temp = useDirectory('for each test');
 
   it('gives a user without a terminal the line that installs it', function () {
     if (installCommand({ sysbench: true }) === null) this.skip(); // no command is known for this system
-    const dir = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-set-up-'));
-    try {
-      fs.chmodSync(dir, 0o755);
-      const sources = ['machine.js', 'platform.js'].map((name) => `src/postgres/${name}`);
-      for (const name of ['bin', 'package.json', 'package-lock.json', ...sources])
-        fs.cpSync(path.join(ROOT, name), path.join(dir, name), { recursive: true, dereference: true });
-      const { status, stderr } = spawnSync(process.execPath, ['bin/jobs.js', 'bench', '--check'], {
-        cwd: dir,
-        env: { PATH: dir },
-        encoding: 'utf8',
-        ...(IS_ROOT ? { uid: NOBODY, gid: NOBODY } : {}),
-      });
-      assert.match(stderr, /there is no sysbench.*\n.*hint: Run this.*\n {4}.* sysbench/);
-      assert.equal(status, 1);
-    } finally {
-      fs.rmSync(dir, { recursive: true });
-    }
+    fs.chmodSync(temp.dir, 0o755);
+    const sources = ['machine.js', 'platform.js'].map((name) => `src/postgres/${name}`);
+    for (const name of ['bin', 'package.json', 'package-lock.json', ...sources])
+      fs.cpSync(path.join(ROOT, name), temp.path(name), { recursive: true, dereference: true });
+    const { status, stderr } = spawnSync(process.execPath, ['bin/jobs.js', 'bench', '--check'], {
+      cwd: temp.dir,
+      env: { PATH: temp.dir },
+      encoding: 'utf8',
+      ...(IS_ROOT ? { uid: NOBODY, gid: NOBODY } : {}),
+    });
+    assert.match(stderr, /there is no sysbench.*\n.*hint: Run this.*\n {4}.* sysbench/);
+    assert.equal(status, 1);
   });
 });

@@ -9,8 +9,8 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { condaTool } from '../../src/postgres/machine.js';
-import { tempDirectory } from '../commands/cli.js';
 import { mainJob, ordinaryUser, releaseOf, ROOT, sqliteWithoutCompiling } from './user.js';
+import { tempDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 /** Major versions of Node.js and npm. arm64 needs Node.js 22. */

@@ -6,8 +6,9 @@ import assert from 'node:assert/strict';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Results } from '../../lab/results/results.js';
-import { aurora, processesWith, tempDirectory, type CliOptions, type CliResult } from '../commands/cli.js';
+import { aurora, mustRun, processesWith, type CliOptions, type CliResult } from '../commands/cli.js';
 import { thorough } from '../helpers/thorough.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 /** The text of an experiment. It measures with LOAD, or waits with WAIT until it is ended. */
 const OWN = (measure: string): string => `
@@ -38,22 +39,19 @@ const WAIT = "() => new Promise((_, reject) => bench.signal.addEventListener('ab
 
 describe('aurora lab', function () {
   this.timeout(300_000);
-  let dir: string;
+  const temp = useDirectory();
   let temporary: string;
-  let remove: () => Promise<void>;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
-    temporary = path.join(dir, 't');
+    temporary = temp.path('t');
     await fs.mkdir(temporary, { mode: 0o711 });
-    await fs.writeFile(path.join(dir, 'own.mjs'), OWN(LOAD));
-    await fs.writeFile(path.join(dir, 'waits.mjs'), OWN(WAIT));
+    await fs.writeFile(temp.path('own.mjs'), OWN(LOAD));
+    await fs.writeFile(temp.path('waits.mjs'), OWN(WAIT));
   });
-  after(() => remove());
 
   const run = (file: string, out: string, options: CliOptions = {}): Promise<CliResult> =>
     aurora(['lab', 'run', file, '--quick', '--rounds', '1', '--seconds', '1', '--out', out, '--json'], {
-      cwd: dir,
+      cwd: temp.dir,
       env: { TMPDIR: temporary },
       ...options,
     });
@@ -76,8 +74,7 @@ describe('aurora lab', function () {
     assert.equal((await endedBy('SIGKILL', 'killed')).status, null);
     const [left] = await fs.readdir(temporary);
     assert.notDeepEqual(await processesWith(path.join(temporary, left!)), []);
-    const { status, stderr, stdout } = await run('./own.mjs', 'out');
-    assert.equal(status, 0, stderr);
+    const { stderr, stdout } = succeeded(await run('./own.mjs', 'out'));
     assert.match(stderr, new RegExp(`removed the leftovers of an earlier run in ${temporary}/${left}`));
     const { experiments, machine } = JSON.parse(stdout) as Results;
     assert.equal(machine.folder, temporary);
@@ -91,7 +88,7 @@ describe('aurora lab', function () {
       compute: { switches: { hedgedReads: false } },
     });
     assert.equal(applied![0]!.postgres['shared_buffers'], '512MB');
-    assert.deepEqual((await fs.readdir(path.join(dir, 'out'))).sort(), [
+    assert.deepEqual((await fs.readdir(temp.path('out'))).sort(), [
       'own-1-column.svg',
       'own-1.csv',
       'own-1.svg',
@@ -101,7 +98,7 @@ describe('aurora lab', function () {
     ]);
     assert.deepEqual(await fs.readdir(temporary), []);
     assert.deepEqual(await processesWith(temporary), []);
-    const compared = await aurora(['lab', 'compare', 'out', 'out'], { cwd: dir });
+    const compared = await aurora(['lab', 'compare', 'out', 'out'], { cwd: temp.dir });
     assert.match(compared.stdout, /^0 of 2 figures lie apart[^\n]*\n$/);
   });
 
@@ -109,21 +106,20 @@ describe('aurora lab', function () {
     const { status, stderr } = await endedBy('SIGINT', 'interrupted');
     assert.equal(status, 130, stderr);
     assert.match(stderr, /error: interrupted by SIGINT\n$/);
-    assert.equal(existsSync(path.join(dir, 'interrupted')), false);
+    assert.equal(existsSync(temp.path('interrupted')), false);
     assert.deepEqual(await fs.readdir(temporary), []);
     assert.deepEqual(await processesWith(temporary), []);
   });
 
   it('runs the shortest of its own experiments', async () => {
     const args = ['lab', 'run', 'this-machine', '--quick', '--rounds', '1', '--out', 'machine'];
-    const { status, stdout, stderr } = await aurora(args, { cwd: dir, env: { TMPDIR: temporary } });
-    assert.equal(status, 0, stderr);
+    const stdout = await mustRun(args, { cwd: temp.dir, env: { TMPDIR: temporary } });
     assert.match(stdout, /^this-machine[^]*\nsync +file that grows +\d[^]*\n\S+\/machine\/report.html\n$/);
   });
 
   it('says what is wrong before it sets anything up', async () => {
     const refused = async (args: string[], says: RegExp): Promise<void> => {
-      const { status, stderr } = await aurora(['lab', ...args], { cwd: dir });
+      const { status, stderr } = await aurora(['lab', ...args], { cwd: temp.dir });
       assert.equal(status, 1);
       assert.match(stderr, says);
     };

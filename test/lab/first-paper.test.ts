@@ -1,11 +1,11 @@
 /** docs/research/FIRST-PAPER.md: its code is the example's, and its commands give the figures that it promises. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import os from 'node:os';
+import { chmodSync, existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { readResults } from '../../lab/results/results.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const PAGE = readFileSync(path.join(ROOT, 'docs/research/FIRST-PAPER.md'), 'utf8');
@@ -15,6 +15,7 @@ const unindented = (text: string): string => text.replaceAll(/^ +/gm, '');
 
 describe('"Your first paper"', function () {
   this.timeout(300_000);
+  const temp = useDirectory('for each test');
 
   it("shows the example's code", () => {
     const example = unindented(readFileSync(path.join(ROOT, 'examples/first-paper.mjs'), 'utf8'));
@@ -23,28 +24,23 @@ describe('"Your first paper"', function () {
   });
 
   it('runs in a project that has the package, and the policy saves round trips', async () => {
-    const project = mkdtempSync(path.join(os.tmpdir(), 'oa-paper-'));
-    try {
-      chmodSync(project, 0o755);
-      mkdirSync(path.join(project, 'node_modules/.bin'), { recursive: true });
-      symlinkSync(ROOT, path.join(project, 'node_modules/openaurora'));
-      symlinkSync(path.join(ROOT, 'bin/run.js'), path.join(project, 'node_modules/.bin/aurora'));
-      const script = blocks('sh')
-        .join('')
-        .replace('--quick', process.env['THOROUGH'] ? '$&' : '$& --rounds 1');
-      const { stdout } = await promisify(execFile)('bash', ['-ec', script], { cwd: project });
-      assert.match(stdout, /^series,x,median,low,high\r?\ndefault,2,1,/m);
-      for (const [, file] of PAGE.matchAll(/`(first-paper-\d-column\.svg)`/g))
-        assert.ok(existsSync(path.join(project, 'results', file!)), file);
-      const [usual, own] = readResults(path.join(project, 'results')).experiments[0]!.points.map(
-        ({ rounds }) => rounds[0]!['network'] as number,
-      );
-      assert.ok(
-        usual! > 1.5 && own! < usual! / 2,
-        `a read waits ${own} ms for the network, and ${usual} ms by default`,
-      );
-    } finally {
-      rmSync(project, { recursive: true, force: true });
-    }
+    chmodSync(temp.dir, 0o755);
+    mkdirSync(temp.path('node_modules/.bin'), { recursive: true });
+    symlinkSync(ROOT, temp.path('node_modules/openaurora'));
+    symlinkSync(path.join(ROOT, 'bin/run.js'), temp.path('node_modules/.bin/aurora'));
+    const script = blocks('sh')
+      .join('')
+      .replace('--quick', process.env['THOROUGH'] ? '$&' : '$& --rounds 1');
+    const { stdout } = await promisify(execFile)('bash', ['-ec', script], { cwd: temp.dir });
+    assert.match(stdout, /^series,x,median,low,high\r?\ndefault,2,1,/m);
+    for (const [, file] of PAGE.matchAll(/`(first-paper-\d-column\.svg)`/g))
+      assert.ok(existsSync(temp.path('results', file!)), file);
+    const [usual, own] = readResults(temp.path('results')).experiments[0]!.points.map(
+      ({ rounds }) => rounds[0]!['network'] as number,
+    );
+    assert.ok(
+      usual! > 1.5 && own! < usual! / 2,
+      `a read waits ${own} ms for the network, and ${usual} ms by default`,
+    );
   });
 });

@@ -1,19 +1,16 @@
 /** The file of `aurora lab run --hosts` is understood, or refused with the reason. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
+import { writeFileSync } from 'node:fs';
 import { readHostsFile, type HostsFile } from '../../lab/hosts/hosts-file.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('the file with the hosts of an experiment', () => {
   const ROLES = { compute: ['a'], storage: ['b', 'a'] };
-  let dir: string;
-  before(() => (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-test-hosts-'))));
-  after(() => rmSync(dir, { recursive: true }));
+  const temp = useDirectory();
 
   function read(content: unknown): HostsFile {
-    writeFileSync(path.join(dir, 'hosts.json'), JSON.stringify(content));
-    return readHostsFile(path.join(dir, 'hosts.json'));
+    writeFileSync(temp.path('hosts.json'), JSON.stringify(content));
+    return readHostsFile(temp.path('hosts.json'));
   }
 
   it('gives each host its roles, and its own options over the defaults', () => {
@@ -25,7 +22,7 @@ describe('the file with the hosts of an experiment', () => {
         { name: 'a', roles: ['compute', 'storage', 'clients'], ...defaults },
         { name: 'b', roles: ['storage'], ...b, environment: { X: '1', Y: '2' } },
       ],
-      sshConfig: path.join(dir, 'ssh.conf'),
+      sshConfig: temp.path('ssh.conf'),
       timeoutSeconds: 60,
     });
   });

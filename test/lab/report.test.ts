@@ -1,8 +1,6 @@
 /** Reports show the measurements, whatever characters their names have; comparisons find figures that lie apart. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { isDbError } from '../../src/base/errors.js';
 import { caveats, chanceText, comparePage, compareResults } from '../../lab/report/compare.js';
 import { chartFiles, reportPage } from '../../lab/report/report.js';
@@ -10,6 +8,7 @@ import { chanceOfApart, plainNumber, shortNumber, spreadOf } from '../../lab/rep
 import { readResults, type Results } from '../../lab/results/results.js';
 import { CHART, PLAN, results } from './made.js';
 import { groups, marks, textOf, ticks } from './svg.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const HOSTILE = `<script>alert("1")</script>&'`;
 const ms = (...values: number[]): { ms: number }[] => values.map((value) => ({ ms: value }));
@@ -191,14 +190,12 @@ describe('the comparison of two runs', () => {
 });
 
 describe('results.json', () => {
-  let dir: string;
-  before(async () => (dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-lab-test-'))));
-  after(() => fs.rm(dir, { recursive: true, force: true }));
+  const temp = useDirectory();
 
   async function read(value: unknown): Promise<Results> {
     const text = typeof value === 'string' ? value : JSON.stringify(value);
-    await fs.writeFile(path.join(dir, 'results.json'), text);
-    return readResults(dir);
+    await fs.writeFile(temp.path('results.json'), text);
+    return readResults(temp.dir);
   }
 
   it('is read as it was written', async () => {
@@ -234,6 +231,6 @@ describe('results.json', () => {
     await refused({ ...good, experiments: [{ name: 'made' }] }, /experiment made is not complete/);
     const lines = { ...good.experiments[0], charts: [{ ...CHART, kind: 'lines' }] };
     await refused({ ...good, experiments: [lines] }, /experiment made is not complete/);
-    assert.throws(() => readResults(path.join(dir, 'none')), /No such file or directory/);
+    assert.throws(() => readResults(temp.path('none')), /No such file or directory/);
   });
 });

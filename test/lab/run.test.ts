@@ -1,7 +1,6 @@
 /** Points of an experiment take turns, all of them or none are in the result, and their servers are removed. */
 import assert from 'node:assert/strict';
 import { existsSync, promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { isDbError } from '../../src/base/errors.js';
 import type { Bench, Experiment, Figures, Point } from '../../src/experiment/index.js';
@@ -10,18 +9,17 @@ import { runExperiment, type RunOptions } from '../../lab/run/run.js';
 import { LabBench } from '../../lab/servers/bench.js';
 import type { Measured } from '../../lab/results/results.js';
 import { CHART, experiment, PLAN } from './made.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('the run of an experiment', () => {
   let events: string[];
   let directories: string[];
   let stop: AbortController;
-  let out: string;
+  const temp = useDirectory('for each test');
 
-  beforeEach(async () => {
+  beforeEach(() => {
     [events, directories, stop] = [[], [], new AbortController()];
-    out = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-lab-test-'));
   });
-  afterEach(() => fs.rm(out, { recursive: true, force: true }));
 
   function point(x: string, group?: string, measure: (round: number) => Figures = () => ({ ms: 1 })): Point {
     return {
@@ -50,7 +48,7 @@ describe('the run of an experiment', () => {
       plan: PLAN,
       signal: stop.signal,
       watcher: { progress: () => undefined, say: () => undefined },
-      logsTo: path.join(out, 'logs'),
+      logsTo: temp.path('logs'),
       ...options,
     });
   const nothingLeft = (): void => assert.deepEqual(directories.filter(existsSync), []);
@@ -93,11 +91,11 @@ describe('the run of an experiment', () => {
     await assert.rejects(run(experiment([point('a'), broken])), (err) => {
       assert.ok(isDbError(err, 'LAB_FAILED'));
       assert.equal(err.message, 'experiment made failed at "s, b": no such luck');
-      assert.equal(err.hint, `The logs of its servers are in ${out}/logs`);
+      assert.equal(err.hint, `The logs of its servers are in ${temp.dir}/logs`);
       return true;
     });
     assert.deepEqual(events.slice(-2), ['close a', 'close b']);
-    assert.equal((await fs.readdir(path.join(out, 'logs'))).length, 2);
+    assert.equal((await fs.readdir(temp.path('logs'))).length, 2);
     nothingLeft();
   });
 

@@ -1,8 +1,6 @@
 /** An experiment's servers give metrics, restart cold or warm, record their settings and refuse unknown ones. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { LabBench } from '../../lab/servers/bench.js';
 import { clusterPlan } from '../../lab/servers/cluster-plan.js';
@@ -11,21 +9,18 @@ import { sql } from '../../lab/servers/sessions.js';
 import { UserModules } from '../../lab/servers/user-modules.js';
 import type { ClusterOptions } from '../../src/experiment/index.js';
 import { PLAN } from './made.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('the servers of an experiment', function () {
   this.timeout(120_000);
   let bench: LabBench;
-  let dir: string;
+  const temp = useDirectory('for each test');
 
   beforeEach(async () => {
     const findModule = new UserModules().find;
     bench = new LabBench(PLAN, new AbortController().signal, () => undefined, { findModule });
-    dir = await fs.realpath(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-test-servers-')));
   });
-  afterEach(async () => {
-    await fs.rm(dir, { recursive: true });
-    await bench.close();
-  });
+  afterEach(() => bench.close());
 
   it('refuse options and settings that would have no effect, before anything starts', async () => {
     const refused: [unknown, RegExp][] = [
@@ -55,11 +50,11 @@ describe('the servers of an experiment', function () {
       'policy.cjs': `require('./lib/b');`,
       'lib/b.js': '',
     };
-    await fs.mkdir(path.join(dir, 'lib'));
+    await fs.mkdir(temp.path('lib'));
     for (const [name, text] of Object.entries({ ...files, 'data.csv': '1', 'unused.mjs': '' }))
-      await fs.writeFile(path.join(dir, name), text);
-    const modules = new UserModules(path.join(dir, 'experiment.mjs'));
-    const policy = path.join(dir, 'policy.cjs');
+      await fs.writeFile(temp.path(name), text);
+    const modules = new UserModules(temp.path('experiment.mjs'));
+    const policy = temp.path('policy.cjs');
     const storage = { switches: { replayPolicy: pathToFileURL(policy) } };
     const { nodes } = await clusterPlan({ storageNodes: 1, storage }, modules.find);
     assert.deepEqual(nodes, { 1: { switches: { replayPolicy: policy } } });
@@ -77,7 +72,7 @@ describe('the servers of an experiment', function () {
   });
 
   it('restart cold or warm, trace, and report the settings that applied and a policy that misbehaved', async () => {
-    const [module, broken] = [path.join(dir, 'policy.mjs'), path.join(dir, 'broken')];
+    const [module, broken] = [temp.path('policy.mjs'), temp.path('broken')];
     await fs.writeFile(
       module,
       `import { appendFileSync, existsSync } from 'node:fs';
@@ -119,8 +114,8 @@ describe('the servers of an experiment', function () {
     assert.deepEqual(applied[0]!.nodes!['1']!['pages'], { pageCachePages: 77 });
     assert.equal(applied[0]!.compute!['prewarmBytes'], 0);
 
-    await bench.saveLogs(path.join(dir, 'logs'));
-    assert.deepEqual((await fs.readdir(path.join(dir, 'logs'))).sort(), [
+    await bench.saveLogs(temp.path('logs'));
+    assert.deepEqual((await fs.readdir(temp.path('logs'))).sort(), [
       'c1-compute-primary-postgresql.log',
       'c1-log-compute-primary.log',
       'c1-log-storage-1.log',

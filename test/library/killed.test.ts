@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, promises as fs } from 'node:fs';
-import path from 'node:path';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
 import { ApiKeys } from '../../src/api/store/keys.js';
@@ -11,9 +10,10 @@ import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { openCluster, type LocalCluster } from '../../src/index.js';
-import { processesWith, tempDirectory } from '../commands/cli.js';
+import { processesWith } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually } from '../helpers/cluster.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 /** Connects, and returns the port. */
 async function portOf(url: string): Promise<number> {
@@ -26,8 +26,7 @@ async function portOf(url: string): Promise<number> {
 describe('a program that does not close what it has made', function () {
   this.timeout(180_000);
   const children: ChildProcess[] = [];
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   /** The program that owns the temporary cluster, which the others share. */
   let owner: { child: ChildProcess; said: { directory: string; port: number } };
   let shared: LocalCluster;
@@ -39,7 +38,7 @@ describe('a program that does not close what it has made', function () {
       process.stdin.on('data', (status) => { process.exitCode = Number(status); });`;
     const child = spawn(process.execPath, ['--input-type=module', '-e', text], {
       cwd: packageRoot(),
-      env: { ...process.env, TMPDIR: dir },
+      env: { ...process.env, TMPDIR: temp.dir },
       detached: true,
       stdio: 'pipe',
     });
@@ -53,7 +52,7 @@ describe('a program that does not close what it has made', function () {
 
   const killGroup = (child: ChildProcess): void => void process.kill(-child.pid!, 'SIGKILL');
   const isClean = async (): Promise<boolean> =>
-    (await fs.readdir(dir)).length + (await processesWith(dir)).length === 0;
+    (await fs.readdir(temp.dir)).length + (await processesWith(temp.dir)).length === 0;
   const untilNames = (...names: string[]): Promise<unknown> =>
     eventually(
       'branches are deleted',
@@ -62,7 +61,6 @@ describe('a program that does not close what it has made', function () {
   const open = (): string => `await aurora.openCluster(${JSON.stringify(shared.directory)})`;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     owner = await run(`const cluster = await aurora.createCluster({ storageNodes: 1 });
       const { port } = await cluster.startGateway();
       return { directory: cluster.directory, port };`);
@@ -70,7 +68,7 @@ describe('a program that does not close what it has made', function () {
   });
   after(async () => {
     for (const child of children) child.kill('SIGKILL');
-    await eventually('nothing is left', isClean).finally(remove);
+    await eventually('nothing is left', isClean);
   });
 
   it('loses its gateway and its temporary branches when it is killed, and keeps the others', async () => {
@@ -184,7 +182,7 @@ describe('a program that does not close what it has made', function () {
 
   it('loses a cluster that it was still creating', async () => {
     // initdb is too brief to be found reliably among the processes, so it waits here for its password.
-    const fifo = path.join(dir, 'password');
+    const fifo = temp.path('password');
     execFileSync('mkfifo', ['-m', '644', fifo]);
     const options = JSON.stringify({ storageNodes: 1, initdbArgs: [`--pwfile=${fifo}`] });
     const { child } = await run(`void aurora.createCluster(${options}); return null;`);

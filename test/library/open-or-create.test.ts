@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { openOrCreateCluster, type BranchOptions, type LocalCluster } from '../../src/index.js';
-import { tempDirectory } from '../commands/cli.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 async function value(url: string, text: string): Promise<unknown> {
   const client = new pg.Client(url);
@@ -16,17 +16,13 @@ async function value(url: string, text: string): Promise<unknown> {
 
 describe('openOrCreateCluster', function () {
   this.timeout(120_000);
-  let temporary: Awaited<ReturnType<typeof tempDirectory>>;
+  const temporary = useDirectory();
   let cluster: LocalCluster;
 
-  before(async () => (temporary = await tempDirectory()));
-  after(async () => {
-    await cluster?.stop();
-    await temporary.remove();
-  });
+  after(() => cluster?.stop());
 
   it('replaces what a killed creation has left, once for two callers, with UTF-8 in any locale', async () => {
-    const directory = path.join(temporary.dir, 'db');
+    const directory = temporary.path('db');
     await fs.mkdir(path.join(directory, 'run'), { recursive: true });
     await fs.writeFile(path.join(directory, 'run/initdb.pid'), `${spawnSync('true').pid}\n`);
     await fs.writeFile(path.join(directory, 'secret'), '');

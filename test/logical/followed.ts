@@ -96,10 +96,10 @@ export class Followed {
     await Promise.all([repeat(), work().finally(() => (isOver = true))]).finally(() => client.end());
   }
 
-  async printState(): Promise<void> {
-    if (!this.cluster.port) return;
-    console.log((await this.cluster.logs(25)).replace(/^.*"component":"storage".*\n/gm, ''));
-    console.log(JSON.stringify(await this.follow.status().catch(String)));
+  async describe(): Promise<string> {
+    if (!this.cluster.port) return '';
+    const logs = (await this.cluster.logs(25)).replace(/^.*"component":"storage".*\n/gm, '');
+    return `${logs}\n${JSON.stringify(await this.follow.status().catch(String))}`;
   }
 
   async destroy(): Promise<void> {

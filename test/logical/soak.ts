@@ -214,7 +214,7 @@ for (const one of SOURCES) {
         [],
     );
   } catch (err) {
-    await followed.printState();
+    console.log(await followed.describe());
     throw err;
   } finally {
     await followed.destroy();

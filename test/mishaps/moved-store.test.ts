@@ -1,15 +1,12 @@
 /** RocksDB writes by the name of its directory, so its process must end before another directory of that name is harmed. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { readdirSync } from 'node:fs';
 import path from 'node:path';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('a process whose page store is replaced', () => {
-  let directory: string;
-
-  beforeEach(() => void (directory = mkdtempSync(path.join(os.tmpdir(), 'aurora-moved-'))));
-  afterEach(() => rmSync(directory, { recursive: true, force: true }));
+  const temp = useDirectory('for each test');
 
   for (const [action, when] of [
     ['flush', 'before its next flush'],
@@ -20,8 +17,8 @@ describe('a process whose page store is replaced', () => {
       if (process.platform !== 'linux') return this.skip();
       this.timeout(60_000);
       const child = path.join(import.meta.dirname, 'moved-store-child.ts');
-      const { signal, stderr } = spawnSync(process.execPath, ['--import', 'tsx', child, directory, action]);
-      assert.deepEqual(readdirSync(path.join(directory, 'outer/node/pages')), []);
+      const { signal, stderr } = spawnSync(process.execPath, ['--import', 'tsx', child, temp.dir, action]);
+      assert.deepEqual(readdirSync(temp.path('outer/node/pages')), []);
       assert.equal(signal, 'SIGKILL', String(stderr));
     });
 });

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { eventually } from '../helpers/cluster.js';
 import { ROOT } from '../install/user.js';
 import { UserCluster } from './user-cluster.js';
+import { succeeded } from '../helpers/fixture.js';
 
 describe('a running cluster', function () {
   this.timeout(180_000);
@@ -154,8 +155,7 @@ describe('a running cluster', function () {
         'stop',
       ];
       for (const command of allowed) {
-        const { status, stdout, stderr } = await cluster.run(`aurora ${command}`, asRoot);
-        assert.equal(status, 0, `${command}: ${stdout}${stderr}`);
+        succeeded(await cluster.run(`aurora ${command}`, asRoot), command);
       }
       assert.equal(await files(), '');
       await cluster.must('aurora start');

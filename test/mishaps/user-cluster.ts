@@ -8,10 +8,11 @@ import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { readIfThere } from '../../src/base/absent-files.js';
 import { signalTo } from '../../src/base/daemon/pid-file.js';
-import { processesWith, PROGRAM, tempDirectory, type CliResult } from '../commands/cli.js';
+import { processesWith, PROGRAM, type CliResult } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 import type { Shell } from '../install/transcript.js';
 import { ordinaryUser } from '../install/user.js';
+import { succeeded, tempDirectory, type TempDirectory } from '../helpers/fixture.js';
 
 const COMMAND_MS = 120_000;
 /** Longer than any wait for a daemon that comes back by itself would hold up a test. */
@@ -25,7 +26,7 @@ export class UserCluster {
   private readonly sessions = new Set<pg.Client>();
 
   private constructor(
-    private readonly temporary: Awaited<ReturnType<typeof tempDirectory>>,
+    private readonly temporary: TempDirectory,
     readonly user: Shell,
   ) {
     this.dir = path.join(user.cwd, 'db');
@@ -74,9 +75,7 @@ export class UserCluster {
 
   /** Returns its standard output. */
   async must(line: string): Promise<string> {
-    const { status, stdout, stderr } = await this.run(line);
-    assert.equal(status, 0, `${line}\n${stdout}${stderr}`);
-    return stdout;
+    return succeeded(await this.run(line), line).stdout;
   }
 
   async status(options = ''): Promise<ClusterReport> {

@@ -5,7 +5,6 @@ import { once } from 'node:events';
 import {
   closeSync,
   existsSync,
-  mkdtempSync,
   openSync,
   readFileSync,
   renameSync,
@@ -15,11 +14,11 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { readLogs } from '../../src/cluster/status/log-files.js';
 import { LogOutput } from '../../src/base/daemon/daemon-log.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const MODULE = pathToFileURL(
   path.resolve(import.meta.dirname, '../../dist/src/base/daemon/daemon-log.js'),
@@ -34,73 +33,61 @@ const DAEMON = `
 
 describe("a daemon's log", function () {
   this.timeout(60_000);
+  const temp = useDirectory('for each test');
 
   it('follows a rotation by rename, and is not made again when it was deleted', () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-log-'));
-    try {
-      const file = path.join(dir, 'log');
-      const output = new LogOutput(file);
-      output.write('a');
-      renameSync(file, `${file}.2`);
-      writeFileSync(file, '');
-      output.write('b');
-      renameSync(file, `${file}.1`);
-      output.write('c');
-      assert.deepEqual(
-        ['.2', '.1', ''].map((end) => readFileSync(file + end, 'utf8')),
-        ['a', 'b', 'c'],
-      );
-      rmSync(file);
-      output.write('d');
-      assert.equal(existsSync(file), false);
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
+    const file = temp.path('log');
+    const output = new LogOutput(file);
+    output.write('a');
+    renameSync(file, `${file}.2`);
+    writeFileSync(file, '');
+    output.write('b');
+    renameSync(file, `${file}.1`);
+    output.write('c');
+    assert.deepEqual(
+      ['.2', '.1', ''].map((end) => readFileSync(file + end, 'utf8')),
+      ['a', 'b', 'c'],
+    );
+    rmSync(file);
+    output.write('d');
+    assert.equal(existsSync(file), false);
   });
 
   it('is rotated when it is full, without a line lost to its readers, unless its name is a link', async () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-log-'));
-    try {
-      const [file, link] = [path.join(dir, 'log'), path.join(dir, 'link')];
-      const full = 64 * 1024 * 1024;
-      const output = new LogOutput(file);
-      const fill = (): void => {
-        truncateSync(file, full - 4);
-        output.write('\n\n\n\n');
+    const [file, link] = [temp.path('log'), temp.path('link')];
+    const full = 64 * 1024 * 1024;
+    const output = new LogOutput(file);
+    const fill = (): void => {
+      truncateSync(file, full - 4);
+      output.write('\n\n\n\n');
+    };
+    const read = async (count: number, more: (() => void)[]): Promise<string[]> => {
+      const seen: string[] = [];
+      const show = async (lines: { text: string }[]): Promise<boolean> => {
+        seen.push(...lines.map(({ text }) => text));
+        more.shift()?.();
+        return seen.at(-1) !== 'b';
       };
-      const read = async (count: number, more: (() => void)[]): Promise<string[]> => {
-        const seen: string[] = [];
-        const show = async (lines: { text: string }[]): Promise<boolean> => {
-          seen.push(...lines.map(({ text }) => text));
-          more.shift()?.();
-          return seen.at(-1) !== 'b';
-        };
-        await readLogs([{ name: 'log', file }], {
-          count,
-          follow: true,
-          signal: AbortSignal.timeout(20_000),
-          show,
-        });
-        return seen;
-      };
-      truncateSync(file, full - 5);
-      output.write('\n\n\n');
-      assert.deepEqual(await read(0, [() => ['a\n', 'b\n'].forEach((line) => output.write(line))]), [
-        'a',
-        'b',
-      ]);
-      assert.deepEqual([statSync(`${file}.1`).size, readFileSync(file, 'utf8')], [full, 'b\n']);
-      assert.deepEqual(await read(2, []), ['a', 'b']);
-      fill();
-      output.write('c\n');
-      assert.deepEqual([existsSync(`${file}.2`), readFileSync(file, 'utf8')], [false, 'c\n']);
-      fill();
-      symlinkSync(file, link);
-      new LogOutput(link).write('d\n');
-      assert.deepEqual([existsSync(`${link}.1`), statSync(file).size], [false, full + 2]);
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
+      await readLogs([{ name: 'log', file }], {
+        count,
+        follow: true,
+        signal: AbortSignal.timeout(20_000),
+        show,
+      });
+      return seen;
+    };
+    truncateSync(file, full - 5);
+    output.write('\n\n\n');
+    assert.deepEqual(await read(0, [() => ['a\n', 'b\n'].forEach((line) => output.write(line))]), ['a', 'b']);
+    assert.deepEqual([statSync(`${file}.1`).size, readFileSync(file, 'utf8')], [full, 'b\n']);
+    assert.deepEqual(await read(2, []), ['a', 'b']);
+    fill();
+    output.write('c\n');
+    assert.deepEqual([existsSync(`${file}.2`), readFileSync(file, 'utf8')], [false, 'c\n']);
+    fill();
+    symlinkSync(file, link);
+    new LogOutput(link).write('d\n');
+    assert.deepEqual([existsSync(`${link}.1`), statSync(file).size], [false, full + 2]);
   });
 
   it('does not stop the daemon from working or exiting when the disk is full', async function () {

@@ -1,19 +1,18 @@
 // Pages that bypass ws arrive whole and in order beside its messages, however little the kernel takes at once.
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import * as m from '../../src/net/messages.js';
 import { TlsCredentials } from '../../src/net/security/tls.js';
 import { FrameServers } from './frame-server.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 /** Both forms of the header, and more than a socket's buffers hold. */
 const COUNTS = [1, 7, 8, 128, m.PAGES_MAX, 1, 300, 2];
 
 describe('net: frames of pages', () => {
+  const temp = useDirectory('for each test');
   const servers = new FrameServers();
   afterEach(() => servers.close());
 
@@ -47,9 +46,7 @@ describe('net: frames of pages', () => {
   it('arrive as they were when they were sent', () => check(null, null));
 
   it('do so with TLS', async () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-pages-frame-'));
-    servers.defer(() => rmSync(dir, { recursive: true, force: true }));
-    const ca = await CertificateAuthority.create(path.join(dir, 'ca'), 'vol');
+    const ca = await CertificateAuthority.create(temp.path('ca'), 'vol');
     await check(
       TlsCredentials.load(await ca.issue('node:1', ['127.0.0.1'])),
       TlsCredentials.load(await ca.issue('compute:primary', [])),

@@ -4,11 +4,10 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import https from 'node:https';
 import net from 'node:net';
-import os from 'node:os';
 import path from 'node:path';
 import tls from 'node:tls';
 import {
@@ -28,20 +27,20 @@ import {
 import { FrameServers } from './frame-server.js';
 import { certificateWarnings } from '../../src/cluster/tls/tool.js';
 import { clockWarning } from '../../src/cluster/hosts/join/fetch-invitation.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('net: TLS connections', () => {
-  const root = mkdtempSync(path.join(os.tmpdir(), 'oa-tls-'));
+  const temp = useDirectory();
   const servers = new FrameServers();
   let ca: CertificateAuthority;
   let foreign: CertificateAuthority;
   const code = (expected: string) => (err: unknown) => isDbError(err, expected);
 
   before(async () => {
-    ca = await CertificateAuthority.create(path.join(root, 'ca'), 'vol');
-    foreign = await CertificateAuthority.create(path.join(root, 'foreign'), 'other');
+    ca = await CertificateAuthority.create(temp.path('ca'), 'vol');
+    foreign = await CertificateAuthority.create(temp.path('foreign'), 'other');
   });
   afterEach(() => servers.close());
-  after(() => rmSync(root, { recursive: true, force: true }));
 
   async function member(identity: TlsIdentity, from = ca, hosts = ['127.0.0.1']): Promise<TlsCredentials> {
     return TlsCredentials.load(await from.issue(identity, identity.startsWith('node:') ? hosts : []));
@@ -88,7 +87,7 @@ describe('net: TLS connections', () => {
   });
 
   it('warn of a certificate in its last 30 days', async () => {
-    const own = await CertificateAuthority.create(path.join(root, 'ending'), 'vol');
+    const own = await CertificateAuthority.create(temp.path('ending'), 'vol');
     const { certFile } = await own.issue('tool', []);
     const after = (days: number): Promise<string[]> =>
       withClockAhead(days, () => certificateWarnings(own.dir, { kind: 'own' }));
@@ -267,7 +266,7 @@ describe('net: TLS connections', () => {
     chmodSync(files.keyFile, 0o600);
     const bad: [Partial<TlsFiles>, RegExp][] = [
       [{ keyFile: other.keyFile }, /is not the key of the certificate/],
-      [{ certFile: path.join(root, 'absent') }, /cannot read/],
+      [{ certFile: temp.path('absent') }, /cannot read/],
       [{ caFile: path.join(ca.dir, 'ca.key') }, /is not valid PEM/],
     ];
     for (const [wrong, message] of bad)
@@ -279,7 +278,7 @@ describe('net: TLS connections', () => {
   });
 
   it('issue certificates that are missing or about to expire, keep good ones, and report a missing CA key', async () => {
-    const dir = path.join(root, 'ensured');
+    const dir = temp.path('ensured');
     await CertificateAuthority.create(dir, 'vol');
     const files = await ensureMember(dir, 'node:1', ['127.0.0.1']);
     const first = readFileSync(files.certFile, 'utf8');
@@ -293,7 +292,7 @@ describe('net: TLS connections', () => {
   });
 
   it('extend a CA that would expire before a new certificate, and still trust what it had signed', async () => {
-    const own = await CertificateAuthority.create(path.join(root, 'aged'), 'vol');
+    const own = await CertificateAuthority.create(temp.path('aged'), 'vol');
     const before = await member('node:1', own);
     const { caFile } = before.files;
     const former = new X509Certificate(readFileSync(caFile));

@@ -1,7 +1,6 @@
 /** The interactive prompt: its text, ^C, ^D, Tab and the history. Keys go in, the screen's text comes out. */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import type { DefaultServer } from '../../src/pgwire/client/options.js';
@@ -10,6 +9,7 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 import { baseEnv } from './harness.js';
 import { ESC, Screen } from './screen.js';
 import type { ClusterState } from '../../src/psql/cluster-state.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 /** Keys go into a stream, and what psql writes is the screen. */
 class Terminal extends Screen {
@@ -53,17 +53,13 @@ describe('psql at a terminal', function () {
   this.timeout(20_000);
   let server: PlainPostgres;
   let env: Record<string, string>;
-  let home: string;
+  const temp = useDirectory();
 
   before(async () => {
     server = await startPlainPostgres();
-    home = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-home-'));
-    env = { ...baseEnv(server), HOME: home, PAGER: '' };
+    env = { ...baseEnv(server), HOME: temp.dir, PAGER: '' };
   });
-  after(async () => {
-    fs.rmSync(home, { recursive: true, force: true });
-    await server.destroy();
-  });
+  after(() => server.destroy());
 
   it('greets, and says in its prompt what it waits for', async () => {
     const term = new Terminal([], env);
@@ -108,7 +104,7 @@ describe('psql at a terminal', function () {
   it('completes commands, tables, columns, settings and files', async () => {
     await server.sql('create table completed_table (first_column int, second_column int)');
     await server.sql('create table other_table (third_column int)');
-    const directory = path.join(home, 'files');
+    const directory = temp.path('files');
     fs.mkdirSync(path.join(directory, 'a folder'), { recursive: true });
     for (const name of ['my file.sql', "it's", 'plain.sql']) fs.writeFileSync(path.join(directory, name), '');
     const term = new Terminal(['-q'], env);
@@ -169,7 +165,7 @@ describe('psql at a terminal', function () {
   });
 
   it('finds earlier input with ^R and ^S', async () => {
-    const term = new Terminal(['-q', '-At'], { ...env, PSQL_HISTORY: path.join(home, 'searched') });
+    const term = new Terminal(['-q', '-At'], { ...env, PSQL_HISTORY: temp.path('searched') });
     await term.until('postgres=# ');
     for (const number of ['10 + 1', '20 + 2', '30 + 3']) {
       term.type(`select ${number};\r`);
@@ -195,7 +191,7 @@ describe('psql at a terminal', function () {
   });
 
   it('keeps a history across sessions, a statement an entry', async () => {
-    const file = path.join(home, 'history');
+    const file = temp.path('history');
     const own = { ...env, PSQL_HISTORY: file };
     const first = new Terminal(['-q', '-At'], own);
     await first.until('postgres=# ');

@@ -4,8 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { runInitdb } from '../../src/postgres/initdb.js';
@@ -17,6 +15,7 @@ import { CATALOG_CASES } from './cases18.js';
 import { assertSame } from './compare.js';
 import { DESCRIBE_CASES, SETUP } from './describe-cases.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 /** With libc alone, the locale columns that were renamed in 17 would be empty. Some builds lack ICU. */
 const HAS_ICU = "select from pg_collation where collname = 'und-x-icu'";
@@ -27,7 +26,7 @@ const ICU_SETUP = [
 
 describe('psql with an older server', function () {
   this.timeout(120_000);
-  let root: string | undefined;
+  const temp = useDirectory();
   let server: Instance | undefined;
   let major: number;
 
@@ -40,9 +39,8 @@ describe('psql with an older server', function () {
     major = parseInt(version, 10);
     if (wanted !== undefined) assert.equal(major, wanted, `the version in ${bindir}`);
     const install = { ...(await findPostgres()), bindir, version };
-    root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
-    await giveTo(install, root);
-    server = new Instance(install, path.join(root, 'data'), root, 5432);
+    await giveTo(install, temp.dir);
+    server = new Instance(install, temp.path('data'), temp.dir, 5432);
     await runInitdb(install, server.dir, [
       '-U',
       'postgres',
@@ -57,18 +55,14 @@ describe('psql with an older server', function () {
     await server.start({ fsync: 'off', autovacuum: 'off' }, { isDetached: false });
   });
 
-  after(async () => {
-    await server?.stop('SIGQUIT');
-    if (root !== undefined) fs.rmSync(root, { recursive: true, force: true });
-  });
+  after(() => server?.stop('SIGQUIT'));
 
   describe('from 15 on', () => {
     before(async function () {
       if (major < 15) this.skip();
       const hasIcu = (await runReal(c('ICU', HAS_ICU), baseEnv(server!))).stdout.includes('(1 row)');
       for (const sql of [SETUP, ...(hasIcu ? ICU_SETUP : [])]) {
-        const { status, stderr } = await runReal(c('setup', sql), baseEnv(server!));
-        assert.equal(status, 0, stderr);
+        succeeded(await runReal(c('setup', sql), baseEnv(server!)));
       }
     });
 

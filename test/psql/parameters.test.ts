@@ -6,12 +6,12 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import os from 'node:os';
-import path from 'node:path';
 import { parametersFromEnv, parseConnectionString } from '../../src/pgwire/client/connection-string.js';
-import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, type CliResult } from '../commands/cli.js';
 import { passwordFromFile } from '../../src/pgwire/client/passfile.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { runOurs, type Transcript } from './harness.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const PASSWORD = 'sécret:1';
 const WHO = 'select current_user, current_database()';
@@ -19,28 +19,28 @@ const WHO = 'select current_user, current_database()';
 describe('connection parameters of docs/use/CLIENTS.md', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
-  let dir: string;
-  let remove: () => Promise<void>;
+  const temp = useDirectory();
   /** Where the server is, by socket (no password) and by TCP (with one). */
   let socket: Record<string, string>;
   let tcp: Record<string, string>;
 
   before(async () => {
-    ({ dir, remove } = await tempDirectory());
     cluster = await TestCluster.start({ storageNodes: 1, writeQuorum: 1, password: PASSWORD });
     const client = await cluster.client();
     await client.query('create role shopper login superuser');
     await client.query(`alter role shopper password '${PASSWORD}'`);
     await client.query('create database shopper owner shopper');
     await client.end();
-    const base = { PATH: process.env['PATH']!, HOME: dir, PGUSER: 'shopper', PGPORT: String(cluster.port) };
+    const base = {
+      PATH: process.env['PATH']!,
+      HOME: temp.dir,
+      PGUSER: 'shopper',
+      PGPORT: String(cluster.port),
+    };
     socket = { ...base, PGHOST: cluster.socketDir };
     tcp = { ...base, PGHOST: '127.0.0.1' };
   });
-  after(async () => {
-    await cluster?.destroy();
-    await remove?.();
-  });
+  after(() => cluster?.destroy());
 
   /** One query in a session that `string` and the environment describe. */
   const ask = (
@@ -93,7 +93,7 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
     await answers('shopper|shopper', tcp, `password='${PASSWORD}'`);
     await answers('shopper|shopper', { ...tcp, PGPASSWORD: PASSWORD }, null);
     await refused(/password authentication failed/, { ...tcp, PGPASSWORD: PASSWORD }, 'password=wrong');
-    const file = path.join(dir, 'passwords');
+    const file = temp.path('passwords');
     const line = (host: string): string =>
       `${host}:${cluster.port}:*:shopper:${PASSWORD.replace(':', '\\:')}\n`;
     await fs.writeFile(file, `# mine\n${line('127.0.0.1')}`, { mode: 0o600 });
@@ -104,12 +104,12 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
       ['localhost', PASSWORD],
       ['/elsewhere', null],
     ] as const) {
-      const other = path.join(dir, 'by-socket');
+      const other = temp.path('by-socket');
       await fs.writeFile(other, line(host), { mode: 0o600 });
       const place = { host: cluster.socketDir, port: cluster.port, database: 'postgres', user: 'shopper' };
       assert.equal(passwordFromFile(place, other, {}, assert.fail), found, host);
     }
-    const home = path.join(dir, '.pgpass');
+    const home = temp.path('.pgpass');
     await fs.copyFile(file, home);
     await answers('shopper|shopper', tcp, null);
     await fs.chmod(home, 0o640);
@@ -192,7 +192,7 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
           '-c',
           'select current_user, inet_server_addr() is null',
         ],
-        { env: { HOME: dir, ...env } },
+        { env: { HOME: temp.dir, ...env } },
       );
     const [plain, user, host, address] = await Promise.all([
       run(home),
@@ -213,8 +213,8 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
   });
 
   it('service: its parameters come before the environment, for every command, or nothing is done', async () => {
-    const file = path.join(dir, 'services');
-    const all = path.join(dir, 'pg_service.conf');
+    const file = temp.path('services');
+    const all = temp.path('pg_service.conf');
     const place = `host=${cluster.socketDir}\nport=${cluster.port}\n`;
     await fs.writeFile(
       file,
@@ -226,10 +226,10 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
     );
     const env = {
       PATH: process.env['PATH']!,
-      HOME: dir,
+      HOME: temp.dir,
       PGHOST: '/nonexistent',
       PGUSER: 'nosuch',
-      PGSYSCONFDIR: dir,
+      PGSYSCONFDIR: temp.dir,
     };
     const named = { ...env, PGSERVICEFILE: file, PGSERVICE: 'mine' };
     await answers('shopper|shopper', named, null);
@@ -241,7 +241,7 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
     );
     await answers('mine', named, null, '\\echo :SERVICE');
     await refused(/no such file|No such file/, { ...named, PGSERVICE: 'other' }, null);
-    await fs.copyFile(file, path.join(dir, '.pg_service.conf'));
+    await fs.copyFile(file, temp.path('.pg_service.conf'));
     await answers('shopper|shopper', { ...env, PGSERVICE: 'mine' }, null);
     await refused(
       /invalid connection option "user " in service file ".*pg_service.conf", line 4/,
@@ -268,13 +268,13 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
       ];
       assert.match(lost.stderr, /definition of service "nosuch" not found/, command[0]);
       assert.notEqual(lost.status, 0);
-      assert.equal(done.status, 0, done.stderr);
+      succeeded(done);
     }
   });
 
   it('the other commands: createdb, dropdb and isready take a string, config variables', async () => {
     const string = `host=/nonexistent,${cluster.socketDir} port=${cluster.port} user=shopper dbname=postgres`;
-    const env = { HOME: dir };
+    const env = { HOME: temp.dir };
     const created = await aurora(['createdb', '--maintenance-db', string, 'made'], { env });
     assert.deepEqual(created, { status: 0, stdout: '', stderr: '' });
     const byAddress = `host=nosuch.invalid hostaddr=127.0.0.1 port=${cluster.port}`;
@@ -351,25 +351,25 @@ describe('connection parameters of docs/use/CLIENTS.md', function () {
   });
 
   it('the variables of psql that need no terminal', async () => {
-    const rc = path.join(dir, 'rc');
+    const rc = temp.path('rc');
     await fs.writeFile(rc, '\\echo from the file\n');
     const { stdout } = await runOurs({ args: ['-At', '-c', 'select 1'] }, { ...socket, PSQLRC: rc });
     assert.equal(stdout, 'from the file\n1\n');
     // An editor that leaves what it was called with in the query.
-    const editor = path.join(dir, 'editor');
+    const editor = temp.path('editor');
     await fs.writeFile(editor, `#!/bin/sh\nfor name; do :; done\nprintf "select '%s'" "$*" > "$name"\n`, {
       mode: 0o755,
     });
-    const env = { ...socket, SHELL: '/bin/sh', TMPDIR: dir, PSQL_EDITOR_LINENUMBER_ARG: '--line=' };
+    const env = { ...socket, SHELL: '/bin/sh', TMPDIR: temp.dir, PSQL_EDITOR_LINENUMBER_ARG: '--line=' };
     const edit = async (more: Record<string, string>, what: string): Promise<string> =>
       (await runOurs({ args: ['-X', '-At'], stdin: `select 1\\e ${what}\n;\n` }, { ...env, ...more })).stdout;
-    const file = path.join(dir, 'query.sql');
+    const file = temp.path('query.sql');
     const choices: Record<string, string>[] = [
       { PSQL_EDITOR: editor, EDITOR: 'false' },
       { EDITOR: editor, VISUAL: 'false' },
       { VISUAL: editor },
     ];
     for (const more of choices) assert.equal(await edit(more, `${file} 3`), `--line=3 ${file}\n`);
-    assert.match(await edit({ EDITOR: editor }, ''), new RegExp(`^${dir}/psql\\.edit\\..+`));
+    assert.match(await edit({ EDITOR: editor }, ''), new RegExp(`^${temp.dir}/psql\\.edit\\..+`));
   });
 });

@@ -6,6 +6,7 @@ import { scramVerifier } from '../../src/pgwire/client/password.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
+import { succeeded } from '../helpers/fixture.js';
 
 const HEART = 'I \u2764\ufe0f pg';
 /** Unicode 3.2 has no elephant, so the selector after the heart stays. */
@@ -54,8 +55,7 @@ describe('psql: hashing of passwords', function () {
   ] as const)
     it(`follows ${setting}, and both programs log in with "${password}"`, async () => {
       const args = ['-X', '-c', `set ${setting}`, '-c', '\\password other'];
-      const changed = await runOurs({ args, stdin: `${password}\n${password}\n` }, baseEnv(server));
-      assert.equal(changed.status, 0, changed.stderr);
+      succeeded(await runOurs({ args, stdin: `${password}\n${password}\n` }, baseEnv(server)));
       assert.match(String((await server.sql(STORED))[0]!['rolpassword']), stored);
       const env = { ...baseEnv(server), PGUSER: 'other', PGPASSWORD: password };
       const login = { args: ['-XwAtc', 'select current_user'] };

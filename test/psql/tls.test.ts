@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createPrivateKey } from 'node:crypto';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
@@ -12,29 +11,29 @@ import { findPostgres, giveTo } from '../../src/postgres/install.js';
 import { aurora } from '../commands/cli.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
+import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const QUERY = 'select ssl from pg_stat_ssl where pid = pg_backend_pid()';
 
 describe('sslmode', function () {
   this.timeout(60_000);
   let server: PlainPostgres | undefined;
-  let directory: string;
+  const temp = useDirectory();
   let root: string;
   let env: Record<string, string>;
 
   before(async () => {
-    directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-tls-'));
-    root = path.join(directory, 'ca.crt');
-    const authority = await CertificateAuthority.create(directory, 'test');
+    root = temp.path('ca.crt');
+    const authority = await CertificateAuthority.create(temp.dir, 'test');
     const { certFile } = await authority.issue('node:1', ['localhost']);
     await clientFiles(authority);
-    const other = path.join(directory, 'other');
+    const other = temp.path('other');
     await CertificateAuthority.create(other, 'another');
     const install = await findPostgres();
-    await giveTo(install, directory);
+    await giveTo(install, temp.dir);
     await giveTo(install, certFile);
     await giveTo(install, root);
-    const hba = path.join(directory, 'hba.conf');
+    const hba = temp.path('hba.conf');
     await fs.writeFile(
       hba,
       'host all clear all password\nhost all scram all scram-sha-256\n' +
@@ -56,20 +55,16 @@ describe('sslmode', function () {
     const roles = ['certified', 'clear', 'scram'].map(
       (name) => `create role ${name} login password 'secret';`,
     );
-    const made = await runOurs({ args: ['-X', '-q', '-c', roles.join('')] }, env);
-    assert.equal(made.status, 0, made.stderr);
+    succeeded(await runOurs({ args: ['-X', '-q', '-c', roles.join('')] }, env));
   });
-  after(async () => {
-    await server?.destroy();
-    await fs.rm(directory, { recursive: true, force: true });
-  });
+  after(() => server?.destroy());
 
   /**
    * A client's certificate and key: each in its file, as `~/.postgresql` of the directory `home`, and the key
    * with a password.
    */
   async function clientFiles(authority: CertificateAuthority): Promise<void> {
-    const home = path.join(directory, 'home/.postgresql');
+    const home = temp.path('home/.postgresql');
     await fs.mkdir(home, { recursive: true });
     const pem = await fs.readFile((await authority.issue('tool', [])).certFile, 'utf8');
     const key = createPrivateKey(pem);
@@ -78,7 +73,7 @@ describe('sslmode', function () {
       fs.writeFile(file, text, { mode: 0o600 });
     await write(path.join(home, 'postgresql.crt'), pem);
     await write(path.join(home, 'postgresql.key'), key.export({ type: 'pkcs8', format: 'pem' }));
-    await write(path.join(directory, 'locked.key'), key.export(locked));
+    await write(temp.path('locked.key'), key.export(locked));
     await fs.copyFile(root, path.join(home, 'root.crt'));
   }
 
@@ -128,10 +123,10 @@ describe('sslmode', function () {
   }
 
   it('sslcert, sslkey, sslpassword: by string, environment and ~/.postgresql', async () => {
-    const home = { HOME: path.join(directory, 'home') };
+    const home = { HOME: temp.path('home') };
     const cert = path.join(home.HOME, '.postgresql/postgresql.crt');
     const key = path.join(home.HOME, '.postgresql/postgresql.key');
-    const locked = path.join(directory, 'locked.key');
+    const locked = temp.path('locked.key');
     await certified('', {}, { stdout: '', says: /requires a valid client certificate/ });
     await certified(`sslcert=${cert} sslkey=${key}`, {}, { stdout: 't\n' });
     await certified('', { PGSSLCERT: cert, PGSSLKEY: key }, { stdout: 't\n' });
@@ -141,7 +136,7 @@ describe('sslmode', function () {
   });
 
   it('the variables that demand security admit and refuse what they do in libpq', async () => {
-    const home = path.join(directory, 'home');
+    const home = temp.path('home');
     const cases: [string, Record<string, string>, string | RegExp][] = [
       [
         'clear',
@@ -176,9 +171,9 @@ describe('sslmode', function () {
   });
 
   it('root.crl, sslcrl, sslcrldir: a revoked certificate is refused', async () => {
-    const at = (name: string): string => path.join(directory, name);
+    const at = (name: string): string => temp.path(name);
     const openssl = (words: string): Promise<unknown> =>
-      promisify(execFile)('openssl', words.split(' '), { cwd: directory });
+      promisify(execFile)('openssl', words.split(' '), { cwd: temp.dir });
     const ca = (of: string, words: string): Promise<unknown> =>
       openssl(`ca -config ca.conf -cert ${of}/ca.crt -keyfile ${of}/ca.key ${words}`);
     await fs.writeFile(at('ca.conf'), '[ca]\ndefault_ca=d\n[d]\ndatabase=index\ndefault_md=sha256\n');

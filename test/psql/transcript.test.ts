@@ -5,8 +5,6 @@
  */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { CASES, FILES, type Case } from './cases.js';
 import { CASES_18 } from './cases18.js';
@@ -17,33 +15,32 @@ import { RAW_CASES, RAW_FILES } from './raw-cases.js';
 import { OUTPUT_CASES } from './output-cases.js';
 import { COMMANDS_18, DESCRIBE_CASES, SETUP } from './describe-cases.js';
 import { baseEnv, runOurs } from './harness.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('psql transcripts', function () {
   this.timeout(60_000);
   let server: PlainPostgres | undefined;
   let standby: PlainPostgres | undefined;
-  let directory: string;
+  const temp = useDirectory();
   const home = process.cwd();
 
   before(async () => {
-    directory = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
-    fs.mkdirSync(path.join(directory, 'folder'));
+    fs.mkdirSync(temp.path('folder'));
     for (const [name, text] of Object.entries({ ...FILES, ...MORE_FILES, ...RAW_FILES }))
-      fs.writeFileSync(path.join(directory, name), text);
+      fs.writeFileSync(temp.path(name), text);
     server = await startPlainPostgres();
     await server.sql(SETUP + MORE_SETUP);
   });
 
   after(async () => {
     process.chdir(home);
-    fs.rmSync(directory, { recursive: true, force: true });
     await standby?.destroy();
     await server?.destroy();
   });
 
   function compares(invocation: Case, changesNothing: boolean): void {
     it(invocation.name, async () => {
-      process.chdir(directory); // \cd of the case before may have moved us
+      process.chdir(temp.dir); // \cd of the case before may have moved us
       const places = { socket: server!.socketDir, standby: standby?.socketDir ?? '' };
       await assertSame(invocation, baseEnv(server!), { atOnce: changesNothing, places });
     });

@@ -9,9 +9,10 @@ import { freePort } from '../../src/cluster/ports.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { scriptOrder } from '../../src/serve/first-start/script-order.js';
 import { withUtf8 } from '../../src/cluster/create/utf8.js';
-import { aurora, processesWith, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, processesWith, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
+import { printOnFailure, useDirectory } from '../helpers/fixture.js';
 
 const PASSWORD = 'sécret of the first start';
 const STARTED = /^serve \| \S+ started$/m;
@@ -58,7 +59,7 @@ describe('the order of initialization scripts', () => {
 
 describe('the first start of aurora serve', function () {
   this.timeout(PATIENCE_MS * 5);
-  let temp: Awaited<ReturnType<typeof tempDirectory>>;
+  const temp = useDirectory();
   let [root, scripts, scratch, output] = ['', '', '', ''];
   let env: Record<string, string>;
   let child: ChildProcess | undefined;
@@ -101,8 +102,7 @@ describe('the first start of aurora serve', function () {
   }
 
   before(async () => {
-    temp = await tempDirectory();
-    [root, scripts, scratch] = ['cluster', 'scripts', 'tmp'].map((name) => path.join(temp.dir, name)) as [
+    [root, scripts, scratch] = ['cluster', 'scripts', 'tmp'].map((name) => temp.path(name)) as [
       string,
       string,
       string,
@@ -122,7 +122,7 @@ describe('the first start of aurora serve', function () {
     };
     const files = { PASSWORD, USER: 'owner', DB: 'a=b', INITDB_ARGS: '--set work_mem=5MB' };
     for (const [name, text] of Object.entries(files))
-      writeFileSync((env[`POSTGRES_${name}_FILE`] = path.join(temp.dir, name)), utf16(`${text}\r\n`));
+      writeFileSync((env[`POSTGRES_${name}_FILE`] = temp.path(name)), utf16(`${text}\r\n`));
   });
 
   beforeEach(() => {
@@ -130,15 +130,10 @@ describe('the first start of aurora serve', function () {
     mkdirSync(scripts, { mode: 0o755 });
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(output.slice(-8000));
-    await stop();
-  });
+  printOnFailure(() => output.slice(-8000));
+  afterEach(() => stop());
 
-  after(async () => {
-    await aurora(['stop', '-D', root, '-m', 'immediate']);
-    await temp.remove();
-  });
+  after(() => aurora(['stop', '-D', root, '-m', 'immediate']));
 
   it('makes no cluster if a script fails, or its file is cut short', async () => {
     for (const [content, message] of [

@@ -1,61 +1,59 @@
 /** A start removes only what an earlier one has left half made, and never a directory in which a daemon has run. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { assertUsable, clearUnfinished, recordProgress } from '../../src/serve/forming/progress.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('a directory that was being made', () => {
-  let root: string;
+  const temp = useDirectory('for each test');
   const put = (...files: string[]): void => {
     for (const file of files) {
-      mkdirSync(path.dirname(path.join(root, file)), { recursive: true });
-      writeFileSync(path.join(root, file), '');
+      mkdirSync(path.dirname(temp.path(file)), { recursive: true });
+      writeFileSync(temp.path(file), '');
     }
   };
-  const left = (): string[] => readdirSync(root).sort();
+  const left = (): string[] => readdirSync(temp.dir).sort();
   const HALF = ['run/initdb.pid', 'secret', 'storage/1/pages'];
 
   beforeEach(() => {
-    root = mkdtempSync(path.join(os.tmpdir(), 'oa-progress-'));
     put('serve/serve.lock', 'lost+found/file');
   });
-  afterEach(() => rmSync(root, { recursive: true, force: true }));
 
   it('is emptied if a start has recorded that it was building it', () => {
-    recordProgress(root, { step: 'building' });
+    recordProgress(temp.dir, { step: 'building' });
     put(...HALF, 'cluster.db');
-    assert.equal(clearUnfinished(root), false);
+    assert.equal(clearUnfinished(temp.dir), false);
     assert.deepEqual(left(), ['lost+found', 'serve']);
   });
 
   it('loses its temporary directory too, if the guard of that was killed with it', () => {
     put('lost+found/aurora-new-1/pgdata/PG_VERSION');
     for (const name of ['aurora-new-1', 'aurora-new-1', 'file']) {
-      recordProgress(root, { step: 'building', scratch: path.join(root, 'lost+found', name) });
-      clearUnfinished(root);
-      assert.deepEqual(readdirSync(path.join(root, 'lost+found')), ['file']);
+      recordProgress(temp.dir, { step: 'building', scratch: temp.path('lost+found', name) });
+      clearUnfinished(temp.dir);
+      assert.deepEqual(readdirSync(temp.path('lost+found')), ['file']);
     }
   });
 
   it('is kept once a daemon has run in it', () => {
-    recordProgress(root, { step: 'building' });
+    recordProgress(temp.dir, { step: 'building' });
     put(...HALF, 'cluster.db', 'log/storage-1.log');
-    assert.equal(clearUnfinished(root), true);
-    rmSync(path.join(root, 'cluster.db'));
-    assert.throws(() => clearUnfinished(root), { code: 'CLUSTER_NOT_EMPTY' });
+    assert.equal(clearUnfinished(temp.dir), true);
+    rmSync(temp.path('cluster.db'));
+    assert.throws(() => clearUnfinished(temp.dir), { code: 'CLUSTER_NOT_EMPTY' });
     assert.ok(left().includes('storage'));
   });
 
   it('is refused if a person has begun it, which may have been a restore', () => {
     put(...HALF, 'cluster.db');
-    assert.throws(() => clearUnfinished(root), { code: 'CLUSTER_NOT_EMPTY' });
+    assert.throws(() => clearUnfinished(temp.dir), { code: 'CLUSTER_NOT_EMPTY' });
   });
 
   it('is refused, and not touched, if it holds something else', () => {
-    rmSync(path.join(root, 'serve'), { recursive: true });
-    assertUsable(root);
+    rmSync(temp.path('serve'), { recursive: true });
+    assertUsable(temp.dir);
     put('PG_VERSION');
-    assert.throws(() => assertUsable(root), { code: 'CLUSTER_NOT_EMPTY' });
+    assert.throws(() => assertUsable(temp.dir), { code: 'CLUSTER_NOT_EMPTY' });
   });
 });

@@ -31,6 +31,7 @@ import { Computes } from '../helpers/computes.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { Random } from '../chaos/random.js';
 import { Cycles, EVENTS, TABLE } from './cycles.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -73,9 +74,7 @@ describe('a compute that sleeps', function () {
     root = cluster.layout.root;
     await cluster.sql(`${TABLE}; create table note (id int); insert into note values (1)`);
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
-  });
+  printOnFailure(() => cluster.logs(30));
   after(async () => {
     for (const name of Object.keys(store?.environment ?? {})) delete process.env[name];
     await cluster?.destroy();
@@ -316,7 +315,7 @@ describe('a compute that sleeps', function () {
       async () => (await listBranches(root, assert.fail))[0]!.asleepSince,
     );
     assert.match((await run('branch', 'list')).stdout, /^dev .* asleep since \d{4}-/m);
-    assert.equal((await run('branch', 'delete', 'dev')).status, 0);
+    succeeded(await run('branch', 'delete', 'dev'));
     assert.deepEqual([await portIsFree(port), await processesWith(directory)], [true, []]);
     await suspendWith('r1', 'primary');
     await cluster.stop();

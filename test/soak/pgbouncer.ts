@@ -19,6 +19,7 @@ import { Random } from '../chaos/random.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { killTrees } from '../states/site.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const CLIENTS = Number(process.env['CLIENTS'] ?? 2000);
 const TEMPLATE = readFileSync(new URL('../../templates/pgbouncer/pgbouncer.ini', import.meta.url), 'utf8');
@@ -203,9 +204,7 @@ describe(`PgBouncer with ${CLIENTS} clients`, function () {
     for (const child of children) if (child.kill()) await once(child, 'exit');
     await cluster?.destroy();
   });
-  afterEach(function () {
-    if (this.currentTest?.state === 'failed') console.error(log.split('\n').slice(-40).join('\n'));
-  });
+  printOnFailure(() => log.split('\n').slice(-40).join('\n'));
 
   it('serves them all with a few sessions', async () => {
     await allWrite('at once');

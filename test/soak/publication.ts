@@ -16,6 +16,7 @@ import { Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { rounds, SOAK_MS } from './budget.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
 /** Enough for each kind of round. */
@@ -48,9 +49,7 @@ describe('a publication', function () {
     await computes?.close();
     await cluster?.destroy();
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(40));
-  });
+  printOnFailure(() => cluster.logs(40));
 
   const pgbench = (name: string, ...args: string[]): ReturnType<typeof run> =>
     run('pgbench', [

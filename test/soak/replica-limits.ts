@@ -10,6 +10,7 @@ import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { freeze } from '../helpers/freeze.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
+import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const SETTINGS = {
@@ -38,9 +39,7 @@ describe('a replica at its limits', function () {
     await cluster?.destroy();
   });
 
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(40));
-  });
+  printOnFailure(() => cluster.logs(40));
 
   /** Writes on the primary until every node has removed its history at the LSN `text`. */
   async function forget(text: string, rows = 2000): Promise<void> {

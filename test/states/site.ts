@@ -14,9 +14,10 @@ import { runningPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
 import { gone, isAlive } from '../../src/base/daemon/pid-file.js';
-import { aurora, PROGRAM, tempDirectory, type CliResult } from '../commands/cli.js';
+import { aurora, PROGRAM, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { Publisher } from './publisher.js';
+import { succeeded, tempDirectory } from '../helpers/fixture.js';
 
 export const MAIN = 'main';
 
@@ -125,8 +126,7 @@ export class Site {
 
   /** Runs a command that must succeed. Returns all that it printed. */
   async run(args: readonly string[]): Promise<string> {
-    const { status, stdout, stderr } = await this.attempt(args);
-    assert.equal(status, 0, `aurora ${args.join(' ')}\n${stdout}${stderr}`);
+    const { stdout, stderr } = succeeded(await this.attempt(args), args.join(' '));
     return stdout + stderr;
   }
 

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
-import path from 'node:path';
 import pino from 'pino';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 import { Pace } from '../../src/base/time/pace.js';
 import { lowerCompaction } from '../../src/storage/node/compaction-priority.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 
@@ -18,11 +18,12 @@ async function prioritiesOf(name: string): Promise<number[]> {
 }
 
 describe("RocksDB's compaction", () => {
+  const temp = useDirectory('for each test');
+
   it('has a lower priority than the rest of the node', async function () {
     if (process.platform !== 'linux') this.skip(); // the product leaves priorities alone elsewhere
-    const dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-priority-'));
     const stop = new AbortController();
-    const rocks = await Rocks.open(dir, { blockCacheBytes: 8 * MIB, memtableBytes: 8 * MIB });
+    const rocks = await Rocks.open(temp.dir, { blockCacheBytes: 8 * MIB, memtableBytes: 8 * MIB });
     try {
       const lowered = lowerCompaction(new Pace(), stop.signal, pino({ level: 'silent' }));
       const batch = rocks.batch();
@@ -38,7 +39,6 @@ describe("RocksDB's compaction", () => {
     } finally {
       stop.abort();
       await rocks.close();
-      await fs.rm(dir, { recursive: true, force: true });
     }
   });
 });

@@ -6,8 +6,8 @@ import { prepareVolume, VolumeStore } from '../../src/archive/format/volume.js';
 import type { BackupSettings } from '../../src/archive/settings.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import type { Lsn } from '../../src/engine/lsn.js';
-import { tempDirectory } from '../commands/cli.js';
 import { MiniWriter, TestVolume } from './volume.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const HOUR_MS = 3_600_000;
 const SEGMENT_BYTES = 16 * 1024 * 1024;
@@ -15,11 +15,10 @@ const SEGMENT_BYTES = 16 * 1024 * 1024;
 describe('the stop of a storage node during a base backup', function () {
   this.timeout(60_000);
   let volume: TestVolume;
-  let directory: Awaited<ReturnType<typeof tempDirectory>>;
+  const directory = useDirectory();
   const { write } = VolumeStore.prototype;
 
   before(async () => {
-    directory = await tempDirectory();
     volume = await TestVolume.create(
       ['n1', 'n2', 'n3'],
       ['create table item (id int); insert into item select generate_series(1, 3000)'],
@@ -28,7 +27,6 @@ describe('the stop of a storage node during a base backup', function () {
   after(async () => {
     VolumeStore.prototype.write = write;
     await volume?.destroy();
-    await directory?.remove();
   });
 
   it('completes when everything is written but the WAL that belongs to the base backup', async () => {

@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { LogStore } from '../../src/engine/log/index.js';
 import { formatLsn } from '../../src/engine/lsn.js';
@@ -13,6 +12,7 @@ import { modeOf } from '../../src/engine/quorum/index.js';
 import { openBaseBackup } from '../../src/storage/import/base-backup.js';
 import { createNode, LOG_DIRECTORY, PAGES_DIRECTORY } from '../../src/storage/import/import.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const OWNER = { nodeId: 'n1', volumeId: 'v1' };
 const FIRST_USER_OID = 16384;
@@ -23,13 +23,12 @@ const table = (name: string): string =>
 describe('the import of a base backup', function () {
   this.timeout(120_000);
   let server: PlainPostgres;
-  let scratch: string;
+  const temp = useDirectory();
   let backup: string;
   let end: string;
 
   before(async () => {
-    scratch = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-backup-'));
-    backup = path.join(scratch, 'backup');
+    backup = temp.path('backup');
     server = await startPlainPostgres({ settings, initdbArgs: ['--wal-segsize=1'] });
     const session = await server.client();
     const run = async (...statements: string[]): Promise<void> => {
@@ -60,13 +59,10 @@ describe('the import of a base backup', function () {
     await fs.chmod(backup, 0o700);
   });
 
-  after(async () => {
-    await server.destroy();
-    await fs.rm(scratch, { recursive: true, force: true });
-  });
+  after(() => server.destroy());
 
   it("has the pages and prepared transactions that PostgreSQL's recovery has, in a following volume", async () => {
-    const dir = path.join(scratch, 'node');
+    const dir = temp.path('node');
     const { lsn } = await createNode({ dir, ...OWNER }, await openBaseBackup(backup));
     assert.equal(formatLsn(lsn), end);
     const oracle = await startPlainPostgres({ settings, copyOf: backup });

@@ -1,46 +1,35 @@
 /** A storage node reports its true disk use, although it does not check every file each time. */
 import assert from 'node:assert/strict';
-import {
-  appendFileSync,
-  mkdirSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-  utimesSync,
-  writeFileSync,
-} from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
+import { appendFileSync, mkdirSync, renameSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { DirectoryUse, openFilesLimit } from '../../src/storage/volume/disk.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 describe('disk use of a storage node', () => {
-  let root: string;
-  beforeEach(() => (root = mkdtempSync(path.join(os.tmpdir(), 'oa-use-'))));
-  afterEach(() => rmSync(root, { recursive: true, force: true }));
+  const temp = useDirectory('for each test');
 
   /** A file that nothing has been written to for an hour. */
   function old(name: string, bytes: number): void {
-    writeFileSync(path.join(root, name), Buffer.alloc(bytes));
+    writeFileSync(temp.path(name), Buffer.alloc(bytes));
     const then = Date.now() / 1000 - 3600;
-    utimesSync(path.join(root, name), then, then);
+    utimesSync(temp.path(name), then, then);
   }
 
   it('counts files that come, grow, go and are replaced', async () => {
-    const use = new DirectoryUse(path.join(root, 'pages'));
+    const use = new DirectoryUse(temp.path('pages'));
     assert.equal(await use.bytes(), 0);
-    mkdirSync(path.join(root, 'pages/inner'), { recursive: true });
+    mkdirSync(temp.path('pages/inner'), { recursive: true });
     old('pages/000001.sst', 100);
     old('pages/000002.log', 10);
     old('pages/inner/a', 1);
     assert.deepEqual([await use.bytes(), use.files], [111, 3]);
-    appendFileSync(path.join(root, 'pages/000002.log'), Buffer.alloc(5));
-    writeFileSync(path.join(root, 'pages/000003.sst'), Buffer.alloc(1000));
+    appendFileSync(temp.path('pages/000002.log'), Buffer.alloc(5));
+    writeFileSync(temp.path('pages/000003.sst'), Buffer.alloc(1000));
     assert.deepEqual([await use.bytes(), use.files], [1116, 4]);
-    appendFileSync(path.join(root, 'pages/000003.sst'), Buffer.alloc(1000));
-    rmSync(path.join(root, 'pages/inner'), { recursive: true });
+    appendFileSync(temp.path('pages/000003.sst'), Buffer.alloc(1000));
+    rmSync(temp.path('pages/inner'), { recursive: true });
     assert.deepEqual([await use.bytes(), use.files], [2115, 3]);
-    renameSync(path.join(root, 'pages'), path.join(root, 'aside'));
-    mkdirSync(path.join(root, 'pages'));
+    renameSync(temp.path('pages'), temp.path('aside'));
+    mkdirSync(temp.path('pages'));
     old('pages/000001.sst', 7);
     assert.deepEqual([await use.bytes(), use.files], [7, 1]);
   });

@@ -1,16 +1,15 @@
 /** An invitation that several storage nodes hold is given to one host, whichever of them are away meanwhile. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import https from 'node:https';
 import type { AddressInfo } from 'node:net';
-import os from 'node:os';
-import path from 'node:path';
 import { fetchInvitation } from '../../src/cluster/hosts/join/fetch-invitation.js';
 import { newToken } from '../../src/cluster/hosts/join/token.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { serveGuest } from '../../src/storage/node/guests.js';
 import { HOLDERS_SUFFIX, holdersText, Invitations, type Holder } from '../../src/storage/node/invitations.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 interface Node extends Holder {
   invitations: Invitations;
@@ -22,7 +21,7 @@ describe('an invitation on several storage nodes', function () {
   const sealed = Buffer.from('sealed for the holder of the token');
   const servers: https.Server[] = [];
   const nodes: Node[] = [];
-  let dir: string;
+  const temp = useDirectory();
 
   /** Returns a function that uses the token at some of the nodes, and says whether it has worked. */
   function offerTo(holders: readonly Node[]): (...asked: Node[]) => Promise<boolean> {
@@ -39,9 +38,8 @@ describe('an invitation on several storage nodes', function () {
   }
 
   before(async () => {
-    dir = mkdtempSync(path.join(os.tmpdir(), 'oa-guests-'));
-    await (await CertificateAuthority.create(dir, 'volume')).issue('tool', []);
-    const pem = readFileSync(path.join(dir, 'tool.pem'));
+    await (await CertificateAuthority.create(temp.dir, 'volume')).issue('tool', []);
+    const pem = readFileSync(temp.path('tool.pem'));
     for (const id of ['1', '2', '3']) {
       const server = https.createServer({ cert: pem, key: pem }, (request, response) => {
         if (node.isAway) request.destroy();
@@ -57,7 +55,6 @@ describe('an invitation on several storage nodes', function () {
 
   after(() => {
     for (const server of servers) server.close().closeAllConnections();
-    rmSync(dir, { recursive: true, force: true });
   });
 
   it('works while one is away, and not again at that one, even with the others gone', async () => {

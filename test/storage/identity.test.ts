@@ -1,39 +1,35 @@
 // A node's identity: promises need no new space on the disk, each start writes all of it again, and one that
 // an earlier release made is migrated, completely or not at all.
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, statSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
+import { rmSync, statSync } from 'node:fs';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { WHOLE } from '../../src/engine/repair/condition.js';
 import { IDENTITY_FILE, Identity } from '../../src/storage/identity.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const NODE = { nodeId: 'node-1', volumeId: 'volume-1' };
 
 describe('Identity', () => {
+  const scratch = useDirectory('for each test');
+
   it('has a journal with space for every page from its start on', () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'identity-test-'));
-    try {
-      Identity.create(dir, { ...NODE, importLsn: lsn(5000) }, false);
-      const first = Identity.open(dir, NODE)!;
-      // A record as long as a volume of many members and disk generations makes it: several pages.
-      const record = { ...first.record(), promisedTo: 'w'.repeat(30_000) };
-      first.save(record, lsn(6000));
-      first.close();
-      rmSync(path.join(dir, `${IDENTITY_FILE}-journal`));
-      const again = Identity.open(dir, NODE)!;
-      assert.deepEqual(again.record(), record);
-      const room = (): number => statSync(path.join(dir, `${IDENTITY_FILE}-journal`)).size;
-      const atStart = room();
-      for (const letter of ['v', 'u', 't']) {
-        again.save({ ...record, promisedTo: letter.repeat(30_000) }, lsn(7000));
-        assert.equal(room(), atStart);
-      }
-      again.close();
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
+    Identity.create(scratch.dir, { ...NODE, importLsn: lsn(5000) }, false);
+    const first = Identity.open(scratch.dir, NODE)!;
+    // A record as long as a volume of many members and disk generations makes it: several pages.
+    const record = { ...first.record(), promisedTo: 'w'.repeat(30_000) };
+    first.save(record, lsn(6000));
+    first.close();
+    rmSync(scratch.path(`${IDENTITY_FILE}-journal`));
+    const again = Identity.open(scratch.dir, NODE)!;
+    assert.deepEqual(again.record(), record);
+    const room = (): number => statSync(scratch.path(`${IDENTITY_FILE}-journal`)).size;
+    const atStart = room();
+    for (const letter of ['v', 'u', 't']) {
+      again.save({ ...record, promisedTo: letter.repeat(30_000) }, lsn(7000));
+      assert.equal(room(), atStart);
     }
+    again.close();
   });
 
   /** As releases wrote it that knew of no document about the members. */
@@ -47,12 +43,10 @@ describe('Identity', () => {
   };
 
   describe('of an earlier release', () => {
-    let dir: string;
-    beforeEach(() => (dir = mkdtempSync(path.join(os.tmpdir(), 'identity-test-'))));
-    afterEach(() => rmSync(dir, { recursive: true, force: true }));
+    const temp = useDirectory('for each test');
 
     const inFile = <T>(work: (db: ReturnType<typeof openSqlite>) => T): T => {
-      const db = openSqlite(path.join(dir, IDENTITY_FILE));
+      const db = openSqlite(temp.path(IDENTITY_FILE));
       try {
         return work(db);
       } finally {
@@ -71,7 +65,7 @@ describe('Identity', () => {
           db.prepare('INSERT INTO identity VALUES (?, ?)').run(row);
       });
     const opened = <T>(read: (identity: Identity) => T): T => {
-      const identity = Identity.open(dir, NODE)!;
+      const identity = Identity.open(temp.dir, NODE)!;
       try {
         return read(identity);
       } finally {
@@ -164,7 +158,7 @@ describe('Identity', () => {
         const before = rows();
         const fail = `BEFORE INSERT ON identity WHEN new.key = '${key}' BEGIN SELECT raise(FAIL, 'planted'); END`;
         inFile((db) => db.exec(`CREATE TRIGGER fault ${fail}`));
-        assert.throws(() => Identity.open(dir, NODE), /planted/, key);
+        assert.throws(() => Identity.open(temp.dir, NODE), /planted/, key);
         assert.deepEqual(rows(), before, key);
         inFile((db) => db.exec('DROP TRIGGER fault'));
         assert.deepEqual(
@@ -176,7 +170,7 @@ describe('Identity', () => {
 
     it('is told from one of a later release, which is refused and left alone', () => {
       store({ formatVersion: '8' });
-      assert.throws(() => Identity.open(dir, NODE), {
+      assert.throws(() => Identity.open(temp.dir, NODE), {
         code: 'NODE_FORMAT',
         message: /format 8, .* up to 7$/,
       });

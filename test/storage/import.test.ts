@@ -5,7 +5,6 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import { buildControlFile, parseControlFile, walFileName } from '../../src/engine/control/index.js';
@@ -28,16 +27,16 @@ import {
 } from '../../src/storage/import/import.js';
 import { readSlrus } from '../engine/control/fold.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const OWNER = { nodeId: 'n1', volumeId: 'v1' };
 
 describe('the import of a data directory', function () {
   this.timeout(60_000);
   let server: PlainPostgres;
-  let scratch: string;
+  const temp = useDirectory();
 
   before(async () => {
-    scratch = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-import-'));
     server = await startPlainPostgres({
       checksums: true,
       settings: { max_prepared_transactions: '5', restore_command: 'false' },
@@ -46,10 +45,7 @@ describe('the import of a data directory', function () {
     await server.promote();
   });
 
-  after(async () => {
-    await server.destroy();
-    await fs.rm(scratch, { recursive: true, force: true });
-  });
+  after(() => server.destroy());
 
   describe('that was stopped cleanly', () => {
     let dir: string;
@@ -89,7 +85,7 @@ describe('the import of a data directory', function () {
       );
       await fs.mkdir(path.join(server.dataDir, 'base', 'pgsql_tmp'), { recursive: true });
       await fs.writeFile(path.join(server.dataDir, 'base', 'pgsql_tmp', 'pgsql_tmp1.0'), 'x');
-      dir = path.join(scratch, 'node');
+      dir = temp.path('node');
       await fs.mkdir(`${dir}.partial/pages`, { recursive: true }); // an attempt that crashed
       await fs.writeFile(`${dir}.partial/pages/CURRENT`, 'half');
       const cluster = await openSourceCluster(server.dataDir);
@@ -97,9 +93,7 @@ describe('the import of a data directory', function () {
       pages = await PageStore.open(path.join(dir, PAGES_DIRECTORY));
     });
 
-    after(async () => {
-      await pages.close();
-    });
+    after(() => pages.close());
 
     it('keeps every block of every relation that is not temporary, and no other', async () => {
       const expected = new Map<string, string>();
@@ -206,7 +200,7 @@ describe('the import of a data directory', function () {
       }
     });
 
-    const at = (name: string): string => path.join(scratch, 'compute', name);
+    const at = (name: string): string => temp.path('compute', name);
     const synthesis = (manifest: DataDirManifest): SynthesisInput => ({
       ...inDataDir(manifest),
       dirs: { data: at('data'), maps: at('maps') } as RunDirs,
@@ -265,12 +259,12 @@ describe('the import of a data directory', function () {
     });
 
     it('leaves no partial directory, and does not import over a node', async () => {
-      assert.deepEqual(await fs.readdir(scratch), ['node']);
+      assert.deepEqual(await fs.readdir(temp.dir), ['node']);
       const cluster = await openSourceCluster(server.dataDir);
       await assert.rejects(createNode({ dir, ...OWNER }, cluster), (err) =>
         isDbError(err, 'IMPORT_TARGET_EXISTS'),
       );
-      assert.deepEqual(await fs.readdir(scratch), ['node']);
+      assert.deepEqual(await fs.readdir(temp.dir), ['node']);
     });
   });
 
@@ -348,7 +342,7 @@ describe('the import of a data directory', function () {
     });
 
     it('is refused with tablespaces elsewhere and as a standby', async () => {
-      await fs.symlink(scratch, at('pg_tblspc/99999'));
+      await fs.symlink(temp.dir, at('pg_tblspc/99999'));
       await refused('IMPORT_TABLESPACE', /pg_default/);
       await fs.rm(at('pg_tblspc/99999'));
       await fs.writeFile(at('standby.signal'), '');
@@ -366,7 +360,7 @@ describe('the import of a data directory', function () {
 
     it('leaves nothing behind when a file turns out to be damaged', async () => {
       const cluster = await openSourceCluster(server.dataDir);
-      const dir = path.join(scratch, 'second');
+      const dir = temp.path('second');
       const map = 'base/1/pg_filenode.map';
       await changed(
         map,
@@ -390,13 +384,13 @@ describe('the import of a data directory', function () {
             return err.message.startsWith(`block 5 of ${at(table)} is damaged: it says`);
           }),
       );
-      assert.deepEqual((await fs.readdir(scratch)).sort(), ['node']);
+      assert.deepEqual((await fs.readdir(temp.dir)).sort(), ['node']);
     });
   });
 
   describe('into a directory', () => {
     it('builds a directory in place of an empty one only', async () => {
-      const dir = path.join(scratch, 'built');
+      const dir = temp.path('built');
       await fs.mkdir(dir);
       await buildDirectory(dir, (partial) => fs.writeFile(path.join(partial, 'a'), 'b'));
       assert.equal(await fs.readFile(path.join(dir, 'a'), 'utf8'), 'b');

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { STORAGE_SWITCHES } from '../../src/engine/lab/switches.js';
 import { logDisk } from '../../src/storage/volume/log/pretended-disk.js';
-import { create, logFiles, open, pattern, put, START, withDir } from '../engine/log/helpers.js';
+import { create, logFiles, open, pattern, put, START } from '../engine/log/helpers.js';
+import { withDir } from '../helpers/fixture.js';
 
 const FILE_BYTES = 100_000;
 

@@ -4,7 +4,6 @@ import { randomBytes } from 'node:crypto';
 import {
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   rmSync,
   statSync,
@@ -12,24 +11,21 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { StoreTrouble } from '../../src/storage/volume/pages/store-trouble.js';
 import { eventually } from '../helpers/cluster.js';
+import { useDirectory } from '../helpers/fixture.js';
 
 const SIZES = { blockCacheBytes: 1 << 20, memtableBytes: 1 << 20 };
 
 describe("among a node's stores,", () => {
-  let dir: string;
-  beforeEach(() => void (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-store-'))));
-  afterEach(() => rmSync(dir, { recursive: true, force: true }));
+  const temp = useDirectory('for each test');
 
   it('RocksDB is reopened after the system refused it a file, and has all that was flushed', async () => {
     const calls: string[] = [];
     const stop = new AbortController();
-    const db: Rocks = await Rocks.open(dir, SIZES, (fault, err) => trouble.fault(fault, err));
+    const db: Rocks = await Rocks.open(temp.dir, SIZES, (fault, err) => trouble.fault(fault, err));
     const trouble = new StoreTrouble({
       pages: {
         get isWritable(): boolean {
@@ -55,7 +51,7 @@ describe("among a node's stores,", () => {
       write(10);
       await db.flush();
       // Directories in the place of its next tables are refused to root, too.
-      const blocked = Array.from({ length: 40 }, (_, i) => path.join(dir, `0000${10 + i}.sst`)).filter(
+      const blocked = Array.from({ length: 40 }, (_, i) => temp.path(`0000${10 + i}.sst`)).filter(
         (file) => !existsSync(file),
       );
       for (const directory of blocked) mkdirSync(directory);
@@ -80,19 +76,19 @@ describe("among a node's stores,", () => {
   for (const ending of ['.blob', '.sst'])
     it(`RocksDB reports a ${ending} file that is missing or one byte short`, async () => {
       const faults: string[] = [];
-      const db = await Rocks.open(dir, SIZES, (fault, err) => faults.push(`${fault}: ${err.message}`));
+      const db = await Rocks.open(temp.dir, SIZES, (fault, err) => faults.push(`${fault}: ${err.message}`));
       try {
         const batch = db.batch();
         batch.put(Buffer.from('key'), randomBytes(8000));
         batch.write(true);
         assert.equal(await db.hasAllFiles(), true);
-        const name = readdirSync(dir).find((one) => one.endsWith(ending))!;
-        const file = path.join(dir, name);
+        const name = readdirSync(temp.dir).find((one) => one.endsWith(ending))!;
+        const file = temp.path(name);
         truncateSync(file, statSync(file).size - 1);
         assert.equal(await db.hasAllFiles(), false);
         rmSync(file);
         assert.equal(await db.hasAllFiles(), false);
-        const fault = `damage: the page store in ${dir} is damaged: ${name} is missing or truncated`;
+        const fault = `damage: the page store in ${temp.dir} is damaged: ${name} is missing or truncated`;
         assert.deepEqual(faults, [fault, fault]);
       } finally {
         await db.close();
@@ -100,11 +96,11 @@ describe("among a node's stores,", () => {
     });
 
   it('RocksDB loses the blob files of work that has failed, but none that the MANIFEST may name', async () => {
-    const db = await Rocks.open(dir, SIZES, (_, err) => assert.fail(err));
-    const blobs = (): string[] => readdirSync(dir).filter((name) => name.endsWith('.blob'));
+    const db = await Rocks.open(temp.dir, SIZES, (_, err) => assert.fail(err));
+    const blobs = (): string[] => readdirSync(temp.dir).filter((name) => name.endsWith('.blob'));
     const leave = (name: string, seconds: number): void => {
-      writeFileSync(path.join(dir, name), 'unfinished');
-      utimesSync(path.join(dir, name), 0, Date.now() / 1000 + seconds);
+      writeFileSync(temp.path(name), 'unfinished');
+      utimesSync(temp.path(name), 0, Date.now() / 1000 + seconds);
     };
     try {
       const [batch, value] = [db.batch(), randomBytes(8000)];
@@ -126,7 +122,7 @@ describe("among a node's stores,", () => {
   });
 
   it('RocksDB does not report a file that a compaction deletes during the check', async () => {
-    const db = await Rocks.open(dir, SIZES, (_, err) => assert.fail(err));
+    const db = await Rocks.open(temp.dir, SIZES, (_, err) => assert.fail(err));
     const lists = [[{ name: '000009.sst', bytes: 1000 }], []];
     db['native']!.liveFiles = () => lists.shift()!;
     const hasAll = await db.hasAllFiles().finally(() => db.close());
@@ -134,14 +130,14 @@ describe("among a node's stores,", () => {
   });
 
   it('RocksDB gets a cache of more than 4 GiB', async () => {
-    const db = await Rocks.open(dir, { ...SIZES, blockCacheBytes: 5 * 2 ** 30 });
+    const db = await Rocks.open(temp.dir, { ...SIZES, blockCacheBytes: 5 * 2 ** 30 });
     const capacity = Number(db.property('rocksdb.block-cache-capacity'));
     await db.close();
     assert.equal(capacity, 5 * 2 ** 30);
   });
 
   it("SQLite syncs through the drive's cache", () => {
-    const db = openSqlite(path.join(dir, 'any.db'));
+    const db = openSqlite(temp.path('any.db'));
     const isFull = db.pragma('fullfsync', { simple: true });
     db.close();
     assert.equal(isFull, 1);

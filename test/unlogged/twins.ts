@@ -9,6 +9,7 @@ import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { succeeded } from '../helpers/fixture.js';
 
 /** VACUUM runs only where a test says so. Few buffers make PostgreSQL write and read its files. */
 const SETTINGS = { autovacuum: 'off', shared_buffers: '2MB', allow_in_place_tablespaces: 'on' };
@@ -113,9 +114,7 @@ export class Twins {
   }
 
   async run(...args: string[]): Promise<CliResult> {
-    const result = await aurora([...args, '-D', this.cluster.layout.root]);
-    assert.equal(result.status, 0, result.stderr);
-    return result;
+    return succeeded(await aurora([...args, '-D', this.cluster.layout.root]));
   }
 
   stopPrimary(mode: 'fast' | 'immediate' = 'fast'): Promise<void> {

@@ -10,6 +10,7 @@ import { PATIENCE_MS } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { contents, insert, Twins } from './twins.js';
+import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const SEED = Number(process.env['SEED'] ?? 1);
 const COUNT = 'select count(*)::int as n from item';
@@ -39,9 +40,7 @@ describe('unlogged relations', function () {
     twins = await Twins.start();
     await twins.both(insert(6000, 0));
   });
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await twins.cluster.logs(30));
-  });
+  printOnFailure(() => twins.cluster.logs(30));
   after(() => twins?.destroy());
 
   it('cost a stop only their changed blocks, and keep the counter of fake LSNs', async () => {
@@ -104,10 +103,11 @@ describe('unlogged relations', function () {
     const { cluster } = twins;
     const exported = async (name: string): Promise<{ said: string; found: unknown }> => {
       const dir = path.join(cluster.root, name);
-      const { status, stderr } = await aurora(['export', '-D', dir], {
-        env: { AURORA_HOME: cluster.layout.root },
-      });
-      assert.equal(status, 0, stderr);
+      const { stderr } = succeeded(
+        await aurora(['export', '-D', dir], {
+          env: { AURORA_HOME: cluster.layout.root },
+        }),
+      );
       const server = await startPlainPostgres({
         copyOf: dir,
         settings: { allow_in_place_tablespaces: 'on' },

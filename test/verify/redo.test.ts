@@ -4,14 +4,14 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 import { LOADER } from '../helpers/loader.js';
 import { isLeftOutOfLog } from '../../src/engine/verify/verifier.js';
+import { succeeded } from '../helpers/fixture.js';
 
 describe('npm run verify:redo', function () {
   this.timeout(300_000);
 
   it('finds every page of a copied database as PostgreSQL made it', () => {
     const args = [...LOADER, path.join(import.meta.dirname, 'redo.ts'), 'copied-maps'];
-    const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-    assert.equal(status, 0, stdout + stderr);
+    const { stdout } = succeeded(spawnSync(process.execPath, args, { encoding: 'utf8' }));
     assert.equal(stdout.match(/^\d{3,} pages compared, all as PostgreSQL made them$/gm)?.length, 2);
     for (const type of ['Heap/LOCK', 'Heap2/VISIBLE', 'Btree/', 'Gin/', 'Gist/', 'SPGist/', 'Hash/', 'BRIN/'])
       assert.ok(stdout.includes(`\n${type}`), type);

@@ -6,17 +6,18 @@ import { freePort } from '../../src/cluster/ports.js';
 import { readIfThere } from '../../src/base/absent-files.js';
 import { buildFaultIo, FaultIo } from '../chaos/fault-io.js';
 import type { Random } from '../chaos/random.js';
-import { processesWith, tempDirectory } from '../commands/cli.js';
+import { processesWith } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 import type { PlainOptions } from '../helpers/plain-postgres.js';
 import { killTrees } from '../states/site.js';
-import { Cluster, RECOVERY_MS, succeeded, type Outcome } from './cluster.js';
+import { Cluster, RECOVERY_MS, type Outcome } from './cluster.js';
 import { loggedErrors } from './logs.js';
 import { during, OF_COMMANDS, type Mishap } from './mishaps.js';
 import { Model, type Moment } from './model.js';
 import { Plain } from './plain.js';
 import { isDisconnection } from './session.js';
 import { assertState, TICK, type Session, type State } from './state.js';
+import { succeeded, tempDirectory } from '../helpers/fixture.js';
 
 export type Server = Cluster | Plain;
 

@@ -8,7 +8,8 @@ import { fileURLToPath } from 'node:url';
 import { lsn } from '../../../src/engine/lsn.js';
 import { random } from '../../chaos/random.js';
 import { LOADER } from '../../helpers/loader.js';
-import { START, open, pattern, withDir } from './helpers.js';
+import { START, open, pattern } from './helpers.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const CHILD = fileURLToPath(new URL('./crash-child.ts', import.meta.url));
 

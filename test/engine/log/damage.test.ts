@@ -3,7 +3,6 @@
 // were lost.
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import path from 'node:path';
 import { isDbError } from '../../../src/base/errors.js';
 import { FRAME_HEADER, FRAME_OVERHEAD, FRAME_TRAILER, HEADER_AREA } from '../../../src/engine/log/format.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
@@ -19,9 +18,9 @@ import {
   open,
   pattern,
   put,
-  tempDir,
   unsyncedFs,
 } from './helpers.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 /** Three frames of these sizes in one file; the history pair of the file's beginning comes first. */
 const SIZES = [700, 900, 800];
@@ -36,12 +35,13 @@ interface Frame {
 
 describe('LogStore with damaged files', function () {
   this.timeout(60_000);
-  const { dir: root, remove } = tempDir();
-  const good = path.join(root, 'good');
-  const work = path.join(root, 'work');
+  const temp = useDirectory();
+  let good: string;
+  let work: string;
   const frames: Frame[] = [];
 
   before(async () => {
+    [good, work] = [temp.path('good'), temp.path('work')];
     const store = await create(good);
     let offset = fs.statSync(logFiles(good)[0]!).size;
     for (const length of SIZES) {
@@ -53,7 +53,6 @@ describe('LogStore with damaged files', function () {
     await store.close();
     assert.equal(fs.statSync(logFiles(good)[0]!).size, offset, 'the layout that these tests assume');
   });
-  after(remove);
 
   const file = (): string => logFiles(work)[0]!;
   const fresh = (): void => void copyLog(good, work);
@@ -293,7 +292,7 @@ describe('LogStore with damaged files', function () {
   });
 
   it('reports a missing file as the range that it held, and forgets damage that a cut removes', async () => {
-    const many = path.join(root, 'many');
+    const many = temp.path('many');
     const store = await create(many, { fileBytes: 3000 });
     const starts: Lsn[] = [];
     for (let i = 0; i < 12; i++) {

@@ -21,10 +21,9 @@ import {
   open,
   pattern,
   put,
-  tempDir,
   unsyncedFs,
-  withDir,
 } from './helpers.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const CHILD = fileURLToPath(new URL('./drop-child.ts', import.meta.url));
 const SMALL = { fileBytes: 10_000, cacheBytes: 5_000, fs: unsyncedFs };
@@ -122,14 +121,14 @@ describe('LogStore.dropBefore', function () {
       for (let i = 0; i < 60; i++) await put(store, 1500);
       const at = lsn(START + 80_000);
       await assert.rejects(store.dropBefore(at), code('LOG_DROP_FAILED'));
-      const { dir: copy, remove } = tempDir();
-      copyLog(dir, copy);
-      const survivor = await open(copy);
-      assert.ok(survivor.startLsn > START && survivor.startLsn === store.startLsn);
-      assert.deepEqual(survivor.damages, []);
-      assert.deepEqual(survivor.read(at, survivor.endLsn), pattern(at, survivor.endLsn - at));
-      await survivor.close();
-      remove();
+      await withDir(async (copy) => {
+        copyLog(dir, copy);
+        const survivor = await open(copy);
+        assert.ok(survivor.startLsn > START && survivor.startLsn === store.startLsn);
+        assert.deepEqual(survivor.damages, []);
+        assert.deepEqual(survivor.read(at, survivor.endLsn), pattern(at, survivor.endLsn - at));
+        await survivor.close();
+      });
       room = 100;
       await store.dropBefore(at);
       await store.close();

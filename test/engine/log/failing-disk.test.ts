@@ -9,8 +9,9 @@ import { HEADER_AREA, fileSalt } from '../../../src/engine/log/format.js';
 import { scanFrames } from '../../../src/engine/log/recover.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { random } from '../../chaos/random.js';
-import { FaultyFs, OWNER, START, create, logFiles, open, pattern, put, withDir } from './helpers.js';
+import { FaultyFs, OWNER, START, create, logFiles, open, pattern, put } from './helpers.js';
 import { THOROUGH } from '../../helpers/thorough.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const failed = (err: unknown): boolean => isDbError(err, 'LOG_WRITE_FAILED') && err.reaction === 'retry';
 

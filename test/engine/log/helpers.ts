@@ -1,5 +1,4 @@
 import fs from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { nodeFs } from '../../../src/engine/log/fs.js';
 import type { LogFs } from '../../../src/engine/log/fs.js';
@@ -12,21 +11,6 @@ export const OWNER = { volumeId: 'vol-1', nodeId: 'node-1' };
 /** An odd LSN beyond 32 bits: nothing may assume alignment or a small number. */
 export const START = lsn(0x3_0000_1235);
 export const IMPORT = [{ epoch: 0, startLsn: START }];
-
-export function tempDir(): { dir: string; remove: () => void } {
-  const dir = fs.mkdtempSync(path.join(os.tmpdir(), 'log-test-'));
-  return { dir, remove: () => fs.rmSync(dir, { recursive: true, force: true }) };
-}
-
-/** Runs `body` with a fresh directory, removed afterwards in any case. */
-export async function withDir(body: (dir: string) => Promise<void>): Promise<void> {
-  const { dir, remove } = tempDir();
-  try {
-    await body(dir);
-  } finally {
-    remove();
-  }
-}
 
 export const create = (dir: string, options: Partial<LogOptions> = {}): Promise<LogStore> =>
   LogStore.create(dir, { ...OWNER, ...options }, START, IMPORT);

@@ -7,7 +7,8 @@ import fc from 'fast-check';
 import { PermittedEnd, Permit, newRing, type PermitDisk } from '../../../src/engine/log/permit.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
 import { lsn } from '../../../src/engine/lsn.js';
-import { create, IMPORT, logFiles, open, pattern, put, START, unsyncedFs, withDir } from './helpers.js';
+import { create, IMPORT, logFiles, open, pattern, put, START, unsyncedFs } from './helpers.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
 const ring = newRing();

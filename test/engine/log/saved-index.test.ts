@@ -9,19 +9,9 @@ import { lsn } from '../../../src/engine/lsn.js';
 import { recoverLog, type Recovered } from '../../../src/engine/log/recover.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
 import { random } from '../../chaos/random.js';
-import {
-  OWNER,
-  START,
-  create,
-  flipBit,
-  logFiles,
-  open,
-  pattern,
-  put,
-  unsyncedFs,
-  withDir,
-} from './helpers.js';
+import { OWNER, START, create, flipBit, logFiles, open, pattern, put, unsyncedFs } from './helpers.js';
 import { THOROUGH } from '../../helpers/thorough.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const FILE_BYTES = 20_000;
 

@@ -4,18 +4,8 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { lsn } from '../../../src/engine/lsn.js';
 import type { LogStore } from '../../../src/engine/log/index.js';
-import {
-  START,
-  copyLog,
-  create,
-  flipBit,
-  logFiles,
-  open,
-  pattern,
-  put,
-  unsyncedFs,
-  withDir,
-} from './helpers.js';
+import { START, copyLog, create, flipBit, logFiles, open, pattern, put, unsyncedFs } from './helpers.js';
+import { withDir } from '../../helpers/fixture.js';
 
 /** Written by 0.12.12: the bytes from 500 to 2000 after START, in three files. */
 const STORED = path.join(import.meta.dirname, '../../cluster/stored/wal-4017c42c');

@@ -8,19 +8,9 @@ import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import type { EpochHistory } from '../../../src/engine/quorum/types.js';
 import { random } from '../../chaos/random.js';
-import {
-  IMPORT,
-  OWNER,
-  START,
-  create,
-  logFiles,
-  open,
-  pattern,
-  put,
-  unsyncedFs,
-  withDir,
-} from './helpers.js';
+import { IMPORT, OWNER, START, create, logFiles, open, pattern, put, unsyncedFs } from './helpers.js';
 import { THOROUGH } from '../../helpers/thorough.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const code = (expected: string) => (err: unknown) => isDbError(err, expected);
 

@@ -8,7 +8,8 @@ import { FRAME_HEADER, FRAME_TRAILER, WORD } from '../../../src/engine/log/forma
 import { nodeFs, type LogFs } from '../../../src/engine/log/fs.js';
 import type { LogOptions, LogStore } from '../../../src/engine/log/store.js';
 import { random } from '../../chaos/random.js';
-import { create, flipBit, logFiles, open, pattern, put, START, unsyncedFs, withDir } from './helpers.js';
+import { create, flipBit, logFiles, open, pattern, put, START, unsyncedFs } from './helpers.js';
+import { withDir } from '../../helpers/fixture.js';
 
 const SEEDS = process.env['THOROUGH'] ? 2000 : 25;
 const FAILURES_PER_SEED = 8;

@@ -5,21 +5,21 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { LOADER } from '../../helpers/loader.js';
 import { SmallDisk } from '../../helpers/small-disk.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 describe('the page store on a full disk', function () {
   this.timeout(120_000);
+  const temp = useDirectory('for each test');
 
   it('refuses writes, still reads, and continues after it was reopened', async () => {
-    const scratch = mkdtempSync(path.join(os.tmpdir(), 'oa-full-'));
-    const dir = path.join(scratch, 'disk');
+    const dir = temp.path('disk');
     mkdirSync(dir);
-    const disk = await SmallDisk.create(dir, scratch, 64);
+    const disk = await SmallDisk.create(dir, temp.dir, 64);
     const program = path.join(import.meta.dirname, '../../helpers/full-store.ts');
     const child = spawn(process.execPath, [...LOADER, program, path.join(dir, 'pages')], {
       stdio: ['pipe', 'pipe', 'inherit'],
@@ -41,7 +41,6 @@ describe('the page store on a full disk', function () {
         await once(child, 'exit');
       }
       disk.destroy();
-      rmSync(scratch, { recursive: true, force: true });
     }
   });
 });

@@ -1,8 +1,6 @@
 /** A user's policy is checked, named when it fails, and replaced by the default. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { PolicyGuard } from '../../../src/engine/policies/guard.js';
 import {
   defaultCache,
@@ -12,6 +10,7 @@ import {
 } from '../../../src/engine/policies/index.js';
 import { loadPolicies } from '../../../src/engine/policies/load.js';
 import { POLICY_SETTINGS, policySettings } from '../../../src/engine/policies/settings.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 const KINDS = ['readAhead', 'cache', 'routing', 'images'] as const;
 const REQUEST = { file: 'base/5/16384', first: 100, count: 1, timeMs: 0, fetchBlocks: 32 };
@@ -73,6 +72,8 @@ const MISBEHAVIOURS: readonly (readonly [() => unknown, RegExp])[] = [
 ];
 
 describe('the guard of policies', () => {
+  const temp = useDirectory('for each test');
+
   for (const [name, [call, right]] of Object.entries(CALLS))
     it(`names a failing ${name}() once, and answers as the default does from then on`, () => {
       const [kind, method] = name.split('.') as [(typeof KINDS)[number], string];
@@ -158,11 +159,10 @@ describe('the guard of policies', () => {
   });
 
   it('loads a module with its options, and says why it cannot', async () => {
-    const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-policies-'));
     const handlers = process.listeners('uncaughtException');
     let files = 0;
     const load = async (text: string): Promise<PolicyGuard> => {
-      const module = path.join(directory, `${files++}.mjs`);
+      const module = temp.path(`${files++}.mjs`);
       await fs.writeFile(module, text);
       return loadPolicies({ ...POLICY_SETTINGS, module, options: { when: 'now' } }, ['images'], assert.fail, {
         info: () => undefined,
@@ -183,7 +183,6 @@ describe('the guard of policies', () => {
       // A daemon's handler would end this process at another test's failure.
       for (const one of process.listeners('uncaughtException'))
         if (!handlers.includes(one)) process.off('uncaughtException', one);
-      await fs.rm(directory, { recursive: true });
     }
   });
 });

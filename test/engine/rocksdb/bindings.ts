@@ -1,11 +1,10 @@
 /** What the tests of RocksDB share. */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import { Rocks } from '../../../src/engine/pages/rows/rocks.js';
 import { LOADER } from '../../helpers/loader.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 export const SIZES = { blockCacheBytes: 1 << 20, memtableBytes: 1 << 20 };
 
@@ -58,13 +57,13 @@ export function scratchForEach(): Scratch {
       return db;
     },
   };
+  const temp = useDirectory('for each test');
   beforeEach(() => {
-    scratch.dir = path.join(mkdtempSync(path.join(os.tmpdir(), 'oa-rocks-')), 'pages');
+    scratch.dir = temp.path('pages');
     scratch.faults.length = 0;
   });
   afterEach(async () => {
     for (const db of opened.splice(0)) await db.close();
-    rmSync(path.dirname(scratch.dir), { recursive: true, force: true, maxRetries: 3 });
   });
   return scratch;
 }

@@ -1,11 +1,10 @@
 /** A trace's summaries, and its file. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { readTrace } from '../../../src/engine/trace/file.js';
 import { Trace } from '../../../src/engine/trace/trace.js';
 import type { TraceEvent } from '../../../src/engine/trace/types.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 const BLOCKS = { file: 'base/5/16384', first: 7, count: 1 };
 const FETCHES = [{ node: '2', first: 7, count: 1, lsn: '0/1000028', deltas: 3 }];
@@ -49,9 +48,9 @@ const HEADER = {
 const TRACE = new Trace({ ...HEADER, events: EVENTS });
 
 describe('a trace', () => {
+  const temp = useDirectory('for each test');
   let file: string;
-  beforeEach(async () => (file = path.join(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-trace-')), 't.json')));
-  afterEach(() => fs.rm(path.dirname(file), { recursive: true }));
+  beforeEach(() => (file = temp.path('t.json')));
 
   it('is summarized by kind and by source', () => {
     const { count, mean, p50, p99, stages, histogram } = TRACE.summary('read');

@@ -2,9 +2,6 @@
 // reproduces PostgreSQL's records byte for byte. And a record that announces much gets no memory before its
 // bytes have come.
 import assert from 'node:assert/strict';
-import { promises as fs } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn } from '../../../src/engine/lsn.js';
@@ -24,6 +21,7 @@ import { loadCorpus, recordCorpus } from '../../helpers/wal-corpus.js';
 import { buildLog, decoderAt, drain, IDENTITY, SEGMENT } from './log-builder.js';
 import { RARE_RECORDS } from './rare-records.js';
 import { SOAK_MS } from '../../soak/budget.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 const PAGE = 8192;
 /** A soak adds 4,000 for each of its minutes. */
@@ -115,6 +113,7 @@ const isSwitch = ({ rmid, info }: { rmid: number; info: number }): boolean =>
 
 describe('WAL records, written and read', function () {
   this.timeout(60_000 + 20 * runs);
+  const temp = useDirectory('for each test');
 
   it('are the same in every form of header', () => {
     fc.assert(
@@ -152,32 +151,27 @@ describe('WAL records, written and read', function () {
   });
 
   it('come out of the writer as PostgreSQL itself wrote them', async () => {
-    const dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-roundtrip-'));
-    try {
-      await recordCorpus(dir, RARE_RECORDS);
-      const { records, startLsn, bytes, segmentSize, systemId } = loadCorpus(dir);
-      assert.ok(records.length > 5000);
-      let at = startLsn;
-      let wrapped = 0;
-      for (const rec of records) {
-        const raw = encodeRecord(rec);
-        assert.ok(raw.equals(rec.raw), `the record at ${formatLsn(rec.startLsn)}`);
-        const placed = placeRecord(raw, at, { segmentSize, systemId, timeline: 1 });
-        assert.equal(placed.startLsn, rec.startLsn);
-        if (!isSwitch(rec)) {
-          assert.equal(placed.endLsn, rec.endLsn);
-          const original = bytes.subarray(at - startLsn, placed.endLsn - startLsn);
-          // PostgreSQL marks pages "removable" only while no backup runs; all else is the same.
-          if (Math.floor(at / PAGE) === Math.floor((placed.endLsn - 1) / PAGE) && at % PAGE !== 0)
-            assert.ok(placed.bytes.equals(original), `bytes of the log at ${formatLsn(at)}`);
-          else wrapped++;
-        }
-        at = rec.endLsn;
+    await recordCorpus(temp.dir, RARE_RECORDS);
+    const { records, startLsn, bytes, segmentSize, systemId } = loadCorpus(temp.dir);
+    assert.ok(records.length > 5000);
+    let at = startLsn;
+    let wrapped = 0;
+    for (const rec of records) {
+      const raw = encodeRecord(rec);
+      assert.ok(raw.equals(rec.raw), `the record at ${formatLsn(rec.startLsn)}`);
+      const placed = placeRecord(raw, at, { segmentSize, systemId, timeline: 1 });
+      assert.equal(placed.startLsn, rec.startLsn);
+      if (!isSwitch(rec)) {
+        assert.equal(placed.endLsn, rec.endLsn);
+        const original = bytes.subarray(at - startLsn, placed.endLsn - startLsn);
+        // PostgreSQL marks pages "removable" only while no backup runs; all else is the same.
+        if (Math.floor(at / PAGE) === Math.floor((placed.endLsn - 1) / PAGE) && at % PAGE !== 0)
+          assert.ok(placed.bytes.equals(original), `bytes of the log at ${formatLsn(at)}`);
+        else wrapped++;
       }
-      assert.ok(wrapped > 500, 'pages begin inside records');
-    } finally {
-      await fs.rm(dir, { recursive: true, force: true });
+      at = rec.endLsn;
     }
+    assert.ok(wrapped > 500, 'pages begin inside records');
   });
 });
 

@@ -16,6 +16,7 @@ import type { FuzzMessage } from './fuzz-child.js';
 import { RARE_RECORDS } from './rare-records.js';
 import { THOROUGH } from '../../helpers/thorough.js';
 import { IS_SOAK, SEED as seed, SOAK_MS } from '../../soak/budget.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 const seconds = Math.max(THOROUGH ? 6 : 3, Math.round(SOAK_MS / 1000));
 const only = process.env['FUZZ_CASE'];
@@ -25,16 +26,12 @@ const RSS_GROWTH_MB = 300;
 
 describe('damaged WAL', function () {
   this.timeout(60_000 + 2000 * seconds);
-  let root: string;
+  const temp = useDirectory();
   let corpus: string;
 
   before(async () => {
-    root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-fuzz-'));
-    corpus = process.env['FUZZ_CORPUS'] ?? path.join(root, 'corpus');
+    corpus = process.env['FUZZ_CORPUS'] ?? temp.path('corpus');
     if (!process.env['FUZZ_CORPUS']) await recordCorpus(corpus, RARE_RECORDS);
-  });
-  after(async () => {
-    await fs.rm(root, { recursive: true, force: true });
   });
 
   it(`is refused with a code and an LSN, or read as it is (seed ${seed})`, async () => {
@@ -60,7 +57,7 @@ describe('damaged WAL', function () {
 
   /** Runs the child and watches that it makes progress. */
   async function run(): Promise<FuzzMessage> {
-    const progress = path.join(root, 'progress');
+    const progress = temp.path('progress');
     const args = [corpus, progress, String(seed), String(seconds), ...(only === undefined ? [] : [only])];
     const child = spawn(
       process.execPath,

@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { isDbError } from '../../../src/base/errors.js';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
@@ -13,18 +12,12 @@ import { openWalDirectory, parseSegmentFileName, segmentFileName } from '../../.
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { placeRecord, encodeRecord } from '../../../src/engine/wal/writer.js';
 import { buildLog, IDENTITY, SEGMENT } from './log-builder.js';
+import { useDirectory } from '../../helpers/fixture.js';
 
 const FIRST = 3 * SEGMENT;
 
 describe('pg_wal directories', () => {
-  let dir: string;
-
-  beforeEach(async () => {
-    dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-wal-'));
-  });
-  afterEach(async () => {
-    await fs.rm(dir, { recursive: true, force: true });
-  });
+  const temp = useDirectory('for each test');
 
   /** Writes `bytes` of the WAL at `begin` into preallocated segment files. */
   async function write(begin: number, bytes: Buffer, timeline = 1): Promise<void> {
@@ -32,8 +25,11 @@ describe('pg_wal directories', () => {
       const segment = Math.floor(at / SEGMENT);
       const offset = at % SEGMENT;
       const size = Math.min(SEGMENT - offset, begin + bytes.length - at);
-      const file = path.join(dir, segmentFileName(timeline, segment, SEGMENT));
-      const handle = await fs.open(file, (await fs.readdir(dir)).includes(path.basename(file)) ? 'r+' : 'w+');
+      const file = temp.path(segmentFileName(timeline, segment, SEGMENT));
+      const handle = await fs.open(
+        file,
+        (await fs.readdir(temp.dir)).includes(path.basename(file)) ? 'r+' : 'w+',
+      );
       await handle.truncate(SEGMENT);
       await handle.write(bytes, at - begin, size, offset);
       await handle.close();
@@ -42,7 +38,7 @@ describe('pg_wal directories', () => {
   }
 
   async function read(options: WalReaderOptions = {}): Promise<{ records: WalRecord[]; reader: WalReader }> {
-    const source = await openWalDirectory(dir);
+    const source = await openWalDirectory(temp.dir);
     const reader = new WalReader(source, options);
     const records: WalRecord[] = [];
     for await (const rec of reader.records()) records.push(rec);
@@ -102,7 +98,7 @@ describe('pg_wal directories', () => {
         `from ${from}`,
       );
     }
-    await fs.rm(path.join(dir, segmentFileName(1, 3, SEGMENT)));
+    await fs.rm(temp.path(segmentFileName(1, 3, SEGMENT)));
     const { records } = await read();
     assert.deepEqual(starts(records), starts(all).slice(2));
     await assert.rejects(read({ start: lsn(FIRST) }), (err) => isDbError(err, 'USAGE_WAL_START'));
@@ -152,8 +148,8 @@ describe('pg_wal directories', () => {
     assert.equal(records.length, 2);
     assert.deepEqual([reader.end!.kind, reader.end!.lsn], ['eof', FIRST + SEGMENT]);
 
-    const old = await fs.readFile(path.join(dir, segmentFileName(1, 3, SEGMENT)));
-    await fs.writeFile(path.join(dir, segmentFileName(1, 4, SEGMENT)), old);
+    const old = await fs.readFile(temp.path(segmentFileName(1, 3, SEGMENT)));
+    await fs.writeFile(temp.path(segmentFileName(1, 4, SEGMENT)), old);
     ({ records, reader } = await read());
     assert.equal(records.length, 2);
     assert.deepEqual([reader.end!.lsn, reader.end!.code], [FIRST + SEGMENT, 'WAL_BAD_PAGE']);
@@ -181,7 +177,7 @@ describe('pg_wal directories', () => {
       records.map((r) => r.xid),
       [7, 7, 9],
     );
-    const source = await openWalDirectory(dir, { timeline: 1 });
+    const source = await openWalDirectory(temp.dir, { timeline: 1 });
     const xids: number[] = [];
     for await (const rec of new WalReader(source).records()) xids.push(rec.xid);
     await source.close();
@@ -192,7 +188,7 @@ describe('pg_wal directories', () => {
     const log = buildLog(lsn(FIRST), contents([10, 20_000, 300, SEGMENT, 50]));
     const half = log.records[1]!.startLsn + 9000 - FIRST;
     await write(FIRST, log.bytes.subarray(0, half));
-    const source = await openWalDirectory(dir);
+    const source = await openWalDirectory(temp.dir);
     const stop = new AbortController();
     const reader = new WalReader(source, { follow: true, signal: stop.signal });
     const seen: Lsn[] = [];
@@ -211,11 +207,11 @@ describe('pg_wal directories', () => {
   });
 
   it('are refused when there is nothing to read', async () => {
-    await assert.rejects(openWalDirectory(dir), (err) => isDbError(err, 'USAGE_WAL_DIRECTORY'));
-    await assert.rejects(openWalDirectory(path.join(dir, 'absent')), (err) =>
+    await assert.rejects(openWalDirectory(temp.dir), (err) => isDbError(err, 'USAGE_WAL_DIRECTORY'));
+    await assert.rejects(openWalDirectory(temp.path('absent')), (err) =>
       isDbError(err, 'USAGE_WAL_DIRECTORY'),
     );
-    await fs.writeFile(path.join(dir, segmentFileName(1, 3, SEGMENT)), Buffer.alloc(SEGMENT));
-    await assert.rejects(openWalDirectory(dir), (err) => isDbError(err, 'WAL_NOT_PG18'));
+    await fs.writeFile(temp.path(segmentFileName(1, 3, SEGMENT)), Buffer.alloc(SEGMENT));
+    await assert.rejects(openWalDirectory(temp.dir), (err) => isDbError(err, 'WAL_NOT_PG18'));
   });
 });

@@ -62,7 +62,7 @@ try {
         );
       } catch (err) {
         console.log(`${name} on ${major} has failed:`, err);
-        await followed.printState();
+        console.log(await followed.describe());
         process.exitCode = 1;
       } finally {
         await followed.destroy();
