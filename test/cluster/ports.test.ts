@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import 'node:child_process'; // keeps this file in the second tier (bin/tiers.js)
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import net from 'node:net';

@@ -1,6 +1,5 @@
 /** Sockets are created only at paths that the system accepts. */
 import assert from 'node:assert/strict';
-import 'node:child_process'; // keeps this file in the second tier (bin/tiers.js)
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';

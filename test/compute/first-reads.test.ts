@@ -3,7 +3,6 @@
  * and nothing is kept for long.
  */
 import assert from 'node:assert/strict';
-import 'node:child_process'; // keeps this file in the second tier (bin/tiers.js)
 import { promises as fs } from 'node:fs';
 import { FirstReads } from '../../src/compute/pagein/first-reads.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
