@@ -8,8 +8,8 @@ import type { KeptState, RestoredInPlace, ShownPeriod } from '../src/cluster/res
 import { basesJson, basesText, type BasesJson } from '../src/cli/output/bases-text.js';
 import { backedUpHistoryText, historyText } from '../src/cli/output/history-text.js';
 import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/flags/new-cluster-flags.js';
-import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
-import type { ResumedRestore } from '../src/cluster/create/resume-restore.js';
+import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/from-backup/restore.js';
+import type { ResumedRestore } from '../src/cluster/create/from-backup/resume.js';
 import { shellWord } from '../src/base/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/base/errors.js';

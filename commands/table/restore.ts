@@ -2,7 +2,7 @@ import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
 import { asOfFlag, silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
-import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
+import type { RestoredTable } from '../../src/cluster/restore/of-table.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
 import { DbError } from '../../src/base/errors.js';
 

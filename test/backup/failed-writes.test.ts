@@ -17,7 +17,7 @@ import type { BackupSettings } from '../../src/archive/settings.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import { surveyBackups } from '../../src/archive/survey.js';
 import { buildCluster } from '../../src/cluster/create/create.js';
-import { restoreCluster } from '../../src/cluster/create/restore.js';
+import { restoreCluster } from '../../src/cluster/create/from-backup/restore.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { isDbError } from '../../src/base/errors.js';
 import { LogStore } from '../../src/engine/log/index.js';

@@ -10,7 +10,7 @@ import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { PINS } from '../../src/archive/format/names.js';
 import { listAll, type ObjectStore } from '../../src/archive/stores/object-store.js';
 import { openStore } from '../../src/archive/stores/open.js';
-import type { RestoreOptions } from '../../src/cluster/create/restore.js';
+import type { RestoreOptions } from '../../src/cluster/create/from-backup/restore.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { restoringReport } from '../../src/cluster/status/restoring.js';
 import { parseLsn } from '../../src/engine/lsn.js';

@@ -14,7 +14,7 @@ import {
   restoreCluster,
   type RestoredCluster,
   type RestoreOptions,
-} from '../../src/cluster/create/restore.js';
+} from '../../src/cluster/create/from-backup/restore.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import type { DbError } from '../../src/base/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';

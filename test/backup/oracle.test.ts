@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import type pg from 'pg';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
-import { restoreCluster } from '../../src/cluster/create/restore.js';
+import { restoreCluster } from '../../src/cluster/create/from-backup/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';

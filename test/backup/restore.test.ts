@@ -8,7 +8,7 @@ import path from 'node:path';
 import { openCatalog, restorable, type RestoreTarget } from '../../src/archive/catalog.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
 import { tryRestore } from '../../src/cluster/backup/verify.js';
-import { restoreCluster, type RestoredCluster } from '../../src/cluster/create/restore.js';
+import { restoreCluster, type RestoredCluster } from '../../src/cluster/create/from-backup/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { writeFiles } from '../../src/compute/files/file-bundle.js';

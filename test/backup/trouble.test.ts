@@ -8,7 +8,7 @@ import path from 'node:path';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { GAPS } from '../../src/archive/format/names.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
-import { restoreCluster } from '../../src/cluster/create/restore.js';
+import { restoreCluster } from '../../src/cluster/create/from-backup/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { stopStorageNodes } from '../../src/cluster/members/nodes.js';
 import { freePort } from '../../src/cluster/ports.js';

@@ -4,7 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { readersIn } from '../../src/cluster/records/backup-readers.js';
-import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
+import type { RestoredTable } from '../../src/cluster/restore/of-table.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { FROM_BACKUPS, SHORT_HISTORY, ShortHistory, tracesIn, type Past } from '../helpers/short-history.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';

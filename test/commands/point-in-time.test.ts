@@ -8,7 +8,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { pointInTimeComputes } from '../../src/cluster/records/point-in-time-records.js';
-import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
+import type { RestoredTable } from '../../src/cluster/restore/of-table.js';
 import type { ClusterReport, ComputeReport } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';

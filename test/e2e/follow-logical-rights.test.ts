@@ -7,7 +7,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { exportCluster } from '../../src/cluster/export/export.js';
-import { restoreTable } from '../../src/cluster/point-in-time/restore-table.js';
+import { restoreTable } from '../../src/cluster/restore/of-table.js';
 import { startNamedPointInTime } from '../../src/cluster/point-in-time/start.js';
 import { eventually } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';

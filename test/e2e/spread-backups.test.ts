@@ -6,7 +6,7 @@ import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { configureBackup, startBase } from '../../src/cluster/backup/configure.js';
 import { createBranch } from '../../src/cluster/branches/create/create.js';
 import { MAIN } from '../../src/cluster/branches/registry/registry.js';
-import { restoreCluster } from '../../src/cluster/create/restore.js';
+import { restoreCluster } from '../../src/cluster/create/from-backup/restore.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { freePort } from '../../src/cluster/ports.js';

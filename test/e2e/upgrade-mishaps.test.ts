@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import type { Replacement } from '../../src/cluster/restore/journal.js';
+import type { Replacement } from '../../src/cluster/replace/journal.js';
 import type { Upgraded } from '../../src/cluster/upgrade/upgrade.js';
 import { aurora } from '../commands/cli.js';
 import { credentials, giveTo } from '../../src/postgres/install.js';

@@ -15,7 +15,7 @@ import type { Restorable } from '../../archive/survey.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../postgres/some-database.js';
 import { DbError } from '../../base/errors.js';
-import { restoreCluster, type RestoredCluster } from '../create/restore.js';
+import { restoreCluster, type RestoredCluster } from '../create/from-backup/restore.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
 import { Cluster } from '../records/cluster.js';

@@ -161,7 +161,7 @@ export function isBeingSetUp(branch: ClusterLayout): boolean {
   return isHeld(path.join(branch.run, SET_UP_LOCK));
 }
 
-/** The lock that shows that the command of a replacement (restore/journal.ts) is at work. */
+/** The lock that shows that the command of a replacement (replace/journal.ts) is at work. */
 export const replacementLock = ({ run }: ClusterLayout, id: string): string =>
   path.join(run, `replace-${id}.lock`);
 

@@ -10,9 +10,9 @@ import { makeBranch } from '../branches/create/create.js';
 import { MAIN } from '../branches/registry/registry.js';
 import { openEmptyWriter } from '../computes/own-writer.js';
 import { Cluster } from '../records/cluster.js';
-import { changeMain } from '../restore/change-main.js';
+import { changeMain } from '../replace/change-main.js';
 import { freeName } from '../restore/in-place.js';
-import { finishReplacements, replaceVolume } from '../restore/replace-volume.js';
+import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
 import { volumeMode } from '../status/mode.js';
 import { withNodes } from '../connections/node-clients.js';
 

@@ -18,7 +18,7 @@ import { startCluster } from '../daemons/start.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
-import { withStorage } from '../restore/change-main.js';
+import { withStorage } from '../replace/change-main.js';
 import { withComputes } from '../status/all-computes.js';
 import { volumeMode } from '../status/mode.js';
 import { withWriter } from '../status/writer.js';

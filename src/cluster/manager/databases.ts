@@ -4,7 +4,7 @@
  */
 import type { Database } from '../catalog/databases.js';
 import type { InUse } from '../catalog/in-use.js';
-import type { RestoredTable } from '../point-in-time/restore-table.js';
+import type { RestoredTable } from '../restore/of-table.js';
 import type { DiffedDatabase } from '../schema/schema-diff.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 
@@ -94,7 +94,7 @@ export class Databases {
     options: TableRestoreOptions = {},
   ): Promise<RestoredTable> {
     const { root, timeoutMs, progress, warn } = begin(this.scope, options);
-    const { restoreTable } = await import('../point-in-time/restore-table.js');
+    const { restoreTable } = await import('../restore/of-table.js');
     const { as, signal } = options;
     return restoreTable({
       root,

@@ -19,8 +19,8 @@ import path from 'node:path';
 import type { StopMode } from '../../postgres/process.js';
 import { isDbError, reworded } from '../../base/errors.js';
 import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
-import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
-import type { ResumedRestore } from '../create/resume-restore.js';
+import type { RestoredCluster, RestoreOptions } from '../create/from-backup/restore.js';
+import type { ResumedRestore } from '../create/from-backup/resume.js';
 import type { Started, StartOptions } from '../daemons/start.js';
 import type { VolumeInfo } from '../records/manifest.js';
 import type { KeptState, RestoredInPlace, ShownPeriod } from '../restore/in-place.js';
@@ -196,7 +196,7 @@ export class ClusterManager {
   async unfinishedReplacement(): Promise<'main' | 'branch' | null> {
     const volume = await this.volume();
     if (!volume || volume.isBranch) return null;
-    const { isChangingMain, isInterrupted } = await import('../restore/journal.js');
+    const { isChangingMain, isInterrupted } = await import('../replace/journal.js');
     // Another host may have finished it since.
     if (isChangingMain(this.root))
       await (await import('../branches/registry/hosts.js')).syncBranches(this.root);
@@ -210,7 +210,7 @@ export class ClusterManager {
    */
   async finishReplacements(options: OperationOptions = {}): Promise<boolean> {
     if ((await this.unfinishedReplacement()) === null) return false;
-    if (!(await import('../restore/journal.js')).isInterrupted(this.root)) return false;
+    if (!(await import('../replace/journal.js')).isInterrupted(this.root)) return false;
     const { root, timeoutMs, progress, warn } = begin(this.scope, options);
     const { finishInterrupted } = await import('../upgrade/interrupted.js');
     return finishInterrupted({ home: path.resolve(root), timeoutMs, progress, warn });
@@ -230,13 +230,13 @@ export class ClusterManager {
 
   /** As create(), with the contents of a backup. */
   async createFromBackup(options: Omit<RestoreOptions, 'root'>): Promise<RestoredCluster> {
-    const { restoreCluster } = await import('../create/restore.js');
+    const { restoreCluster } = await import('../create/from-backup/restore.js');
     return this.createOrUndo({ ...options, root: this.root }, restoreCluster);
   }
 
   /** Lets an instant restore continue from `url`, with the credentials in this process's environment. */
   async resumeRestore(url: string, options: { warn?: (line: string) => void } = {}): Promise<ResumedRestore> {
-    const { resumeRestore } = await import('../create/resume-restore.js');
+    const { resumeRestore } = await import('../create/from-backup/resume.js');
     return resumeRestore(this.root, url, options.warn ?? (() => undefined));
   }
 

@@ -1,6 +1,6 @@
 /** A check for commands that save the time of loading a ClusterManager where they can. */
 import { Cluster } from '../records/cluster.js';
-import { isChangingMain, isInterrupted } from '../restore/journal.js';
+import { isChangingMain, isInterrupted } from '../replace/journal.js';
 
 /** True only if ClusterManager.finishReplacements() would find nothing to do. */
 export function isSettled(root: string): boolean {

@@ -24,7 +24,7 @@ import { STORAGE_DEFAULTS, storageConfig, type StorageConfigInput } from '../../
 import { loadPageSource } from '../../storage/fetch/source-file.js';
 import { openSource } from '../../storage/fetch/source-store.js';
 import { StorageNode } from '../../storage/node/node.js';
-import { restoreCluster, type RestoredCluster } from '../create/restore.js';
+import { restoreCluster, type RestoredCluster } from '../create/from-backup/restore.js';
 import { storageConfig as nodeConfig } from '../daemons/start.js';
 import { forgetReader, readerDirectory } from '../records/backup-readers.js';
 import { Cluster } from '../records/cluster.js';

@@ -27,9 +27,9 @@ import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { nodeSettingsOf } from '../branches/backups/node-settings.js';
 import { shellWord } from '../../base/shell-word.js';
-import { changeBranch, type BranchChangeOptions } from './change-branch.js';
-import { Journal } from './journal.js';
-import { finishReplacements, replaceVolume } from './replace-volume.js';
+import { changeBranch, type BranchChangeOptions } from '../replace/change-branch.js';
+import { Journal } from '../replace/journal.js';
+import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
 
 const WATCH_MS = 1000;
 

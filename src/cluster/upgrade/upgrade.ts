@@ -1,6 +1,6 @@
 /**
  * The upgrade of main, and its undoing. Both give the name "main" to a volume of another major version, and keep the
- * previous one as a branch (restore/replace-volume.ts). For an upgrade that volume is a new branch, made while main is
+ * previous one as a branch (replace/replace-volume.ts). For an upgrade that volume is a new branch, made while main is
  * stopped, after a rehearsal that has shown it to work.
  */
 import { randomBytes } from 'node:crypto';
@@ -18,10 +18,10 @@ import { stopInOrder } from '../daemons/stop.js';
 import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
-import { changeMain, withStorage } from '../restore/change-main.js';
+import { changeMain, withStorage } from '../replace/change-main.js';
 import { freeName } from '../restore/in-place.js';
-import type { Journal } from '../restore/journal.js';
-import { finishReplacements, replaceVolume } from '../restore/replace-volume.js';
+import type { Journal } from '../replace/journal.js';
+import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
 import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { cautionText, type UpgradeCaution } from './cautions.js';

@@ -1,7 +1,7 @@
 /** A first start that makes the cluster from backups, for platforms on which no command can run before the service. */
 import { openCatalog } from '../../archive/catalog.js';
 import type { ClusterOptions } from '../../cluster/create/create.js';
-import { restoreCluster } from '../../cluster/create/restore.js';
+import { restoreCluster } from '../../cluster/create/from-backup/restore.js';
 import { isDbError, reworded } from '../../base/errors.js';
 import type { Say } from '../output.js';
 import type { RestoreWish } from '../settings.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { formerStates } from '../../../src/cluster/branches/restore/former-states.js';
+import { formerStates } from '../../../src/cluster/replace/former-states.js';
 import type { Branch } from '../../../src/cluster/branches/registry/registry.js';
-import { sharedUpTo } from '../../../src/cluster/branches/restore/take-over.js';
+import { sharedUpTo } from '../../../src/cluster/replace/take-over.js';
 import type { ControlState } from '../../../src/engine/control/index.js';
 import { withoutCronJobs } from '../../../src/engine/copies/inherited.js';
 import {

@@ -22,7 +22,7 @@ import {
 import { BackupLink } from '../../../storage/import/link-pages.js';
 import { restoreNodes } from '../../../storage/import/restore-node.js';
 import { fillNodes, type FillOptions } from '../../create/fill-nodes.js';
-import { spaceWarning } from '../../create/restore-space.js';
+import { spaceWarning } from '../../create/from-backup/space.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { startStorageNode } from '../../daemons/start.js';
 import { Cluster } from '../../records/cluster.js';

@@ -9,7 +9,7 @@ import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { defaultServer } from '../default-server.js';
 import { PROTECTION, protectTable, type Protection } from './table-protection.js';
-import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from './start.js';
+import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
 import { ownSession } from '../computes/own-session.js';
 import { copyBetween, serverMajor, sql } from '../computes/wire-sql.js';
 

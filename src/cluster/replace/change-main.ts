@@ -30,7 +30,7 @@ import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import type { Journal, Replacement } from './journal.js';
 import { OtherHosts } from './other-hosts.js';
-import { putAside, takeOver, type TakenOver } from '../branches/restore/take-over.js';
+import { putAside, takeOver, type TakenOver } from './take-over.js';
 import type { ComputeInfo } from '../records/manifest.js';
 
 const STOP_MS = 30_000;

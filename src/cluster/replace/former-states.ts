@@ -1,7 +1,7 @@
 /** How a volume that takes another's place is related to the states that standbys of that place know. Pure. */
-import type { EarlierWal } from '../../../engine/copies/earlier-wal.js';
-import { lsn, parseLsn } from '../../../engine/lsn.js';
-import { isOfLine, MAIN, type Branch } from '../registry/registry.js';
+import type { EarlierWal } from '../../engine/copies/earlier-wal.js';
+import { lsn, parseLsn } from '../../engine/lsn.js';
+import { isOfLine, MAIN, type Branch } from '../branches/registry/registry.js';
 
 export interface FormerStates {
   /**

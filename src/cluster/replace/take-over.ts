@@ -2,13 +2,13 @@
  * The WAL that a restore writes into the two volumes that change places, by a writer without PostgreSQL. The
  * one that takes over begins a timeline. Neither runs subscriptions until the user says which of them is to.
  */
-import { BRIEFLY } from '../../../archive/stores/check.js';
-import { openStore, type StorePlace } from '../../../archive/stores/open.js';
-import { claimTimeline } from '../../../archive/timelines.js';
-import { ALTERED_FILE } from '../../../compute/files/volume-files.js';
-import { decodeKept, encodeSlots, SLOTS_FILE } from '../../../engine/control/slots.js';
-import { earlierWalFile } from '../../../engine/copies/earlier-wal.js';
-import { fileMessageRecord, inheritedNotice, isolatingRecords } from '../../../engine/copies/inherited.js';
+import { BRIEFLY } from '../../archive/stores/check.js';
+import { openStore, type StorePlace } from '../../archive/stores/open.js';
+import { claimTimeline } from '../../archive/timelines.js';
+import { ALTERED_FILE } from '../../compute/files/volume-files.js';
+import { decodeKept, encodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
+import { earlierWalFile } from '../../engine/copies/earlier-wal.js';
+import { fileMessageRecord, inheritedNotice, isolatingRecords } from '../../engine/copies/inherited.js';
 import {
   continuesFormer,
   historyFile,
@@ -16,21 +16,21 @@ import {
   timelineNotice,
   timelineOf,
   type Timeline,
-} from '../../../engine/copies/timeline.js';
-import { writeOn } from '../../../compute/primary/write-on.js';
-import type { BegunEpoch } from '../../../compute/primary/epoch.js';
-import { DbError, errorMessage } from '../../../base/errors.js';
-import { lsn, parseLsn, type Lsn } from '../../../engine/lsn.js';
-import { majorOf, type Major } from '../../../engine/majors.js';
-import type { DataDirFrame } from '../../../engine/pages/types.js';
-import { loadFileSecret } from '../../../net/security/secret.js';
-import { whileWritten } from '../../computes/own-writer.js';
-import { readNodeSettings, untilAnswered } from '../backups/node-settings.js';
+} from '../../engine/copies/timeline.js';
+import { writeOn } from '../../compute/primary/write-on.js';
+import type { BegunEpoch } from '../../compute/primary/epoch.js';
+import { DbError, errorMessage } from '../../base/errors.js';
+import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
+import { majorOf, type Major } from '../../engine/majors.js';
+import type { DataDirFrame } from '../../engine/pages/types.js';
+import { loadFileSecret } from '../../net/security/secret.js';
+import { whileWritten } from '../computes/own-writer.js';
+import { readNodeSettings, untilAnswered } from '../branches/backups/node-settings.js';
 import { formerStates } from './former-states.js';
-import { changeBranches } from '../registry/hosts.js';
-import { BranchRegistry, type Branch } from '../registry/registry.js';
-import { newest, readCopy } from '../copy-notice.js';
-import { withNodes, type NodeClients } from '../../connections/node-clients.js';
+import { changeBranches } from '../branches/registry/hosts.js';
+import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
+import { newest, readCopy } from '../branches/copy-notice.js';
+import { withNodes, type NodeClients } from '../connections/node-clients.js';
 
 const CLIENT = 'restore';
 /** How long a volume that is put aside has to apply its last WAL. */

@@ -13,7 +13,7 @@ import { copyComputes, retireComputes } from '../branches/registry/carry-over.js
 import { changeBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, identityOf, parentOf, type Branch } from '../branches/registry/registry.js';
 import { shownBranch } from '../branches/registry/shown.js';
-import { putAside, takeOver } from '../branches/restore/take-over.js';
+import { putAside, takeOver } from './take-over.js';
 import { applySettings } from '../branches/settings.js';
 import { withSpares } from '../daemons/daemon-process.js';
 import { runningDaemons, startOrUndo, type Cancellation } from '../daemons/interrupt.js';

@@ -1,12 +1,12 @@
 /** Gives the storage nodes of an instant restore a new location of their backups, or new credentials. */
-import { readPacks } from '../../archive/base/page-index.js';
-import { destinationOf } from '../../archive/catalog.js';
-import { writePin } from '../../archive/pins.js';
-import { storePlace } from '../../archive/stores/open.js';
-import { DbError, errorMessage, isDbError } from '../../base/errors.js';
-import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
-import { openSource } from '../../storage/fetch/source-store.js';
-import { Cluster } from '../records/cluster.js';
+import { readPacks } from '../../../archive/base/page-index.js';
+import { destinationOf } from '../../../archive/catalog.js';
+import { writePin } from '../../../archive/pins.js';
+import { storePlace } from '../../../archive/stores/open.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
+import { loadPageSource, savePageSource } from '../../../storage/fetch/source-file.js';
+import { openSource } from '../../../storage/fetch/source-store.js';
+import { Cluster } from '../../records/cluster.js';
 
 export interface ResumedRestore {
   /** The backup destination that is read from now on. */

@@ -1,10 +1,10 @@
 /** Warns before a restore that is unlikely to fit on its disk: it would fail only after hours. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { readPacks, type BaseManifest } from '../../archive/base/page-index.js';
-import type { Catalog } from '../../archive/catalog.js';
-import { shortBytes } from '../../terminal/units.js';
-import { statDisk } from '../../net/disk-space.js';
+import { readPacks, type BaseManifest } from '../../../archive/base/page-index.js';
+import type { Catalog } from '../../../archive/catalog.js';
+import { shortBytes } from '../../../terminal/units.js';
+import { statDisk } from '../../../net/disk-space.js';
 
 /**
  * `volumes`: how many times the volume's pages go to the disk of `dir`, which need not exist yet. Returns null if they

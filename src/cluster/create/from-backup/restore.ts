@@ -2,11 +2,11 @@
  * Creates a cluster from backups. It gets a new volume id, so its own backups never overwrite those of its
  * source.
  */
-import { manifestName, type BaseManifest } from '../../archive/base/page-index.js';
-import { chooseBase, type Catalog, type RestoreTarget } from '../../archive/catalog.js';
-import { TAIL, WALS } from '../../archive/format/names.js';
-import { isLoss } from '../../archive/format/volume.js';
-import { placeOf } from '../../archive/stores/open.js';
+import { manifestName, type BaseManifest } from '../../../archive/base/page-index.js';
+import { chooseBase, type Catalog, type RestoreTarget } from '../../../archive/catalog.js';
+import { TAIL, WALS } from '../../../archive/format/names.js';
+import { isLoss } from '../../../archive/format/volume.js';
+import { placeOf } from '../../../archive/stores/open.js';
 import {
   brokenJson,
   logGone,
@@ -15,25 +15,25 @@ import {
   type BrokenJson,
   type Restorable,
   type Survey,
-} from '../../archive/survey.js';
-import { assertReaches, placeTarget, type PlacedTarget } from '../../archive/target-time.js';
-import { claimTimeline } from '../../archive/timelines.js';
-import type { DbError } from '../../base/errors.js';
-import { formatLsn } from '../../engine/lsn.js';
-import { majorOf } from '../../engine/majors.js';
-import { formatMicros } from '../../engine/moment.js';
-import type { Endpoint } from '../../net/storage-client.js';
-import type { InstantMode } from '../../storage/fetch/source-file.js';
-import { BackupLink } from '../../storage/import/link-pages.js';
-import { savePendingRestore } from '../../storage/import/pending-restore.js';
+} from '../../../archive/survey.js';
+import { assertReaches, placeTarget, type PlacedTarget } from '../../../archive/target-time.js';
+import { claimTimeline } from '../../../archive/timelines.js';
+import type { DbError } from '../../../base/errors.js';
+import { formatLsn } from '../../../engine/lsn.js';
+import { majorOf } from '../../../engine/majors.js';
+import { formatMicros } from '../../../engine/moment.js';
+import type { Endpoint } from '../../../net/storage-client.js';
+import type { InstantMode } from '../../../storage/fetch/source-file.js';
+import { BackupLink } from '../../../storage/import/link-pages.js';
+import { savePendingRestore } from '../../../storage/import/pending-restore.js';
 import {
   copyRestored,
   restoreNodes,
   type Restored,
   type RestoreSource,
-} from '../../storage/import/restore-node.js';
-import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from './create.js';
-import { spaceWarning } from './restore-space.js';
+} from '../../../storage/import/restore-node.js';
+import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from '../create.js';
+import { spaceWarning } from './space.js';
 
 export interface RestoreOptions extends ClusterOptions {
   catalog: Catalog;
