@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { Interrupt } from '../src/cluster/daemons/interrupt.js';
+import { Interrupt } from '../src/cluster/operation/interrupt.js';
 import type { Plan } from '../src/experiment/index.js';
 import { machineText } from '../lab/report/report.js';
 import { machine } from '../lab/results/machine.js';

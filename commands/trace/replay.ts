@@ -1,8 +1,8 @@
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { positiveNumber, traceFileArg } from '../../src/cli/flags/trace-flags.js';
-import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { printable } from '../../src/base/printable.js';
+import { Interrupt } from '../../src/cluster/operation/interrupt.js';
 import { readTrace } from '../../src/engine/trace/file.js';
 import { replayTrace, type ReplayReport } from '../../src/inspect/trace/replay.js';
 import { replayText } from '../../src/inspect/trace/report.js';

@@ -96,9 +96,7 @@ export class ClusterOnHosts extends AuroraCluster {
       const dir = storageDir(layout, node.id);
       const { caFile, certFile } = await ensureMember(layout.tls, `node:${node.id}`, hostNames(node.host));
       const archive = await pack(layout.root, [dir, layout.secret, caFile, certFile]);
-      const config = this.withManifest((manifest) =>
-        storageConfig(layout, manifest, manifest.volume, node, null),
-      );
+      const config = this.withManifest((manifest) => storageConfig({ layout, manifest }, node, null));
       this.processes.set(node.id, calls.remote(await homes[i]!.addNode(node.id, archive, config)));
       await fs.rm(dir, { recursive: true });
     }

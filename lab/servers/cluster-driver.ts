@@ -145,7 +145,7 @@ export abstract class ClusterDriver {
   async startStorage(id: string): Promise<void> {
     await Cluster.use(this.layout.root, ({ layout, manifest }) => {
       const node = manifest.storageNodes.find((one) => one.id === id)!;
-      return startStorageNode(layout, manifest, manifest.volume, node, this.timeoutMs);
+      return startStorageNode({ layout, manifest, timeoutMs: this.timeoutMs }, node);
     });
   }
 

@@ -60,6 +60,13 @@ export function isDbError(err: unknown, code?: string): err is DbError {
   return err instanceof DbError && (code === undefined || err.code === code);
 }
 
+/** A handler for catch() that passes on all errors but those with one of these codes. */
+export function ignoring(...codes: ErrorCode[]): (err: unknown) => void {
+  return (err) => {
+    if (!codes.some((code) => isDbError(err, code))) throw err;
+  };
+}
+
 /** The texts of system errors, as the C library and PostgreSQL's programs print them. */
 export const ERRNO_WORDS: Readonly<Record<string, string>> = {
   EACCES: 'Permission denied',

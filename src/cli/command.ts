@@ -253,10 +253,15 @@ export abstract class AuroraCommand extends Command {
     printHintOf(this.program, err, (hint) => this.forBranch(hint));
     if (/^(create|drop)db$/.test(this.id ?? '')) this.hintAtHome(this.argv);
     if (usage) printAs(this.program, 'hint', `Try "${this.program} --help" for more information.`);
-    const signal =
-      err instanceof DbError && err.code === 'INTERRUPTED' ? /SIG\w+/.exec(message)?.[0] : undefined;
-    this.exit(SIGNAL_STATUS[signal ?? ''] ?? this.failureStatus);
+
+    this.exit(SIGNAL_STATUS[interruptingSignal(err) ?? ''] ?? this.failureStatus);
   }
+}
+
+/** The signal that has interrupted an operation. The error may have been reworded since. */
+function interruptingSignal(err: unknown): string | undefined {
+  if (!(err instanceof DbError) || err.code !== 'INTERRUPTED') return undefined;
+  return (err.details?.['signal'] as string | undefined) ?? interruptingSignal(err.cause);
 }
 
 /**
@@ -264,7 +269,7 @@ export abstract class AuroraCommand extends Command {
  * for another option; the added space is harmless. If the next word is exactly one of the command's options,
  * it is left alone, so that a missing value is still reported.
  */
-export function serverOptionsApart(
+function serverOptionsApart(
   argv: readonly string[],
   flags: Readonly<Record<string, { char?: string | undefined }>>,
 ): string[] {

@@ -1,7 +1,7 @@
 /** Deletes a whole cluster. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isDbError } from '../base/errors.js';
+import { ignoring, isDbError } from '../base/errors.js';
 import { defaultServer } from './default-server.js';
 import { Cluster } from './records/cluster.js';
 import { ClusterManager } from './manager/manager.js';
@@ -13,9 +13,7 @@ export const REMOVAL = { recursive: true, force: true, maxRetries: 8 };
 export async function destroyCluster(root: string): Promise<void> {
   let places: string[] = [];
   try {
-    await new ClusterManager(root).stop({ mode: 'immediate' }).catch((err: unknown) => {
-      if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
-    });
+    await new ClusterManager(root).stop({ mode: 'immediate' }).catch(ignoring('CLUSTER_NOT_RUNNING'));
     // Where their paths are too long, sockets are in directories outside of the cluster's.
     const branches = Cluster.use(root, ({ manifest }) => manifest.cluster.branches);
     const servers = [...branches.map((branch) => branch.root), root].flatMap(

@@ -4,7 +4,7 @@
  * one after the other would leave such a volume with no voter.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isDbError } from '../base/errors.js';
+import { ignoring, isDbError } from '../base/errors.js';
 import { quorumOf } from '../engine/quorum/index.js';
 import { rebuildText } from '../net/node-problems.js';
 import type { NodeStatus } from '../net/node-status.js';
@@ -12,6 +12,7 @@ import { ensureDirectory, homeOf, removeDirectory } from './branches/registry/br
 import { syncBranches } from './branches/registry/hosts.js';
 import { BranchRegistry, MAIN } from './branches/registry/registry.js';
 import { suspendCompute } from './computes/sleep.js';
+import type { Operation } from './operation/operation.js';
 import { Cluster } from './records/cluster.js';
 import { clusterLayout } from './directory/layout.js';
 import { whileChanging, whileNaming } from './directory/lock.js';
@@ -23,15 +24,11 @@ import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './connections/node-
 const POLL_MS = 100;
 const SUSPEND_MS = 3000;
 
-export interface RejoinOptions {
-  /** The limit for each volume. */
-  readonly timeoutMs: number;
-  /** Gets a line for each volume in which a node still has no vote. */
-  readonly warn: (line: string) => void;
-}
-
-/** Returns the names of the branches in which all nodes that answer vote now. Throws INSPECT_NO_NODE. */
-export async function rejoinVolumes(root: string, { timeoutMs, warn }: RejoinOptions): Promise<string[]> {
+/**
+ * Returns the names of the branches in which all nodes that answer vote now, and warns of the others. `timeoutMs` is for
+ * each volume. Throws INSPECT_NO_NODE.
+ */
+export async function rejoinVolumes({ root, timeoutMs, warn }: Operation): Promise<string[]> {
   const home = homeOf(root);
   await syncBranches(home);
   const rejoined: string[] = [];
@@ -99,7 +96,9 @@ function rejoin(home: string, directory: string, timeoutMs: number): Promise<str
         return await awaitVotes(cluster, nodes, ensure, performance.now() + timeoutMs);
       } finally {
         await writer.close();
-        if (writer.hasWoken) await sleepAgain(directory);
+        // Otherwise a rebuild would leave hundreds of servers running. One that has found a client stays awake.
+        if (writer.hasWoken)
+          await suspendCompute(directory, 'primary', SUSPEND_MS).catch(ignoring('COMPUTE_BUSY'));
       }
     }),
   );
@@ -129,13 +128,4 @@ async function awaitVotes(
 
 function hasPages({ rebuild }: NodeStatus): boolean {
   return rebuild?.state === 'following';
-}
-
-/** Otherwise a rebuild would leave hundreds of servers running. One that has found a client meanwhile stays awake. */
-async function sleepAgain(directory: string): Promise<void> {
-  try {
-    await suspendCompute(directory, 'primary', SUSPEND_MS);
-  } catch (err) {
-    if (!isDbError(err, 'COMPUTE_BUSY')) throw err;
-  }
 }

@@ -6,6 +6,7 @@ import { identityOf, MAIN } from '../cluster/branches/registry/registry.js';
 import { findProgram } from '../cluster/client-program.js';
 import { withUtf8 } from '../cluster/create/utf8.js';
 import { storeBindir } from '../cluster/daemons/start-needs.js';
+import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { branchLayouts, clusterLayout } from '../cluster/directory/layout.js';
 import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/files/new-directory.js';
@@ -50,11 +51,6 @@ const SUSPEND_AFTER_MS = 15 * 60_000;
 
 export const managerOf = (project: Project): ClusterManager =>
   new ClusterManager(clusterOf(project), { handleSignals: true });
-
-export const onlyWarnings =
-  (say: Say): Say =>
-  (line) =>
-    void (line.startsWith('warning:') && say(line));
 
 /** Runs `work` with the checkout's database, while no other command changes the project. */
 export function withDatabase<T>(

@@ -5,8 +5,9 @@ import { deleteBranch, setExpiration } from '../cluster/branches/delete/delete.j
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
-import { Interrupt } from '../cluster/daemons/interrupt.js';
 import { defaultServer } from '../cluster/default-server.js';
+import { Interrupt } from '../cluster/operation/interrupt.js';
+import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
@@ -16,7 +17,7 @@ import { branchesOf, describe, isTemporary, lookUp, type Found, type Ready } fro
 import type { Checkout } from './git.js';
 import { helperPrefix } from './names.js';
 import { databaseOf, parentOrDefault, type Ownership } from './ownership.js';
-import { managerOf, onlyWarnings, startDatabase, withDatabase } from './prepare.js';
+import { managerOf, startDatabase, withDatabase } from './prepare.js';
 import { clusterOf, prefixOf, type Say } from './project.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';

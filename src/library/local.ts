@@ -6,7 +6,7 @@ import type { Access } from '../cluster/branches/access.js';
 import { DEFAULT_DATABASE, throughGateway, urlsOf, type Urls } from '../cluster/branches/url.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/records/cluster.js';
-import { DbError, isDbError } from '../base/errors.js';
+import { DbError, ignoring } from '../base/errors.js';
 import { MAIN } from '../storage/branch-row.js';
 import { ClusterBranches } from './branches.js';
 import { ChildGateway } from './gateway.js';
@@ -111,15 +111,11 @@ export class Local extends ClusterBranches implements LocalCluster {
   }
 
   private async startWith(options: Pick<ClusterOptions, 'signal'>): Promise<void> {
-    await operate('start', this.directory, options).catch((err: unknown) => {
-      if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-    });
+    await operate('start', this.directory, options).catch(ignoring('CLUSTER_RUNNING'));
   }
 
   async stop(): Promise<void> {
-    await operate('stop', this.directory).catch((err: unknown) => {
-      if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
-    });
+    await operate('stop', this.directory).catch(ignoring('CLUSTER_NOT_RUNNING'));
   }
 
   override async close(): Promise<void> {

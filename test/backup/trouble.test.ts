@@ -86,7 +86,7 @@ describe('when backups run into trouble,', function () {
     const losers = cluster.storageNodes.slice(0, nodes);
     for (const { id, dir } of losers) {
       // A kill would lose unflushed pages too, which the remaining WAL cannot bring back.
-      await stopStorageNodes(cluster.layout.root, id, PATIENCE_MS);
+      await stopStorageNodes({ root: cluster.layout.root, id, timeoutMs: PATIENCE_MS });
       const log = path.join(dir, 'log');
       const files = readdirSync(log).filter((name) => name.endsWith('.log'));
       for (const name of files.sort().slice(0, -1)) rmSync(path.join(log, name));

@@ -99,7 +99,7 @@ describe('a storage daemon', function () {
       const { root } = cluster.layout;
       await killAndHold();
       assert.match((await cluster.status()).storage[0]!.problem!, /^died, and is restarted/);
-      assert.deepEqual(await stopStorageNodes(root, '1', PATIENCE_MS), ['1']);
+      assert.deepEqual(await stopStorageNodes({ root, id: '1', timeoutMs: PATIENCE_MS }), ['1']);
       assert.deepEqual(await left(), []);
       await start();
       await killAndHold();

@@ -23,7 +23,7 @@ describe('the manifest of a cluster that was restored in place', function () {
     mainId = BranchRegistry.use(cluster.layout.root, ({ main }) => main.volumeId);
   });
   after(async () => {
-    cluster.close();
+    cluster.manifest.close();
     await remove();
   });
 

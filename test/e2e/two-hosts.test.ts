@@ -43,7 +43,7 @@ describe('two hosts that change the members of a cluster', function () {
   });
   after(async () => {
     try {
-      if (other) await stopStorageNodes(other.root, undefined, PATIENCE_MS);
+      if (other) await stopStorageNodes({ root: other.root, timeoutMs: PATIENCE_MS });
     } finally {
       await cluster?.destroy();
     }

@@ -6,7 +6,7 @@
 import os from 'node:os';
 import { processorMs, withEndedChildrenMs } from '../../lab/servers/processor-time.js';
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';
-import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
+import { Interrupt } from '../../src/cluster/operation/interrupt.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Random } from '../chaos/random.js';
 import { Budget, SEED } from '../soak/budget.js';

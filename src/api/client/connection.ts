@@ -3,8 +3,9 @@ import http from 'node:http';
 import https from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { assertNotCancelled, type OperationOptions } from '../../cluster/manager/operation.js';
+import type { OperationOptions } from '../../cluster/manager/operation.js';
 import { DbError, errorMessage, type ErrorCode } from '../../base/errors.js';
+import { assertNotCancelled } from '../../cluster/operation/operation.js';
 import { isLoopback } from '../../net/security/tls.js';
 
 export interface ApiAddress {

@@ -52,7 +52,7 @@ export function connectionOptions(flags: ClientFlagValues): ConnectionOptions {
 }
 
 /** Connects as the flags and the environment say. */
-export async function connectWith(
+async function connectWith(
   flags: ClientFlagValues,
   dbname: string | undefined,
   applicationName: string,

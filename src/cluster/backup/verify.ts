@@ -6,20 +6,31 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type pg from 'pg';
+import { aboutEarlier, earlierMains } from '../../archive/earlier-mains.js';
 import { ArchivedLog } from '../../archive/log/log-archive.js';
-import { assertComplete } from '../../archive/base/completeness.js';
+import { assertComplete, isEmptied } from '../../archive/base/completeness.js';
 import { logBegin, readPacks } from '../../archive/base/page-index.js';
 import type { Catalog } from '../../archive/catalog.js';
 import { fetchAhead } from '../../archive/stores/ahead.js';
-import type { Restorable } from '../../archive/survey.js';
+import { logGone, requireBase, surveyBackups, type Restorable, type Survey } from '../../archive/survey.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../postgres/some-database.js';
-import { DbError } from '../../base/errors.js';
+import { DbError, isDbError, reworded } from '../../base/errors.js';
 import { restoreCluster, type RestoredCluster } from '../create/from-backup/restore.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
+import { assertNotCancelled, type Operation } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { freePort } from '../ports.js';
+
+export interface VerifyOptions extends Partial<Pick<Operation, 'meter'>> {
+  /** Cancels it between two base backups. */
+  readonly signal?: AbortSignal;
+  /** The id of a base backup. Default: the newest. */
+  readonly base?: string;
+  /** All base backups, also those of main's earlier volumes. */
+  readonly all?: boolean;
+}
 
 export interface Verified {
   readonly base: string;
@@ -33,7 +44,7 @@ export interface Verified {
  * Reads all objects of a base backup, and the WAL after it. Throws BACKUP_DAMAGED or BACKUP_NO_OBJECT at the
  * first bad one, or if blocks are missing.
  */
-export async function verifyBase(
+async function verifyBase(
   { store, volume }: Catalog,
   { base, end }: Restorable,
   onProgress: (done: number, total: number) => void = () => undefined,
@@ -103,11 +114,11 @@ export async function tryRestore(
     if (made.notice.length > 0) progress('its subscriptions and pg_cron jobs are disabled for this trial');
     progress('starting PostgreSQL on it');
     // Unencrypted backups lack private keys, and the checks use a socket.
-    await startCluster({ root, timeoutMs: START_MS, wait: true, settings: { ssl: 'off' }, isTrial: true });
+    await startCluster({ root, timeoutMs: START_MS, settings: { ssl: 'off' }, isTrial: true });
     progress('checking all tables and B-tree indexes');
     return { base: made.base, lsn: made.lsn, ...(await checkAll(root)) };
   } finally {
-    if (made) await stopCluster({ root, mode: 'immediate', timeoutMs: STOP_MS, wait: true });
+    if (made) await stopCluster({ root, mode: 'immediate', timeoutMs: STOP_MS });
     await fs.rm(directory, { recursive: true, force: true });
   }
 }
@@ -165,4 +176,58 @@ async function withClient<T>(
   } finally {
     await client.end();
   }
+}
+
+/** `passphrase`: for earlier volumes with another key. Throws BACKUP_NONE, BACKUP_DAMAGED, BACKUP_LOG_GONE, BACKUP_KEY. */
+export async function verifyBackups(
+  catalog: Catalog,
+  passphrase: string | null,
+  options: VerifyOptions,
+): Promise<Verified[]> {
+  const own = await verifyVolume(catalog, await surveyBackups(catalog.store, catalog.volume), options);
+  const earlier: Verified[] = [];
+  for (const one of options.all && !options.base ? await earlierMains(catalog, passphrase) : [])
+    try {
+      if ('error' in one) throw one.error;
+      earlier.push(...(await verifyVolume(one.catalog, one.survey, options, { skipsEmptied: true })));
+    } catch (err) {
+      if (!isDbError(err) || options.signal?.aborted) throw err;
+      // The usual hints are about a volume that can get a new base backup.
+      const hint =
+        err.code === 'BACKUP_KEY' ? err.hint : `See what it can restore with: aurora backup list ${one.url}`;
+      throw reworded(err, aboutEarlier(one, err.message), { reaction: err.reaction, hint });
+    }
+  return [...earlier, ...own];
+}
+
+async function verifyVolume(
+  catalog: Catalog,
+  survey: Survey,
+  { base, all = false, meter, signal }: VerifyOptions,
+  { skipsEmptied = false } = {},
+): Promise<Verified[]> {
+  const ids = base ? [base] : survey.ids.slice(all ? 0 : -1);
+  const chosen = ids.map((id) => requireBase(survey, id));
+  const newest = chosen.at(-1);
+  if (!newest)
+    throw new DbError('BACKUP_NONE', 'no base backup is complete yet', {
+      hint: 'List the base backups with: aurora backup list',
+    });
+  if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);
+  const verified: Verified[] = [];
+  try {
+    for (const one of chosen) {
+      assertNotCancelled(signal);
+      const report = (done: number, total: number): void =>
+        meter?.report({ what: `verifying ${one.base.id}`, done, total, unit: 'objects' });
+      try {
+        verified.push(await verifyBase(catalog, one, report));
+      } catch (err) {
+        if (!skipsEmptied || !isEmptied(err)) throw err;
+      }
+    }
+  } finally {
+    meter?.end();
+  }
+  return verified;
 }

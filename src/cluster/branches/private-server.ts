@@ -4,7 +4,8 @@ import { unlessAborted } from '../../base/time/waiting.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
-import { Cluster } from '../records/cluster.js';
+import { withCluster } from '../operation/context.js';
+import type { OperationRequest } from '../operation/operation.js';
 
 /**
  * Nothing but the command works on the data. An automatic ANALYZE could otherwise store a sample of rows after
@@ -18,17 +19,16 @@ const SETTINGS = { autovacuum: 'off' };
  * Throws as startCompute and as `work`, and the reason of `signal`.
  */
 export function withPrivateServer<T>(
-  root: string,
-  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
+  { root, timeoutMs, signal }: OperationRequest & { readonly signal?: AbortSignal },
   work: (server: DefaultServer) => Promise<T>,
 ): Promise<T> {
-  return Cluster.use(root, async ({ layout, manifest }) => {
+  return withCluster({ root, timeoutMs, warn: refuseLoss }, async (context) => {
+    const { manifest } = context;
     const { volume } = manifest;
     const compute = manifest.computes[0]!;
     let mode: 'fast' | 'immediate' = 'immediate';
     try {
-      const options = { timeoutMs, wait: true, enough: signal, isPrivate: true, settings: SETTINGS };
-      await startCompute(layout, manifest, volume, compute, options);
+      await startCompute(context, compute, { enough: signal, isPrivate: true, settings: SETTINGS });
       signal?.throwIfAborted();
       const result = await unlessAborted(
         work({ host: volume.socketDir, port: compute.port, user: volume.superuser }),
@@ -37,7 +37,7 @@ export function withPrivateServer<T>(
       mode = 'fast';
       return result;
     } finally {
-      await stopCompute(layout, volume, compute, { mode, timeoutMs, wait: true, warn: refuseLoss });
+      await stopCompute(context, compute, { mode });
     }
   });
 }

@@ -10,6 +10,7 @@ import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection } from '../../pgwire/client/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
 import { clusterLayout } from '../directory/layout.js';
+import type { Operation } from '../operation/operation.js';
 import { homeOf } from './registry/branch-directory.js';
 import { changeBranches } from './registry/hosts.js';
 import { withPrivateServer } from './private-server.js';
@@ -37,13 +38,12 @@ export async function recordSettings(root: string, changes: readonly SettingChan
  * Throws as startCompute.
  */
 export async function applySettings(
-  root: string,
+  { root, timeoutMs, progress }: Operation,
   settings: Branch['settings'],
-  { timeoutMs, progress }: { readonly timeoutMs: number; readonly progress: (line: string) => void },
 ): Promise<void> {
   const changes = Object.entries(settings ?? {}).map(([name, value]) => ({ name, value }));
   if (changes.length === 0) return;
-  await withPrivateServer(root, { timeoutMs }, async (server) => {
+  await withPrivateServer({ root, timeoutMs }, async (server) => {
     const options = {
       ...server,
       applicationName: 'aurora config',

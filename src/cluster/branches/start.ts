@@ -1,14 +1,13 @@
 /** The start of a branch's computes, on its first use. */
-import { isDbError } from '../../base/errors.js';
+import { ignoring } from '../../base/errors.js';
+import { startOrUndo } from '../daemons/undo-start.js';
+import type { Cancellation } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
-import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { syncBranches } from './registry/hosts.js';
 import { homeOf, rootOfBranch } from './registry/branch-directory.js';
-
-const START_MS = 60_000;
 
 /**
  * Returns the branch's directory, which `onFound` gets before the start. The main branch is for `aurora
@@ -27,12 +26,8 @@ export async function ensureRunning(
   const { root, isDown, settings } = found;
   await onFound?.(root);
   if (!isDown) return root;
-  try {
-    await startOrUndo({ root, timeoutMs: START_MS, wait: true, settings }, cancellation);
-  } catch (err) {
-    // Another session was faster.
-    if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-  }
+  // Another session may be faster.
+  await startOrUndo({ root, settings, cancellation }).catch(ignoring('CLUSTER_RUNNING'));
   return root;
 }
 

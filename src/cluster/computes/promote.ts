@@ -4,23 +4,20 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { withCluster, type Context } from '../operation/context.js';
+import type { OperationRequest } from '../operation/operation.js';
 import { wakeComputes } from './sleep.js';
-import type { Manifest } from '../records/manifest.js';
 import { computeNamed, withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
-import { Cluster } from '../records/cluster.js';
 
 const ASK_MS = 3000;
 const POLL_MS = 50;
 
 type Ask = (name: string, method: 'GET' | 'POST', path: string) => Promise<ComputeStatus>;
 
-export interface PromoteOptions {
-  root: string;
+export interface PromoteOptions extends OperationRequest {
   name: string;
   /** Do not ask the primary. */
-  force: boolean;
-  timeoutMs: number;
-  progress?: (line: string) => void;
+  force?: boolean;
   /** Refuses a switchover that would cost the replica its own replication slots. */
   keepsSlots?: boolean;
   /** Is called if the primary runs, whose unlogged relations the replica will then lack. */
@@ -33,19 +30,19 @@ export interface PromoteOptions {
  * USAGE_SUCCESSOR, CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
  */
 export async function promote(options: PromoteOptions): Promise<{ port: number; tookMs: number }> {
-  return Cluster.use(options.root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
+  return withCluster(options, (context) =>
+    withComputes(context, async (computes, all) => {
       const needed = [...all, ...computes.lost(all)].filter(
         ({ name, role }) => name === options.name || (role === 'primary' && !options.force),
       );
-      const hasWoken = await wakeComputes(cluster, computes, needed);
-      return promoteOneOf(cluster.manifest, computes, hasWoken ? await computes.list() : all, options);
+      const hasWoken = await wakeComputes(context, computes, needed);
+      return promoteOneOf(context, computes, hasWoken ? await computes.list() : all, options);
     }),
   );
 }
 
 async function promoteOneOf(
-  manifest: Manifest,
+  { manifest, timeoutMs, progress }: Context,
   computes: Computes,
   all: readonly AnyCompute[],
   options: PromoteOptions,
@@ -72,26 +69,24 @@ async function promoteOneOf(
       throw new DbError('USAGE_SUCCESSOR', loss, {
         hint: 'Promote another replica, or move their consumers to slots on the primary, which survive a switchover, and drop these. If the primary does not work, give --force.',
       });
-    options.progress?.(`warning: ${loss}`);
+    progress(`warning: ${loss}`);
   }
   if (primary?.isRunning) options.onSwitchover?.();
   let asked = false;
   if (!options.force && primary?.isRunning) {
     try {
-      await requestSwitchover(primary.name, target.name, ask, options.timeoutMs);
+      await requestSwitchover(primary.name, target.name, ask, timeoutMs);
       asked = true;
-      options.progress?.(`the primary "${primary.name}" stops and hands over`);
+      progress(`the primary "${primary.name}" stops and hands over`);
     } catch (err) {
       // If the primary refuses, report its reason. If it does not answer, continue: that is what this command
       // is for.
       if (!isDbError(err) || !['NET_TIMEOUT', 'NET_CONTROL'].includes(err.code)) throw err;
-      options.progress?.(
-        `the primary "${primary.name}" does not answer (${errorMessage(err)}): it is overruled`,
-      );
+      progress(`the primary "${primary.name}" does not answer (${errorMessage(err)}): it is overruled`);
     }
   }
   if (!asked) await ask(target.name, 'POST', '/promote');
-  const deadline = Date.now() + options.timeoutMs;
+  const deadline = Date.now() + timeoutMs;
   const others = all.filter((compute) => compute.name !== target.name).map(({ name }) => name);
   for (;;) {
     const status = await ask(target.name, 'GET', '/status').catch(() => null);
@@ -115,7 +110,7 @@ async function promoteOneOf(
     if (asked && !(await running(primary!.name)) && status?.role === 'replica') {
       // The primary may have died before notifying its successor, in which case this command has to do that.
       asked = false;
-      options.progress?.(`the primary "${primary!.name}" has ended without handing over`);
+      progress(`the primary "${primary!.name}" has ended without handing over`);
       await ask(target.name, 'POST', '/promote').catch((err: unknown) => {
         if (!isDbError(err, 'USAGE_ROLE')) throw err; // it has taken over by itself
       });
@@ -151,7 +146,7 @@ async function requestSwitchover(primary: string, to: string, ask: Ask, timeoutM
   }
 }
 
-function isWriter(status: ComputeStatus | null): boolean {
+export function isWriter(status: ComputeStatus | null): boolean {
   return status?.role === 'primary' && ['running', 'throttled'].includes(status.state);
 }
 

@@ -1,6 +1,7 @@
 /** Reload: the primary stores changed settings files in the volume, then every replica reads them. */
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { shellWord } from '../../base/shell-word.js';
+import type { Say } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { wakeComputes } from './sleep.js';
 import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
@@ -16,7 +17,7 @@ interface Reloaded {
  * Makes the primary store changed settings files in the volume and reload them, then reloads all running
  * replicas. Throws NET_CONTROL, COMPUTE_*.
  */
-export async function reloadComputes(root: string, warn: (line: string) => void): Promise<void> {
+export async function reloadComputes(root: string, warn: Say): Promise<void> {
   await Cluster.use(root, async (cluster) =>
     withComputes(cluster, async (computes, all) => {
       const primary = all.find(({ role }) => role === 'primary');

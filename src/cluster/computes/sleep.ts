@@ -30,7 +30,6 @@ const BUSY_PAUSE_MS = 500;
 const KEEP_AWAKE_MS = 2000;
 
 type Place = Pick<VolumeInfo, 'socketDir'>;
-type Opened = Pick<Cluster, 'layout' | 'manifest'>;
 
 const hasActivator = ({ socketDir }: Place, name: string): boolean =>
   existsSync(activatorSocketPath(socketDir, name));
@@ -71,7 +70,7 @@ export function setSuspendAfter(root: string, name: string, ms: number | null): 
 }
 
 async function setIdleTime(
-  { layout, manifest }: Opened,
+  { layout, manifest }: Cluster,
   computes: Computes,
   compute: AnyCompute,
   ms: number | null,
@@ -169,7 +168,7 @@ export async function wakeHere(place: Place, name: string, timeoutMs = WAKE_MS):
  * Wakes any of these computes that are asleep, on any host. Returns false if none was. Throws COMPUTE_WAKE.
  */
 export async function wakeComputes(
-  { manifest }: Opened,
+  { manifest }: Cluster,
   computes: Computes,
   wanted: readonly AnyCompute[],
 ): Promise<boolean> {

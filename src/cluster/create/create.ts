@@ -27,6 +27,7 @@ import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/secur
 import { majorOfDirectory } from '../../storage/import/import-source.js';
 import { createNodes, openSourceCluster } from '../../storage/import/import.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
+import type { Say } from '../operation/operation.js';
 import { withBindir } from '../records/cluster-record.js';
 import { makeComputeDirectories, outsideNotice } from '../files/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
@@ -423,8 +424,6 @@ async function initdbInto(
   if (options.network) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), neighbours(authNetwork));
   if (options.isOpenToAll) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), everybody(authNetwork));
 }
-
-type Say = (line: string) => void;
 
 export interface DataSource extends NodeSource {
   readonly systemIdentifier: string;

@@ -4,8 +4,9 @@
  * or when its host went down, is started again.
  */
 import { controlSocketPath } from '../../compute/control/status.js';
-import { isDbError, withHint } from '../../base/errors.js';
+import { ignoring, isDbError, withHint } from '../../base/errors.js';
 import { inParallel } from '../../base/time/in-parallel.js';
+import type { Say } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import type { Autostart, Manifest } from '../records/manifest.js';
 import { computePid } from '../directory/running.js';
@@ -18,7 +19,7 @@ const SUSPEND_MS = 30_000;
 export interface AutostartOptions {
   /** False: `start` returns before the server is up. */
   readonly wait: boolean;
-  readonly progress?: ((line: string) => void) | undefined;
+  readonly progress: Say;
   /** No further branch is started once it fires. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -38,15 +39,15 @@ export async function autostartBranches(
     try {
       const autostart = missingStart(branch.root);
       if (!autostart) return;
-      progress?.(`starting branch "${branch.name}"`);
+      progress(`starting branch "${branch.name}"`);
       await start(branch.root, autostart.settings);
       hasStarted = true;
       if (wait && autostart.isAsleep) await suspendIfIdle(branch.root);
     } catch (err) {
-      if (isDbError(err, 'CLUSTER_TIMEOUT')) progress?.(`branch "${branch.name}" is still starting`);
+      if (isDbError(err, 'CLUSTER_TIMEOUT')) progress(`branch "${branch.name}" is still starting`);
       // Another command may have started it meanwhile.
       else if (!isDbError(err, 'CLUSTER_RUNNING') || missingStart(branch.root))
-        progress?.(`warning: branch "${branch.name}": ${withHint(err)}`);
+        progress(`warning: branch "${branch.name}": ${withHint(err)}`);
     }
   });
   return hasStarted;
@@ -61,10 +62,10 @@ function missingStart(root: string): Autostart | undefined {
 function suspendIfIdle(root: string): Promise<void> {
   return Cluster.use(root, async ({ manifest: { volume, computes } }) => {
     const socket = controlSocketPath(volume.socketDir, computes[0]!.name);
-    await controlRequest(socket, 'POST', '/suspend', SUSPEND_MS).catch((err: unknown) => {
-      // A client has already connected, or the primary has moved to another host.
-      if (!['COMPUTE_BUSY', 'COMPUTE_ASLEEP', 'USAGE_ROLE'].some((code) => isDbError(err, code))) throw err;
-    });
+    // A client may have connected already, or the primary may have moved to another host.
+    await controlRequest(socket, 'POST', '/suspend', SUSPEND_MS).catch(
+      ignoring('COMPUTE_BUSY', 'COMPUTE_ASLEEP', 'USAGE_ROLE'),
+    );
   });
 }
 

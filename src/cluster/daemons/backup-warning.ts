@@ -6,6 +6,7 @@ import { errorMessage } from '../../base/errors.js';
 import { formatLsn, lsn } from '../../engine/lsn.js';
 import { BRANCHES_DIRECTORY } from '../../storage/directories.js';
 import { loadLastUpload, type LastUpload } from '../../storage/volume/archive/last-upload.js';
+import { isHeard, type Say } from '../operation/operation.js';
 import type { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 
@@ -13,7 +14,7 @@ type Uploads = readonly (LastUpload | 'none')[];
 type Nodes = readonly { readonly id: string; readonly dir: string }[];
 
 interface WarningOptions {
-  readonly warn?: ((line: string) => void) | undefined;
+  readonly warn: Say;
   /** Returns the name of the branch in a directory. */
   readonly nameOfBranch?: (root: string) => string;
 }
@@ -43,11 +44,11 @@ export function lackAfterStop(all: Uploads, isContinued: boolean): string | null
 
 /** `nodes`: those that have just stopped. `cluster`: null for a standalone node. */
 export function warnOfUnarchived(
-  cluster: Pick<Cluster, 'layout' | 'manifest'> | null,
+  cluster: Cluster | null,
   nodes: Nodes,
   { warn, nameOfBranch }: WarningOptions,
 ): void {
-  if (!warn) return;
+  if (!isHeard(warn)) return;
   const whose = (id: string): string => {
     if (!cluster) return id === '' ? '' : ` of volume ${id}`;
     const { layout, manifest } = cluster;

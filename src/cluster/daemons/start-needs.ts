@@ -4,6 +4,7 @@ import { findPostgres, hasPostgres, postgresOf, type PgInstall } from '../../pos
 import type { DbError } from '../../base/errors.js';
 import { unwritableIn } from '../files/file-trouble.js';
 import type { ClusterLayout } from '../directory/layout.js';
+import type { Say } from '../operation/operation.js';
 import type { Manifest, VolumeInfo } from '../records/manifest.js';
 import { assertOwner } from '../directory/owner.js';
 
@@ -27,11 +28,11 @@ export async function storeBindir(
 }
 
 /** Says which programs take the place of those that were named and are gone. Throws as postgresOf() if none do. */
-export async function warnOfMovedPrograms(volume: VolumeInfo, say?: (line: string) => void): Promise<void> {
+export async function warnOfMovedPrograms(volume: VolumeInfo, say: Say): Promise<void> {
   const { pgBindir } = volume;
   if (pgBindir === null || hasPostgres(pgBindir)) return;
   const { bindir, version } = await postgresOf(volume);
-  say?.(
+  say(
     `warning: PostgreSQL is no longer in ${pgBindir}, so ${version} in ${bindir} is used. Choose one for good with: aurora restart --pg-bindir DIR`,
   );
 }

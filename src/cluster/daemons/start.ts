@@ -1,5 +1,7 @@
 /** Starts this host's daemons that are not running: storage nodes, then the primary, then replicas. */
 import { controlSocketPath } from '../../compute/control/status.js';
+import { withCluster, type Context } from '../operation/context.js';
+import type { Operation, OperationRequest } from '../operation/operation.js';
 import { finishStop, storesUnlogged } from './stop-progress.js';
 import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
@@ -44,17 +46,15 @@ import { storeBindir, unwritableForStart, warnOfMovedPrograms } from './start-ne
 import { lastStartOf } from './last-start.js';
 
 /** A command can be undone only while its beginning is in the history: after a weekend, or after it has loaded a dump. */
-export const DEVELOPMENT_HISTORY = { timeMs: 7 * 86_400_000, bytes: 4 * 2 ** 30 };
+const DEVELOPMENT_HISTORY = { timeMs: 7 * 86_400_000, bytes: 4 * 2 ** 30 };
 
-export interface StartOptions {
-  root: string;
+export interface StartOptions extends OperationRequest {
   /** Listen on this port from now on. */
   port?: number | undefined;
   /** Listen on these addresses from now on. */
   network?: Network | null;
   /** Only the address to listen on was given, so one that was chosen for other hosts stays. */
   keepsAdvertise?: boolean;
-  timeoutMs: number;
   /**
    * Fires when the caller stops waiting. The remaining daemons are still spawned, and finish starting on
    * their own.
@@ -64,8 +64,8 @@ export interface StartOptions {
   superuser?: string | undefined;
   /** The directory of PostgreSQL's programs from now on, for all branches of this major version. */
   pgBindir?: string | undefined;
-  /** False: return once the compute's process runs; it continues to start by itself. */
-  wait: boolean;
+  /** False: return once the compute's process runs; it continues to start by itself. Default: true. */
+  wait?: boolean;
   /** PostgreSQL's log goes here instead of the compute's own directory. */
   logFile?: string | undefined;
   /** Settings for PostgreSQL's command line (-o "-c name=value"). */
@@ -81,9 +81,10 @@ export interface StartOptions {
    * not affected.
    */
   leaveOut?: Lsn | undefined;
-  progress?: (line: string) => void;
   hooks?: StartHooks;
 }
+
+type Start = StartOptions & Context & { readonly wait: boolean };
 
 /** Both null on a host that has storage nodes only, and while a restore waits for other hosts. */
 export interface Started {
@@ -98,22 +99,24 @@ export interface Started {
  * daemon's error. After CLUSTER_TIMEOUT all daemons have been spawned and continue to start, as with pg_ctl.
  */
 export async function startCluster(options: StartOptions): Promise<Started> {
-  return Cluster.use(options.root, async ({ layout, manifest }) => {
+  return withCluster(options, async (context) => {
+    const { layout, manifest, timeoutMs, progress } = context;
+    const { enough, hooks, wait = true } = options;
     if (options.pgBindir !== undefined) await storeBindir(layout, manifest, options.pgBindir);
     const start = (): Promise<Started> =>
-      whileStartingHere(layout, options, () => startMissing(layout, manifest, options)).catch(
-        (err: unknown) => {
-          const isKnown = isDbError(err, 'CLUSTER_RUNNING') || (isDbError(err, 'CLUSTER_DENIED') && err.hint);
-          throw (isKnown ? null : unwritableForStart(layout, manifest)) ?? err;
-        },
-      );
+      whileStartingHere(layout, { ...context, hooks }, () =>
+        startMissing({ ...options, ...context, wait }),
+      ).catch((err: unknown) => {
+        const isKnown = isDbError(err, 'CLUSTER_RUNNING') || (isDbError(err, 'CLUSTER_DENIED') && err.hint);
+        throw (isKnown ? null : unwritableForStart(layout, manifest)) ?? err;
+      });
     if (manifest.volume.isBranch) {
       assertHomeRuns(layout);
       return start();
     }
-    const { timeoutMs, enough, progress } = options;
+
     const startBranches = (wait: boolean): Promise<boolean> =>
-      autostartBranches(manifest, { wait, progress, signal: options.hooks?.signal }, (root, settings) =>
+      autostartBranches(manifest, { wait, progress, signal: hooks?.signal }, (root, settings) =>
         startCluster({ root, settings, timeoutMs, enough, wait }),
       );
     let started: Started;
@@ -122,16 +125,12 @@ export async function startCluster(options: StartOptions): Promise<Started> {
     } catch (err) {
       if (isDbError(err, 'CLUSTER_TIMEOUT')) await startBranches(false);
       if (isDbError(err) && /^(?:CLUSTER_TIMEOUT|COMPUTE_)/.test(err.code))
-        for (const line of await whyRestoreWaits(manifest)) progress?.(line);
-      if (
-        !isDbError(err, 'CLUSTER_RUNNING') ||
-        manifest.standing !== 'here' ||
-        !(await startBranches(options.wait))
-      )
+        for (const line of await whyRestoreWaits(manifest)) progress(line);
+      if (!isDbError(err, 'CLUSTER_RUNNING') || manifest.standing !== 'here' || !(await startBranches(wait)))
         throw err;
       return alreadyStarted(options.root);
     }
-    await startBranches(options.wait);
+    await startBranches(wait);
     return started;
   });
 }
@@ -155,11 +154,8 @@ function assertHomeRuns(branch: ClusterLayout): void {
   });
 }
 
-async function startMissing(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  options: StartOptions,
-): Promise<Started> {
+async function startMissing(options: Start): Promise<Started> {
+  const { layout, manifest, progress } = options;
   const started: string[] = [];
   let dropSpare: (() => void) | undefined;
   try {
@@ -173,10 +169,10 @@ async function startMissing(
     if (options.redoVerify && restoringNode(manifest)) throw needsAllPages();
     if (options.redoVerify !== undefined) manifest.setRedoVerify(options.redoVerify);
     if (options.leaveOut !== undefined) manifest.addLeftOut(formatLsn(options.leaveOut));
-    const { superuser = manifest.volume.superuser } = options;
-    const volume = { ...manifest.volume, superuser };
-    if (waitsForHosts(manifest, options)) {
-      await startStorage(layout, manifest, volume, options, started);
+    const { volume } = manifest;
+    const { superuser = volume.superuser } = options;
+    if (waitsForHosts(options)) {
+      await startStorage(options, started);
       return { port: null, computePid: null };
     }
     const [compute] = manifest.computes;
@@ -184,23 +180,23 @@ async function startMissing(
     if (!compute || runs !== null) {
       const socket = compute && controlSocketPath(volume.socketDir, compute.name);
       const isStopping = socket !== undefined && (await storesUnlogged(socket));
-      const storage = await startStorage(layout, manifest, volume, options, started);
+      const storage = await startStorage(options, started);
       if (isStopping) {
         // The stop may have been waiting for these storage nodes.
         await finishStop(runs!, socket, options);
-        return await startMissing(layout, manifest, options);
+        return await startMissing(options);
       }
-      const replicas = await startReplicas(layout, manifest, volume, options);
+      const replicas = await startReplicas(options);
       if (storage !== 'nothing' || replicas) return { port: compute?.port ?? null, computePid: runs };
       throw new DbError('CLUSTER_RUNNING', `cluster "${layout.root}" is already running`, {
         hint: `Check it with: aurora status -D ${shellWord(layout.root)}`,
       });
     }
-    await warnOfMovedPrograms(volume, options.progress);
+    await warnOfMovedPrograms(volume, progress);
     const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
     // A daemon that was killed a moment ago may have left a PostgreSQL that still holds the port.
     await evictFormerPostgres(current, volume.socketDir, compute.port, {
-      info: () => options.progress?.('waiting for the former PostgreSQL to end'),
+      info: () => progress('waiting for the former PostgreSQL to end'),
     });
     const port = options.port ?? compute.port;
     await assertPortFree(
@@ -212,35 +208,24 @@ async function startMissing(
       manifest.setComputePort(compute.name, port);
     }
     linkSocket(layout, volume, port);
-    const name = computeDaemonName(compute.name);
-    if (!volume.isBranch) dropSpare = spawnSpare(layout, name);
-    const inTime = (await startStorage(layout, manifest, volume, options, started)) !== 'late';
-    options.progress?.('starting the compute: electing an epoch, making a data directory from storage');
-    const tls = await memberTls(layout, volume, `compute:${compute.name}`);
-    const config = computeConfig(layout, manifest, volume, { ...compute, port }, tls, options);
-    await giveDestinations(layout, volume);
-    const spec = {
-      kind: 'compute',
-      name,
-      runDir: layout.run,
-      logFile: daemonLogFile(layout, name),
-      config,
-    } as const;
+    if (!volume.isBranch) dropSpare = spawnSpare(layout, computeDaemonName(compute.name));
+    const inTime = (await startStorage(options, started)) !== 'late';
+    progress('starting the compute: electing an epoch, making a data directory from storage');
     const waits = options.wait && inTime;
     const autostart = { settings: options.settings ?? {} };
     let pid: number;
     try {
-      ({ pid } = await startDaemon(spec, options.timeoutMs, waits ? 'ready' : 'spawned', options.enough));
+      pid = await spawnCompute(options, { ...compute, port }, { ...options, wait: waits });
       if (options.wait && !inTime) throw notInTime(layout);
     } catch (err) {
       if (!isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
       manifest.setAutostart(autostart);
-      await startReplicas(layout, manifest, volume, { ...options, wait: false });
+      await startReplicas({ ...options, wait: false });
       throw notInTime(layout);
     }
     manifest.setAutostart(autostart);
     if (waits && superuser !== manifest.volume.superuser) manifest.setSuperuser(superuser);
-    await startReplicas(layout, manifest, volume, options);
+    await startReplicas(options);
     return { port, computePid: pid };
   } catch (err) {
     if (isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
@@ -252,20 +237,20 @@ async function startMissing(
 }
 
 /** Whether no compute can start yet, on the first host of a restore on several. Reports the missing hosts. */
-function waitsForHosts(manifest: Manifest, { progress }: StartOptions): boolean {
+function waitsForHosts({ manifest, progress }: Context): boolean {
   if (manifest.volume.isBranch || !manifest.cluster.isSpread) return false;
   const [restore] = localMembers(manifest).flatMap(({ dir }) => loadPendingRestore(dir) ?? []);
   const awaited = restore && awaitedHosts(restore, manifest.stored.configuration);
   if (!awaited || awaited.members.length === 0) return false;
-  progress?.(awaitedText(awaited));
+  progress(awaitedText(awaited));
   if (awaited.obstacle === null) return false;
-  progress?.(
+  progress(
     `the primary cannot start yet: ${awaited.obstacle}. Run "aurora start" again when the hosts have joined`,
   );
   return true;
 }
 
-function notInTime({ root }: ClusterLayout): DbError {
+export function notInTime({ root }: Pick<ClusterLayout, 'root'>): DbError {
   return new DbError('CLUSTER_TIMEOUT', 'server did not start in time', {
     hint: `It continues to start. Check it with: aurora status -D ${shellWord(root)}`,
   });
@@ -275,82 +260,75 @@ function notInTime({ root }: ClusterLayout): DbError {
  * Starts the replicas that are not running. A failure is only a warning, and the others still start. Returns
  * false if none was started.
  */
-async function startReplicas(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  volume: VolumeInfo,
-  options: StartOptions,
-): Promise<boolean> {
+async function startReplicas(options: Start): Promise<boolean> {
+  const { layout, manifest, progress } = options;
   const down = manifest.computes.filter(
     ({ name, role }) => role === 'replica' && computePid(layout, name) === null,
   );
   if (down.length > 0)
-    options.progress?.(`starting replica${down.length > 1 ? 's' : ''} ${down.map((c) => c.name).join(', ')}`);
+    progress(`starting replica${down.length > 1 ? 's' : ''} ${down.map((c) => c.name).join(', ')}`);
   const results = await Promise.allSettled(
-    down.map((compute) =>
-      startCompute(layout, manifest, volume, compute, { ...options, logFile: undefined }),
-    ),
+    down.map((compute) => startCompute(options, compute, { ...options, logFile: undefined })),
   );
   // An interrupted start has killed them itself.
   const isInterrupted = options.hooks?.signal?.aborted;
   for (const result of results)
-    if (result.status === 'rejected' && !isInterrupted)
-      options.progress?.(`warning: ${withHint(result.reason)}`);
+    if (result.status === 'rejected' && !isInterrupted) progress(`warning: ${withHint(result.reason)}`);
   return results.some((result) => result.status === 'fulfilled');
 }
 
-/**
- * Starts one compute of the cluster. `isPrivate`: it has no TCP port and no link to its socket, and does not
- * sleep. `isRestart`: a stop that is recorded meanwhile stays recorded. Throws CLUSTER_PORT_IN_USE, and its daemon's error.
- */
+interface ComputeStart extends Pick<
+  StartOptions,
+  'wait' | 'enough' | 'superuser' | 'logFile' | 'settings' | 'asBefore' | 'isTrial'
+> {
+  /** It has no TCP port and no link to its socket, and does not sleep. */
+  isPrivate?: boolean;
+  /** A stop that is recorded meanwhile stays recorded. */
+  isRestart?: boolean;
+}
+
+/** Starts one compute of the cluster. Throws CLUSTER_PORT_IN_USE, and its daemon's error. */
 export async function startCompute(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  volume: VolumeInfo,
+  context: Context,
   compute: ComputeInfo,
-  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore'> & {
-    isPrivate?: boolean;
-    isRestart?: boolean;
-  },
+  options: ComputeStart = {},
 ): Promise<number> {
+  const { volume } = context.manifest;
   const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
   await evictFormerPostgres(current, volume.socketDir, compute.port, { info: () => undefined });
   if (!options.isPrivate) {
     await assertPortFree(compute.port, `Stop the server that uses it; compute "${compute.name}" needs it.`);
-    linkSocket(layout, volume, compute.port);
+    linkSocket(context.layout, volume, compute.port);
   }
+  return spawnCompute(context, compute, options);
+}
+
+async function spawnCompute(context: Context, compute: ComputeInfo, options: ComputeStart): Promise<number> {
+  const { layout, manifest, timeoutMs } = context;
+  const { volume } = manifest;
+  const { isPrivate, isRestart, wait = true, enough } = options;
   const name = computeDaemonName(compute.name);
   const tls = await memberTls(layout, volume, `compute:${compute.name}`);
   const config = {
-    ...computeConfig(layout, manifest, volume, compute, tls, options),
-    ...(options.isPrivate && { tcp: false, suspendAfterMs: null }),
+    ...computeConfig(context, compute, tls, options),
+    ...(isPrivate && { tcp: false, suspendAfterMs: null }),
   };
-  await giveDestinations(layout, volume);
-  const isUnrecorded = options.isPrivate ?? options.isRestart;
-  const { pid } = await startDaemon(
-    { kind: 'compute', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config, isUnrecorded },
-    options.timeoutMs,
-    options.wait ? 'ready' : 'spawned',
-    options.enough,
-  );
-  return pid;
+  if (volume.isBranch) await writeDestinations(volume.socketDir, branchRules(layout.root).allowed);
+  const spec = { ...placeOf(layout, name), config, isUnrecorded: isPrivate ?? isRestart };
+  return (await startDaemon({ kind: 'compute', ...spec }, timeoutMs, wait ? 'ready' : 'spawned', enough)).pid;
 }
 
-async function giveDestinations({ root }: ClusterLayout, { isBranch, socketDir }: VolumeInfo): Promise<void> {
-  if (isBranch) await writeDestinations(socketDir, branchRules(root).allowed);
+function placeOf(layout: ClusterLayout, name: string): Record<'name' | 'runDir' | 'logFile', string> {
+  return { name, runDir: layout.run, logFile: daemonLogFile(layout, name) };
 }
 
 /**
  * Starts the storage nodes that are not running. If no node is running, ports that other programs have taken
  * are replaced. `late` means that too few nodes are up for commits, but more are still starting.
  */
-async function startStorage(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  volume: VolumeInfo,
-  options: StartOptions,
-  started: string[],
-): Promise<'nothing' | 'started' | 'late'> {
+async function startStorage(options: Start, started: string[]): Promise<'nothing' | 'started' | 'late'> {
+  const { layout, manifest, progress, enough } = options;
+  const { volume } = manifest;
   const isRunning = (node: StorageNodeInfo): boolean => storagePid(layout, node.id) !== null;
   const ours = localMembers(manifest);
   for (const { id } of ours) await cancelPendingRestart(layout.run, storageDaemonName(id));
@@ -368,12 +346,8 @@ async function startStorage(
   }
   const down = localMembers(manifest).filter((node) => !isRunning(node));
   if (down.length > 0)
-    options.progress?.(
-      `starting storage node${down.length > 1 ? 's' : ''} ${down.map((n) => n.id).join(', ')}`,
-    );
-  const results = await Promise.allSettled(
-    down.map((node) => startStorageNode(layout, manifest, volume, node, options.timeoutMs, options.enough)),
-  );
+    progress(`starting storage node${down.length > 1 ? 's' : ''} ${down.map((n) => n.id).join(', ')}`);
+  const results = await Promise.allSettled(down.map((node) => startStorageNode(options, node, { enough })));
   const isLate = (result: PromiseSettledResult<number>): boolean =>
     result.status === 'rejected' && isDbError(result.reason, 'CLUSTER_TIMEOUT');
   down.forEach((node, i) => {
@@ -387,8 +361,7 @@ async function startStorage(
   if (without((result) => result.status === 'rejected' && !isLate(result)) < volume.writeQuorum)
     throw failures.find((failure) => !isLate(failure))!.reason;
   for (const failure of failures)
-    if (!options.enough?.aborted || !isLate(failure))
-      options.progress?.(`warning: ${withHint(failure.reason)}`);
+    if (!enough?.aborted || !isLate(failure)) progress(`warning: ${withHint(failure.reason)}`);
   if (without((result) => result.status === 'rejected') < volume.writeQuorum) return 'late';
   return results.some((result) => result.status === 'fulfilled' || isLate(result)) ? 'started' : 'nothing';
 }
@@ -399,35 +372,19 @@ function localMembers({ stored }: Manifest): StorageNodeInfo[] {
   return stored.storageNodes.filter((node) => node.dir !== '' && members.has(node.id));
 }
 
-/** Starts one storage node of the cluster. `isRestart`: as for startCompute(). */
+/** Starts one storage node of the cluster. */
 export async function startStorageNode(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  volume: VolumeInfo,
+  context: Cluster & Pick<Operation, 'timeoutMs'>,
   node: StorageNodeInfo,
-  timeoutMs: number,
-  enough?: AbortSignal,
-  isRestart = false,
+  { enough, isRestart = false }: Pick<ComputeStart, 'enough' | 'isRestart'> = {},
 ): Promise<number> {
+  const { layout, manifest, timeoutMs } = context;
   assertNodeDirectory(node);
   recordWalDirectory(node.dir);
-  const name = storageDaemonName(node.id);
-  const tls = await memberTls(layout, volume, `node:${node.id}`, hostNames(node.host));
-  const config = storageConfig(layout, manifest, volume, node, tls);
-  const { pid } = await startDaemon(
-    {
-      kind: 'storage',
-      name,
-      runDir: layout.run,
-      logFile: daemonLogFile(layout, name),
-      config,
-      isUnrecorded: isRestart,
-    },
-    timeoutMs,
-    'ready',
-    enough,
-  );
-  return pid;
+  const tls = await memberTls(layout, manifest.volume, `node:${node.id}`, hostNames(node.host));
+  const config = storageConfig(context, node, tls);
+  const spec = { ...placeOf(layout, storageDaemonName(node.id)), config, isUnrecorded: isRestart };
+  return (await startDaemon({ kind: 'storage', ...spec }, timeoutMs, 'ready', enough)).pid;
 }
 
 /** Throws CLUSTER_NODE_MISSING. */
@@ -445,12 +402,11 @@ export function assertNodeDirectory(node: StorageNodeInfo): void {
 
 /** The configuration of a storage node's daemon. */
 export function storageConfig(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  volume: VolumeInfo,
+  { layout, manifest }: Cluster,
   node: StorageNodeInfo,
   tls: TlsFiles | null,
 ): Record<string, unknown> {
+  const { volume } = manifest;
   const { firstVolume, mainId, historyMs, isForDevelopment } = manifest.cluster;
   const { volumeId } = firstVolume;
   return {
@@ -476,13 +432,12 @@ export function storageConfig(
 
 /** The configuration of a compute's daemon. */
 export function computeConfig(
-  layout: ClusterLayout,
-  manifest: Manifest,
-  volume: VolumeInfo,
+  { layout, manifest, timeoutMs }: Context,
   compute: ComputeInfo,
   tls: TlsFiles | null,
-  options: Pick<StartOptions, 'timeoutMs' | 'logFile' | 'settings' | 'asBefore' | 'isTrial'>,
+  options: ComputeStart,
 ): Record<string, unknown> {
+  const { volume } = manifest;
   const own = manifest.computeOptions(compute.name);
   const isAsBefore = options.asBefore?.some(({ name }) => name === compute.name);
   const last = isAsBefore ? lastStartOf(layout, compute.name) : null;
@@ -512,7 +467,7 @@ export function computeConfig(
     secretFile: layout.secret,
     tls,
     configuration: manifest.configuration,
-    superuser: volume.superuser,
+    superuser: options.superuser ?? volume.superuser,
     postgresMajor: volume.postgresMajor,
     pgBindir: volume.pgBindir,
     pgBindirs: volume.pgBindirs,
@@ -527,7 +482,7 @@ export function computeConfig(
     startOptions: settings ?? {},
     cacheBytes: own.cacheBytes ?? volume.cacheBytes ?? null,
     ...(own.suspendAfterMs !== undefined && { suspendAfterMs: own.suspendAfterMs }),
-    electTimeoutMs: options.timeoutMs,
+    electTimeoutMs: timeoutMs,
     resetsFile: layout.resets,
     copiedFile: layout.copied,
     followDir: layout.follow,

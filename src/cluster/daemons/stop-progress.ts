@@ -3,15 +3,13 @@ import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, hasErrno, isDbError } from '../../base/errors.js';
 import { gone } from '../../base/daemon/pid-file.js';
 import { shortBytes } from '../../terminal/units.js';
+import type { Operation } from '../operation/operation.js';
 import { controlRequest } from './control-client.js';
 
 const ASK_EVERY_MS = 2000;
 
-export interface StopPatience {
-  /** The longest wait without any progress. */
-  readonly timeoutMs: number;
-  readonly progress?: ((line: string) => void) | undefined;
-}
+/** Here `timeoutMs` is the longest wait without any progress. */
+type StopPatience = Pick<Operation, 'timeoutMs' | 'progress'>;
 
 /** As waitForStop(), for a daemon of this host. */
 export function untilComputeGone(pid: number, socket: string, patience: StopPatience): Promise<boolean> {
@@ -30,7 +28,7 @@ export async function storesUnlogged(socket: string): Promise<boolean> {
 
 /** Lets a start wait for such a stop. Throws CLUSTER_BUSY. */
 export async function finishStop(pid: number, socket: string, patience: StopPatience): Promise<void> {
-  patience.progress?.('waiting for the primary to finish its stop');
+  patience.progress('waiting for the primary to finish its stop');
   const isGone = await untilComputeGone(pid, socket, patience).catch((err: unknown) =>
     isDbError(err, 'CLUSTER_TIMEOUT') ? false : Promise.reject(err),
   );
@@ -67,7 +65,7 @@ export async function waitForStop(
         unlogged.totalBytes === 0
           ? 'waiting for the last checkpoint, after which unlogged tables are stored'
           : `storing unlogged tables: ${shortBytes(storedBytes)} of ${shortBytes(unlogged.totalBytes)}`;
-      if (line !== shown) progress?.((shown = line));
+      if (line !== shown) progress((shown = line));
     }
     if (performance.now() < deadlineMs) continue;
     if (!unlogged) return endsWithin(0);

@@ -11,6 +11,8 @@ import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { stopFailurePath } from '../../compute/dirs.js';
 import { unlessAbsentNow } from '../../base/absent-files.js';
+import { withCluster, type Context } from '../operation/context.js';
+import { operationOf, type Operation, type OperationRequest, type Say } from '../operation/operation.js';
 import { recordAutostart } from './autostart.js';
 import { warnOfUnarchived } from './backup-warning.js';
 import { controlRequest } from './control-client.js';
@@ -51,13 +53,14 @@ const NO_QUORUM_MS = 2000;
 /** The longest that replicas wait for the primary's stop. It is less than they would need to take over. */
 const PRIMARY_FIRST_MS = 3000;
 
-export interface StopOptions {
-  root: string;
-  mode: StopMode;
-  timeoutMs: number;
-  wait: boolean;
-  progress?: ((line: string) => void) | undefined;
-  warn?: ((line: string) => void) | undefined;
+export interface StopManner {
+  /** Default: fast. */
+  mode?: StopMode;
+  /** False: only signal the computes. The storage nodes then run until a stop that waits. Default: true. */
+  wait?: boolean;
+}
+
+export interface StopOptions extends OperationRequest, StopManner {
   /** Returns the name of the branch in a directory, for its messages. */
   nameOfBranch?: (root: string) => string;
 }
@@ -67,10 +70,12 @@ export interface StopOptions {
  * running, and CLUSTER_TIMEOUT if the server does not shut down in time (it continues to shut down, as with
  * pg_ctl).
  */
-export async function stopCluster(options: StopOptions): Promise<void> {
+export async function stopCluster(request: StopOptions): Promise<void> {
+  const { mode = 'fast', wait = true, nameOfBranch } = request;
+  const options = { ...operationOf(request), mode, wait, nameOfBranch };
   const found = findDaemons(clusterLayout(options.root));
   const wereMoved = await endFormerDaemons(found);
-  if (wereMoved) options.progress?.(ENDED_MOVED);
+  if (wereMoved) options.progress(ENDED_MOVED);
   restorePidFiles(found);
   try {
     await stopDaemons(options, false, found);
@@ -82,7 +87,7 @@ export async function stopCluster(options: StopOptions): Promise<void> {
       await stopUnlisted(found, 'storage', options),
     ];
     if (!wereMoved && !ended.includes(true)) throw err;
-    if (isUnusable) options.warn?.(`warning: ${withHint(err)}`);
+    if (isUnusable) options.warn(`warning: ${withHint(err)}`);
   }
 }
 
@@ -95,11 +100,12 @@ function isWithoutManifest(err: unknown): boolean {
  * all daemons that were found, of which the files may name only some.
  */
 async function stopDaemons(
-  options: StopOptions,
+  options: Operation & StopOptions & Required<StopManner>,
   isWithCluster: boolean,
   processes: readonly FoundDaemon[] = [],
 ): Promise<void> {
-  return Cluster.use(options.root, async ({ layout, manifest }) => {
+  return withCluster(options, async (context) => {
+    const { layout, manifest, progress, warn } = context;
     const volume = manifest.volume;
     useSpareSpace(layout);
     if (isWithCluster) await recordAutostart(manifest);
@@ -108,10 +114,12 @@ async function stopDaemons(
     for (const { run } of [layout, ...branchLayouts(layout)])
       for (const name of wantedIn(run)) recordUnwanted(run, name);
     // Always wait for branches, because the storage nodes must not stop before they have.
-    const { warn, progress, nameOfBranch = path.basename } = options;
+    const { nameOfBranch = path.basename } = options;
     for (const root of runningBranches(layout)) {
-      const onBranch = (say: StopOptions['progress']): StopOptions['progress'] =>
-        say && ((line) => say(`${line}, on branch "${nameOfBranch(root)}"`));
+      const onBranch =
+        (say: Say): Say =>
+        (line) =>
+          say(`${line}, on branch "${nameOfBranch(root)}"`);
       await stopDaemons(
         { ...options, root, wait: true, warn: onBranch(warn), progress: onBranch(progress) },
         true,
@@ -121,7 +129,7 @@ async function stopDaemons(
     const running = [...manifest.computes, ...past].filter(({ name }) => computePid(layout, name) !== null);
     const found = running.length > 0;
     if (found)
-      options.progress?.(
+      progress(
         `stopping ${running.length > 1 ? `the computes ${running.map((c) => c.name).join(', ')}` : 'the compute'} (${options.mode})`,
       );
     const full = manifest.cluster.storageNodes.flatMap(({ id, dir }) =>
@@ -132,7 +140,7 @@ async function stopDaemons(
     const nodeIds = { voters: votersOf(manifest.configuration), full };
     const stopped = new AbortController();
     await Promise.all([
-      stopInOrder(layout, volume, running, options).finally(() => stopped.abort()),
+      stopInOrder(context, running, options).finally(() => stopped.abort()),
       ...(hurries
         ? running.map(({ name }) => hurryWithoutQuorum(volume, nodeIds, name, stopped.signal, options))
         : []),
@@ -143,9 +151,7 @@ async function stopDaemons(
     const hadUnlisted = await stopUnlisted(processes, 'compute', options);
     const nodes = manifest.storageNodes.filter((node) => isStorageActive(layout, node.id));
     if (nodes.length > 0)
-      options.progress?.(
-        `stopping storage node${nodes.length > 1 ? 's' : ''} ${nodes.map((n) => n.id).join(', ')}`,
-      );
+      progress(`stopping storage node${nodes.length > 1 ? 's' : ''} ${nodes.map((n) => n.id).join(', ')}`);
     const ended = await Promise.all(
       nodes.map((node) =>
         endDaemon(
@@ -163,7 +169,7 @@ async function stopDaemons(
       });
     const hadUnlistedNodes = await stopUnlisted(processes, 'storage', options);
     for (const { dir } of manifest.storageNodes) if (dir !== '') removePoolOf(dir);
-    warnOfUnarchived({ layout, manifest }, nodes, options);
+    warnOfUnarchived(context, nodes, options);
     if (!found && nodes.length === 0 && !hadUnlisted && !hadUnlistedNodes)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`);
   });
@@ -181,16 +187,15 @@ async function endReader({ run }: ClusterLayout, name: string): Promise<void> {
  * buffers, and starts warm. A primary that is asked to stop causes no failover.
  */
 export async function stopInOrder(
-  layout: ClusterLayout,
-  volume: VolumeInfo,
+  context: Context,
   computes: readonly { readonly name: string; readonly role: string }[],
-  options: StopOptions,
+  { mode = 'fast', wait }: StopManner = {},
 ): Promise<void> {
   const stop = (some: typeof computes): Promise<unknown> =>
-    Promise.all(some.map((compute) => stopCompute(layout, volume, compute, options)));
-  const last = computes.filter(({ role }) => role === 'replica' && options.mode === 'fast');
+    Promise.all(some.map((compute) => stopCompute(context, compute, { mode, wait })));
+  const last = computes.filter(({ role }) => role === 'replica' && mode === 'fast');
   const first = stop(computes.filter((compute) => !last.includes(compute)));
-  const patience = AbortSignal.timeout(Math.min(PRIMARY_FIRST_MS, options.timeoutMs));
+  const patience = AbortSignal.timeout(Math.min(PRIMARY_FIRST_MS, context.timeoutMs));
   // Its failure is reported below, once the replicas have been told to stop.
   if (last.length > 0) await untilStopped(first, patience).catch(() => undefined);
   const [ofFirst, ofLast] = await Promise.allSettled([first, stop(last)]);
@@ -207,7 +212,7 @@ async function hurryWithoutQuorum(
   { voters, full }: Record<'voters' | 'full', readonly string[]>,
   name: string,
   stopped: AbortSignal,
-  { progress }: Pick<StopOptions, 'progress'>,
+  { progress }: Operation,
 ): Promise<void> {
   const socket = controlSocketPath(socketDir, name);
   let committed: string | null = null;
@@ -231,7 +236,7 @@ async function hurryWithoutQuorum(
       ).length;
       const lacks = role === 'primary' && up < writeQuorum && !unlogged;
       if (lacks && lacked) {
-        progress?.(
+        progress(
           `${up} of ${voters.length} storage nodes ${full.length > 0 ? 'accept WAL' : 'are left'}: the primary stops without a last checkpoint`,
         );
         await controlRequest(socket, 'POST', '/stop?mode=immediate', ASK_IMMEDIATE_MS);
@@ -267,45 +272,46 @@ function runningBranches(home: ClusterLayout): string[] {
  * CLUSTER_TIMEOUT.
  */
 export async function stopCompute(
-  layout: ClusterLayout,
-  volume: VolumeInfo,
+  context: Context,
   compute: { readonly name: string; readonly role: string },
-  options: Pick<StopOptions, 'mode' | 'timeoutMs' | 'wait' | 'progress' | 'warn'>,
+  { mode = 'fast', wait = true }: StopManner = {},
 ): Promise<boolean> {
+  const { layout, manifest, timeoutMs, warn } = context;
+  const { volume } = manifest;
   const name = computeDaemonName(compute.name);
   recordUnwanted(layout.run, name);
   const pid = runningPid(layout.run, name);
   if (pid === null) return false;
-  const immediate = options.mode === 'immediate';
+  const immediate = mode === 'immediate';
   const failureFile = stopFailurePath(volume.socketDir, compute.name);
   unlessAbsentNow(() => rmSync(failureFile), undefined, 'EACCES', 'EROFS', 'ENOTDIR');
   await controlRequest(
     controlSocketPath(volume.socketDir, compute.name),
     'POST',
-    `/stop?mode=${options.mode}`,
-    Math.min(immediate ? ASK_IMMEDIATE_MS : ASK_MS, options.timeoutMs),
+    `/stop?mode=${mode}`,
+    Math.min(immediate ? ASK_IMMEDIATE_MS : ASK_MS, timeoutMs),
   ).catch((err: unknown) => {
     // A daemon whose control socket does not answer gets a signal instead: SIGTERM for a fast stop, SIGQUIT
     // for an immediate one.
     if (!(err instanceof DbError)) throw err;
     signalTo(pid, immediate ? 'SIGQUIT' : 'SIGTERM');
   });
-  if (!options.wait) return true;
+  if (!wait) return true;
   // A daemon that does not react is killed, and its PostgreSQL with it. All acknowledged data is on the
   // storage nodes.
-  if (immediate && !(await gone(pid, Math.min(IMMEDIATE_MS, options.timeoutMs)))) signalTo(pid, 'SIGKILL');
-  if (!(await untilComputeGone(pid, controlSocketPath(volume.socketDir, compute.name), options))) {
+  if (immediate && !(await gone(pid, Math.min(IMMEDIATE_MS, timeoutMs)))) signalTo(pid, 'SIGKILL');
+  if (!(await untilComputeGone(pid, controlSocketPath(volume.socketDir, compute.name), context))) {
     const kind = compute.role === 'replica' ? 'replica' : 'compute';
     const who = compute.role === 'primary' ? 'server' : `${kind} "${compute.name}"`;
     throw new DbError('CLUSTER_TIMEOUT', `${who} does not shut down`, {
       hint:
-        options.mode === 'smart'
+        mode === 'smart'
           ? 'The "-m fast" option disconnects sessions instead of waiting for them.'
           : 'Try again with "-m immediate".',
     });
   }
   await endDaemon(layout.run, name, 'SIGTERM', 0);
   const failure = unlessAbsentNow(() => readFileSync(failureFile, 'utf8'), '', 'EACCES', 'ENOTDIR');
-  if (failure !== '') options.warn?.(`warning: ${failure}`);
+  if (failure !== '') warn(`warning: ${failure}`);
   return true;
 }

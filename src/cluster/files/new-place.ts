@@ -26,6 +26,8 @@ import { DbError, isDbError } from '../../base/errors.js';
 import { renewSecret } from '../../net/security/secret.js';
 import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { isOfThisHost } from '../network.js';
+import { withCluster, type Context } from '../operation/context.js';
+import type { OperationRequest, Say } from '../operation/operation.js';
 import { freePort, portIsFree } from '../ports.js';
 import { shellWord } from '../../base/shell-word.js';
 import { unassignedPort } from '../records/cluster-ports.js';
@@ -41,8 +43,6 @@ import { placeOf, realPath } from '../directory/place.js';
 import { computeDaemonName, computePid, runningPid, storageDaemonName } from '../directory/running.js';
 import { keepSpareSecret } from '../records/spare-copies.js';
 
-type Say = (line: string) => void;
-
 /**
  * Runs a start of daemons under the start lock (whileStarting), after adapting the cluster to its location.
  * Every start goes through here. Throws what whileStarting and settleInPlace throw.
@@ -56,6 +56,16 @@ export function whileStartingHere<T>(
     await settleInPlace(layout, turn.progress);
     return work();
   });
+}
+
+/** As whileStartingHere(), with the request's cluster open. */
+export function whileStartingIn<T>(
+  request: OperationRequest & Pick<StartTurn, 'hooks'>,
+  work: (context: Context) => Promise<T>,
+): Promise<T> {
+  return withCluster(request, (context) =>
+    whileStartingHere(context.layout, { ...context, hooks: request.hooks }, () => work(context)),
+  );
 }
 
 /**

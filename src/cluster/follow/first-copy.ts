@@ -9,10 +9,12 @@ import { errorMessage } from '../../base/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { openBaseBackup } from '../../storage/import/base-backup.js';
 import { createNodes } from '../../storage/import/import.js';
-import type { Progress } from '../../terminal/progress.js';
 import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from '../create/create.js';
+import { startCluster } from '../daemons/start.js';
 import { clusterLayout } from '../directory/layout.js';
 import { assertEmpty } from '../files/new-directory.js';
+import { Interrupt } from '../operation/interrupt.js';
+import { operationOf, type Operation } from '../operation/operation.js';
 import { assertPortFree } from '../ports.js';
 import { adaptSettings } from './backup-settings.js';
 import { takeBaseBackup } from './base-backup.js';
@@ -21,7 +23,7 @@ import { releaseSlot } from './follower.js';
 import { checkSecret, ownSlot, resolveSource, type SourceOptions } from './source-url.js';
 import { surveySource } from './survey.js';
 
-export interface FirstCopyOptions extends ClusterOptions, Omit<SourceOptions, 'warn'> {
+export interface FirstCopyOptions extends Operation, Omit<ClusterOptions & SourceOptions, keyof Operation> {
   url: string;
   /** The source cluster's file "secret". */
   sourceSecret?: string | undefined;
@@ -31,19 +33,24 @@ export interface FirstCopyOptions extends ClusterOptions, Omit<SourceOptions, 'w
   maxRate?: string | undefined;
   /** Follow although this host's collations have other versions. */
   ignoresCollations?: boolean | undefined;
-  meter?: Pick<Progress, 'report' | 'end'>;
+}
+
+/** Cancelling undoes a copy that is not complete. Throws as copySource() and startCluster(). */
+export async function copyAndStart(options: FirstCopyOptions): Promise<void> {
+  await Interrupt.overruling(options.cancellation, (signal) => copySource({ ...options, signal }));
+  await startCluster(operationOf(options));
 }
 
 /** A failure leaves the directory and the source as they were. Throws FOLLOW_*, PSQL_CONNECT, and as buildCluster(). */
-export async function copySource(options: FirstCopyOptions): Promise<CreatedCluster> {
-  const { progress, signal, meter, warn = () => undefined } = options;
+async function copySource(options: FirstCopyOptions): Promise<CreatedCluster> {
+  const { progress, signal, meter, warn } = options;
   const layout = clusterLayout(options.root);
   assertEmpty(layout.root);
   await assertPortFree(options.port, 'Choose another one with -p.');
   const fileSecret = options.sourceSecret === undefined ? null : loadFileSecret(options.sourceSecret);
   const connection = await resolveSource(options.url, options);
   const name = sourceName({ connection });
-  progress?.(`checking ${name}`);
+  progress(`checking ${name}`);
   const probe = await connectToPrimary({ connection });
   const isCluster = await checkSecret(probe, fileSecret).finally(() => probe.destroy());
   const { major, superuser, tablespaces, warnings, ...survey } = await surveySource(connection, {
@@ -61,19 +68,19 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
 
   const open = async (install: PgInstall, scratch: string, secret: Buffer): Promise<DataSource> => {
     source = { connection, slot: ownSlot(layout), isCluster };
-    progress?.(`creating replication slot "${source.slot}" on the source`);
+    progress(`creating replication slot "${source.slot}" on the source`);
     const client = await connectToPrimary(source);
     await client.ensureSlot(source.slot).finally(() => client.destroy());
     const { checkpoint = 'spread', maxRate } = options;
     const slow = checkpoint === 'spread' ? ', which can take minutes (--checkpoint fast hurries it)' : '';
-    progress?.(`copying the source after its next checkpoint${slow}`);
+    progress(`copying the source after its next checkpoint${slow}`);
     await fs.mkdir(directory, { recursive: true, mode: 0o700 });
     const onProgress = (done: number, total: number): void =>
-      meter?.report({ what: 'copying the source', done, total, unit: 'kB' });
+      meter.report({ what: 'copying the source', done, total, unit: 'kB' });
     const { slot } = source;
     const wanted = { install, connection, name: slot, tablespaces, checkpoint, maxRate, signal, onProgress };
     const dataDir = await advancingSlot(source, warn, () =>
-      takeBaseBackup(directory, wanted).finally(() => meter?.end()),
+      takeBaseBackup(directory, wanted).finally(() => meter.end()),
     );
     const running = isCluster
       ? null

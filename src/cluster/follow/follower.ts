@@ -5,6 +5,7 @@ import { dropSlot, readSource, sourceName, type Source } from '../../compute/rep
 import { DbError, isDbError } from '../../base/errors.js';
 import { clusterLayout } from '../directory/layout.js';
 import { shellWord } from '../../base/shell-word.js';
+import type { Operation } from '../operation/operation.js';
 import { volumeMode } from '../status/mode.js';
 import { withWriter, type Writer } from '../status/writer.js';
 
@@ -12,8 +13,7 @@ const POLL_MS = 50;
 
 /** Asks until `result` is not null. `late` begins the message of CLUSTER_TIMEOUT. Also throws CLUSTER_NOT_RUNNING. */
 export async function awaitWriter<T>(
-  root: string,
-  timeoutMs: number,
+  { root, timeoutMs }: Operation,
   late: string,
   result: (status: ComputeStatus, writer: Writer) => T | null | Promise<T | null>,
 ): Promise<T> {
@@ -30,6 +30,14 @@ export async function awaitWriter<T>(
     });
     if (found !== null) return found;
   }
+}
+
+/** Makes a follower that runs on this host read its source again. */
+export function restartFollower({ root, timeoutMs, warn }: Operation): Promise<void> {
+  return withWriter(root, async (writer) => {
+    if (writer?.compute.isHere) await writer.order('/source/restart', timeoutMs);
+    else if (writer) warn(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
+  });
 }
 
 /** Throws VOLUME_NOT_FOLLOWING, INSPECT_NO_NODE. */

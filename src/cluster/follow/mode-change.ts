@@ -3,25 +3,27 @@ import { finalCheckpoint } from '../../compute/follow/mode-change.js';
 import { eachServer, readSource, sourceName, writeSource } from '../../compute/replication/source.js';
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
 import { DbError, isDbError } from '../../base/errors.js';
-import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
+import { formatLsn, parseLsn } from '../../engine/lsn.js';
 import { copyNotice } from '../branches/copy-notice.js';
 import { newestCommit } from '../branches/create/create.js';
 import { wakeComputes } from '../computes/sleep.js';
-import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
+import { withCluster, type Context } from '../operation/context.js';
+import type { Operation } from '../operation/operation.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
 import { volumeMode } from '../status/mode.js';
 import { withNodes } from '../connections/node-clients.js';
 import { awaitWriter, dropAdvice, notFollowing, releaseSlot } from './follower.js';
 import { resolveSource, type SourceOptions } from './source-url.js';
 
-export interface PromoteOptions {
-  readonly root: string;
-  readonly force: boolean;
-  readonly after: Lsn | null;
-  readonly createsSlot: boolean;
-  readonly timeoutMs: number;
+export interface PromoteOptions extends Operation {
+  /** Promote without knowing that the source has stopped, or that all its WAL has arrived. */
+  readonly force?: boolean;
+  /** The LSN of the source's shutdown checkpoint. */
+  readonly after?: string | undefined;
+  /** Create the slot "former_source". Default: only if the source is a cluster. */
+  readonly createsSlot?: boolean;
 }
 
 export interface Promoted {
@@ -39,19 +41,15 @@ export interface PromotionCheck {
 }
 
 /** Changes nothing. Throws FOLLOW_OBSTACLE, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
-export async function rehearsePromotion(root: string, timeoutMs: number): Promise<PromotionCheck> {
-  if ((await volumeMode(root)).mode !== 'following') throw notFollowing();
-  return { notice: (await orderWriter(root, '/source/check', timeoutMs)).notice };
+export async function rehearsePromotion(operation: Operation): Promise<PromotionCheck> {
+  if ((await volumeMode(operation.root)).mode !== 'following') throw notFollowing();
+  return { notice: (await orderWriter(operation, '/source/check')).notice };
 }
 
 /** May be repeated. Throws FOLLOW_INCOMPLETE, FOLLOW_OBSTACLE, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
-export function promoteMain({
-  root,
-  force,
-  after,
-  createsSlot,
-  timeoutMs,
-}: PromoteOptions): Promise<Promoted> {
+export function promoteMain(options: PromoteOptions): Promise<Promoted> {
+  const { root, force, createsSlot } = options;
+  const after = options.after === undefined ? null : parseLsn(options.after);
   const layout = clusterLayout(root);
   return whileChanging(layout, async () => {
     const { mode, hasFollowed } = await volumeMode(root);
@@ -64,9 +62,9 @@ export function promoteMain({
     });
     const isDue = mode === 'following';
     const { epoch, notice } = isDue
-      ? await orderWriter(root, `/source/promote?${terms.toString()}`, timeoutMs)
+      ? await orderWriter(options, `/source/promote?${terms.toString()}`)
       : { epoch: 0, notice: [] as string[] };
-    await awaitWriter(root, timeoutMs, 'main is not writable yet', (status) => {
+    await awaitWriter(options, 'main is not writable yet', (status) => {
       if (status.follow && status.epoch! > epoch) throw unchanged('promotion', 'still follows');
       return !status.follow && ['running', 'throttled', 'asleep'].includes(status.state) ? true : null;
     });
@@ -97,20 +95,16 @@ export function promoteMain({
   });
 }
 
-export interface DemoteOptions extends SourceOptions {
-  readonly root: string;
-  /** The cluster that follows this one, and is to take over. */
-  readonly url: string;
-  readonly timeoutMs: number;
-}
-
-/** Returns the position of the shutdown checkpoint. May be repeated. Throws FOLLOW_*, CLUSTER_*. */
-export async function demoteMain(options: DemoteOptions): Promise<{ lsn: string }> {
-  const { root, timeoutMs } = options;
-  const connection = await resolveSource(options.url, options);
-  return Cluster.use(root, (cluster) =>
-    whileChanging(cluster.layout, async () => {
-      if ((await volumeMode(root)).mode === 'primary') await stopWriting(cluster, connection, timeoutMs);
+/**
+ * `url`: the cluster that follows this one, and is to take over. Returns the position of the shutdown checkpoint. May be
+ * repeated. Throws FOLLOW_*, CLUSTER_*.
+ */
+export async function demoteMain(options: Operation & SourceOptions, url: string): Promise<{ lsn: string }> {
+  const { root } = options;
+  const connection = await resolveSource(url, options);
+  return withCluster(options, (context) =>
+    whileChanging(context.layout, async () => {
+      if ((await volumeMode(root)).mode === 'primary') await stopWriting(context, connection);
       const checkpoint = finalCheckpoint(await (await volumeMode(root)).state());
       if (checkpoint !== null) return { lsn: formatLsn(checkpoint) };
       throw new DbError('VOLUME_FOLLOWING', 'main follows another server already', { reaction: 'usage' });
@@ -118,22 +112,22 @@ export async function demoteMain(options: DemoteOptions): Promise<{ lsn: string 
   );
 }
 
-async function stopWriting(cluster: Cluster, connection: string, timeoutMs: number): Promise<void> {
-  const { root, follow } = cluster.layout;
+async function stopWriting(context: Context, connection: string): Promise<void> {
+  const { follow } = context.layout;
   await assertFollows(connection);
-  await withComputes(cluster, async (computes, all) => {
+  await withComputes(context, async (computes, all) => {
     const primary = all.find(({ role }) => role === 'primary');
     if (!primary) return;
     assertHere(primary, 'Demote');
-    await wakeComputes(cluster, computes, [primary]);
+    await wakeComputes(context, computes, [primary]);
   });
   await writeSource(follow, { connection, slot: FORMER_SOURCE_SLOT, isCluster: true });
-  const { epoch } = await orderWriter(root, '/source/demote', timeoutMs).catch(async (err: unknown) => {
+  const { epoch } = await orderWriter(context, '/source/demote').catch(async (err: unknown) => {
     // After any other error the order may have arrived.
     if ((err as DbError).code === 'FOLLOW_INCOMPLETE') await writeSource(follow, null);
     throw err;
   });
-  await awaitWriter(root, timeoutMs, 'main has not been demoted yet', (status) => {
+  await awaitWriter(context, 'main has not been demoted yet', (status) => {
     if (status.follow) return true;
     if (status.state === 'running' && status.epoch! > epoch) throw unchanged('demotion', 'is writable again');
     return null;
@@ -155,15 +149,11 @@ async function assertFollows(connection: string): Promise<void> {
 }
 
 /** Sends an order as soon as the writer is ready for it. Returns its epoch and its lines. Throws the writer's refusal. */
-function orderWriter(
-  root: string,
-  path: string,
-  timeoutMs: number,
-): Promise<{ epoch: number; notice: string[] }> {
-  return awaitWriter(root, timeoutMs, 'the compute is not ready', async ({ epoch }, writer) => {
+function orderWriter(operation: Operation, path: string): Promise<{ epoch: number; notice: string[] }> {
+  return awaitWriter(operation, 'the compute is not ready', async ({ epoch }, writer) => {
     if (epoch === null) return null;
     try {
-      const { notice = [] } = (await writer.order(path, timeoutMs)) as { notice?: string[] };
+      const { notice = [] } = (await writer.order(path, operation.timeoutMs)) as { notice?: string[] };
       return { epoch, notice };
     } catch (err) {
       if (isDbError(err, 'COMPUTE_NOT_READY')) return null;

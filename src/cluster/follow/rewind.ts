@@ -9,6 +9,7 @@ import { readCopy } from '../branches/copy-notice.js';
 import { makeBranch } from '../branches/create/create.js';
 import { MAIN } from '../branches/registry/registry.js';
 import { openEmptyWriter } from '../computes/own-writer.js';
+import type { Context } from '../operation/context.js';
 import { Cluster } from '../records/cluster.js';
 import { changeMain } from '../replace/change-main.js';
 import { freeName } from '../restore/in-place.js';
@@ -23,24 +24,17 @@ export interface Rewound {
   readonly keptAs: string;
 }
 
-interface RewindOptions {
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
-  /** Stores the source. */
-  readonly store: () => Promise<void>;
-}
-
 /**
- * Null if main follows already, and has nothing that the source lacks. The caller holds the lock for changes. Throws
- * FOLLOW_DIVERGED, MOMENT_TOO_OLD, and as changeMain().
+ * Null if main follows already, and has nothing that the source lacks. `store` stores the source. The caller holds
+ * the lock for changes. Throws FOLLOW_DIVERGED, MOMENT_TOO_OLD, and as changeMain().
  */
 export async function rewindMain(
-  cluster: Cluster,
+  context: Context,
   theirs: Timeline,
-  { timeoutMs, progress, store }: RewindOptions,
+  store: () => Promise<void>,
 ): Promise<Rewound | null> {
-  const { root: home } = cluster.layout;
-  await finishReplacements(cluster, { timeoutMs, progress });
+  const { root: home, timeoutMs, progress } = context;
+  await finishReplacements(context);
   const { mode, commitLsn } = await volumeMode(home);
   const end = parseLsn(commitLsn);
   const { state, files } = await withNodes(home, 'rewind', (nodes) => readCopy(nodes, end));
@@ -61,9 +55,9 @@ export async function rewindMain(
   const keptAs = freeName(home);
   const from = { name: MAIN, moment: { kind: 'lsn', lsn: at } } as const;
   const temporary = `rewinding-${keptAs}`;
-  const options = { timeoutMs, progress, isLocked: true };
-  await replaceVolume(cluster, { identity: MAIN, temporary }, options, async (journal) => {
-    const wanted = { root: home, name: temporary, from, expiresAt: null, progress };
+
+  await replaceVolume(context, { identity: MAIN, temporary, isLocked: true }, async (journal) => {
+    const wanted = { root: home, name: temporary, from, progress };
     const { branch: next, root } = await makeBranch(home, wanted);
     const prepare = async (): Promise<void> => {
       await Cluster.use(root, async (branch) => {
@@ -73,7 +67,7 @@ export async function rewindMain(
       await store();
     };
     const following = { timeline: theirs.id, prepare };
-    await changeMain(cluster, journal, { next, aside: keptAs, following, timeoutMs, progress });
+    await changeMain(context, journal, { next, aside: keptAs, following });
   });
   return { lsn: formatLsn(at), keptAs };
 }

@@ -12,9 +12,11 @@ import {
 } from '../../compute/replication/source.js';
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
 import type { Timeline } from '../../engine/copies/timeline.js';
-import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
+import { DbError, ignoring, isDbError, type ErrorCode } from '../../base/errors.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { startCluster } from '../daemons/start.js';
+import { withCluster } from '../operation/context.js';
+import { operationOf, type Operation } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
@@ -22,19 +24,15 @@ import { withStorage } from '../replace/change-main.js';
 import { withComputes } from '../status/all-computes.js';
 import { volumeMode } from '../status/mode.js';
 import { withWriter } from '../status/writer.js';
-import { awaitWriter, dropAdvice, notFollowing, releaseSlot } from './follower.js';
+import { awaitWriter, dropAdvice, notFollowing, releaseSlot, restartFollower } from './follower.js';
 import { rewindMain, type Rewound } from './rewind.js';
 import { checkSecret, ownSlot, resolveSource, type SourceOptions } from './source-url.js';
 import { assertNoObstacles, synchronousObstacles } from './survey.js';
 
-export interface ResumeOptions extends SourceOptions {
-  readonly root: string;
+export interface ResumeOptions extends Operation, Omit<SourceOptions, 'warn'> {
   readonly url: string;
   /** Return main to the last point that it has in common with the source. */
-  readonly rewinds: boolean;
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
-  readonly warn: (line: string) => void;
+  readonly rewinds?: boolean;
 }
 
 /**
@@ -42,16 +40,17 @@ export interface ResumeOptions extends SourceOptions {
  * CLUSTER_*.
  */
 export async function resumeFollowing(options: ResumeOptions): Promise<Rewound | null> {
-  const { root, timeoutMs, progress } = options;
+  const { root, rewinds = false } = options;
   const connection = await resolveSource(options.url, options);
-  const rewound = await Cluster.use(root, (cluster) =>
-    whileChanging(cluster.layout, async () => {
-      const { source, timeline } = await meetSource(cluster, connection, options.rewinds);
+  // The warnings of a rewind are among its progress lines.
+  const rewound = await withCluster({ ...options, warn: options.progress }, (context) =>
+    whileChanging(context.layout, async () => {
+      const { source, timeline } = await meetSource(context, connection, rewinds);
       const store = async (): Promise<void> => {
-        await writeSource(cluster.layout.follow, source);
+        await writeSource(context.layout.follow, source);
       };
-      return withStorage(cluster, timeoutMs, async () => {
-        const result = options.rewinds ? await rewindMain(cluster, timeline, { ...options, store }) : null;
+      return withStorage(context, async () => {
+        const result = rewinds ? await rewindMain(context, timeline, store) : null;
         if (result) return result;
         if ((await volumeMode(root)).mode === 'primary')
           throw new DbError('VOLUME_NOT_FOLLOWING', 'main has a primary of its own', {
@@ -63,14 +62,8 @@ export async function resumeFollowing(options: ResumeOptions): Promise<Rewound |
       });
     }),
   );
-  await startCluster({ root, timeoutMs, wait: true, progress }).catch((err: unknown) => {
-    if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-  });
-  await withWriter(root, async (writer) => {
-    if (writer?.compute.isHere) await writer.order('/source/restart', timeoutMs);
-    else if (writer)
-      options.warn(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
-  });
+  await startCluster(operationOf(options)).catch(ignoring('CLUSTER_RUNNING'));
+  await restartFollower(options);
   return rewound;
 }
 
@@ -99,8 +92,8 @@ async function meetSource(
 }
 
 /** Waits until the follower receives WAL, and its PostgreSQL runs. Throws the reason why it cannot continue. */
-export function awaitStreaming(root: string, timeoutMs: number): Promise<FollowStatus> {
-  return awaitWriter(root, timeoutMs, "main does not show the source's commits yet", ({ follow, state }) => {
+export function awaitStreaming(operation: Operation): Promise<FollowStatus> {
+  return awaitWriter(operation, "main does not show the source's commits yet", ({ follow, state }) => {
     if (follow?.state === 'streaming' && state !== 'starting') return follow;
     if (!follow || !(['failed', 'stopped'].includes(follow.state) || follow.code === 'INGEST_STOPPED'))
       return null;
@@ -112,7 +105,7 @@ export function awaitStreaming(root: string, timeoutMs: number): Promise<FollowS
  * Ends the stream, forgets the source on all hosts that run a compute, and drops the slot. Main stays read-only.
  * Throws FOLLOW_NO_SOURCE if the slot may be left, VOLUME_NOT_FOLLOWING.
  */
-export function stopFollowing(root: string, timeoutMs: number): Promise<{ source: string; slot: string }> {
+export function stopFollowing({ root, timeoutMs }: Operation): Promise<{ source: string; slot: string }> {
   const layout = clusterLayout(root);
   return whileChanging(layout, async () => {
     const source = await readSource(layout.follow);

@@ -17,8 +17,9 @@ import { retrying } from '../../base/time/waiting.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { awaitWriter, notFollowing } from '../follow/follower.js';
-import type { Promoted, PromotionCheck } from '../follow/mode-change.js';
+import type { Promoted, PromotionCheck, PromoteOptions } from '../follow/mode-change.js';
 import { ownSlot } from '../follow/source-url.js';
+import type { Operation } from '../operation/operation.js';
 import { withWriter } from '../status/writer.js';
 import { awaitConsistent } from './start.js';
 
@@ -34,37 +35,30 @@ const ANSWER_MS = 30_000;
 const COMPARISON_MS = 7 * 86_400_000;
 
 /** Throws VOLUME_NOT_FOLLOWING, CLUSTER_*. */
-export function logicalStatus(root: string, timeoutMs: number): Promise<FollowStatus> {
-  return awaitWriter(root, timeoutMs, 'the compute is not ready', ({ follow, state }) => {
+export function logicalStatus(operation: Operation): Promise<FollowStatus> {
+  return awaitWriter(operation, 'the compute is not ready', ({ follow, state }) => {
     if (!follow && state !== 'starting') throw notFollowing();
     return follow ?? null;
   });
 }
 
-export interface Waiting {
-  readonly timeoutMs: number;
-  /** Is told what the command is waiting for. */
-  readonly warn: (line: string) => void;
+/** `warn` is told what the command is waiting for. */
+export interface Waiting extends Operation {
   /** For a promotion: objects that main could not create are no obstacle. */
   readonly allowsMissing?: boolean;
 }
 
 /** Gives an order that needs the source, again if following is interrupted meanwhile. */
-function order<T>(
-  root: string,
-  name: string,
-  { timeoutMs, warn, allowsMissing }: Waiting,
-  workMs = timeoutMs,
-): Promise<T> {
+function order<T>(waiting: Waiting, name: string, workMs = waiting.timeoutMs): Promise<T> {
+  const { root, timeoutMs, warn, allowsMissing } = waiting;
   const said = new Set<string>();
   const note = (text: string): void => {
     if (!said.has(text)) warn(`note: ${text}`);
     said.add(text);
   };
   const give = async (): Promise<T> => {
-    await awaitConsistent(root, Math.min(timeoutMs, CONNECTING_MS), (doing) =>
-      note(`main is not consistent yet: ${doing}`),
-    );
+    const progress = (doing: string): void => note(`main is not consistent yet: ${doing}`);
+    await awaitConsistent({ ...waiting, timeoutMs: Math.min(timeoutMs, CONNECTING_MS), progress });
     const answer = withWriter(root, async (writer) => {
       if (!writer) throw new DbError('COMPUTE_NOT_READY', 'no primary is running');
       return (await writer.order(
@@ -82,15 +76,14 @@ function order<T>(
 }
 
 /** Throws FOLLOW_*, COMPUTE_BUSY, CLUSTER_*. */
-export const verifyLogical = (root: string, waiting: Waiting): Promise<Verified> =>
-  order(root, 'verify', waiting);
+export const verifyLogical = (waiting: Waiting): Promise<Verified> => order(waiting, 'verify');
 
 const NO_PASSWORDS =
   'note: roles have no passwords here. Set them with ALTER ROLE before applications connect';
 
 /** Compares all tables, so that the promotion need not. Throws FOLLOW_OBSTACLE if any differ. */
-export async function rehearseLogical(root: string, waiting: Waiting): Promise<PromotionCheck> {
-  const verified = await order<Verified>(root, 'verify', waiting, COMPARISON_MS);
+export async function rehearseLogical(waiting: Waiting): Promise<PromotionCheck> {
+  const verified = await order<Verified>(waiting, 'verify', COMPARISON_MS);
   if (!(waiting.allowsMissing ? isOtherwiseEqual(verified) : verified.isEqual))
     throw new DbError('FOLLOW_OBSTACLE', `main differs from the source in ${differing(verified)}`, {
       hint: remedyOf(verified),
@@ -117,7 +110,7 @@ async function cleanSource({ connection, slot }: LogicalSource): Promise<void> {
 }
 
 /** Removes all that was created at the source. Main stays read-only. May be repeated. Throws FOLLOW_NO_SOURCE. */
-export function stopLogical(root: string, timeoutMs: number): Promise<{ source: string; slot: string }> {
+export function stopLogical({ root, timeoutMs }: Operation): Promise<{ source: string; slot: string }> {
   const layout = clusterLayout(root);
   return whileChanging(layout, async () => {
     const source = await readLogicalSource(layout.follow);
@@ -136,8 +129,8 @@ export function stopLogical(root: string, timeoutMs: number): Promise<{ source: 
 }
 
 /** It does not hold the cluster's lock, since it may take hours. Returns lines for the user. */
-async function compareBeforePromotion(root: string, waiting: Waiting): Promise<string[]> {
-  const { follow } = await awaitWriter(root, waiting.timeoutMs, 'the compute is not ready', (status) =>
+async function compareBeforePromotion(waiting: Waiting): Promise<string[]> {
+  const { follow } = await awaitWriter(waiting, 'the compute is not ready', (status) =>
     status.state === 'starting' ? null : status,
   );
   if (!follow?.logical) return [];
@@ -146,17 +139,17 @@ async function compareBeforePromotion(root: string, waiting: Waiting): Promise<s
     waiting.warn(
       `note: comparing ${count} tables with the source, for the first time since they were copied`,
     );
-  return (await order<{ notice: string[] }>(root, 'compare', waiting, COMPARISON_MS)).notice;
+  return (await order<{ notice: string[] }>(waiting, 'compare', COMPARISON_MS)).notice;
 }
 
 /** May be repeated until it has returned. Throws FOLLOW_INCOMPLETE, and as verifyLogical(). */
-export async function promoteLogical(root: string, force: boolean, waiting: Waiting): Promise<Promoted> {
-  const { timeoutMs } = waiting;
-  const compared = force ? [] : await compareBeforePromotion(root, waiting);
+export async function promoteLogical(waiting: Waiting & Pick<PromoteOptions, 'force'>): Promise<Promoted> {
+  const { root, timeoutMs, force } = waiting;
+  const compared = force ? [] : await compareBeforePromotion(waiting);
   const layout = clusterLayout(root);
   return whileChanging(layout, async () => {
     const running = (late: string): Promise<{ follow?: FollowStatus }> =>
-      awaitWriter(root, timeoutMs, late, (status) =>
+      awaitWriter(waiting, late, (status) =>
         ['running', 'throttled'].includes(status.state) ? status : null,
       );
     let promoted: LogicalPromotion = { lsn: '0/0', notice: [] };
@@ -167,7 +160,7 @@ export async function promoteLogical(root: string, force: boolean, waiting: Wait
         async (writer) =>
           (await writer!.order(`/logical/promote?ms=${timeoutMs}&force`, timeoutMs)) as LogicalPromotion,
       );
-    else if (follow) promoted = await order(root, 'promote', waiting);
+    else if (follow) promoted = await order(waiting, 'promote');
     if ((await running('main is not writable yet')).follow)
       throw new DbError('FOLLOW_INCOMPLETE', 'the promotion has not taken place', {
         hint: 'Run the command again.',

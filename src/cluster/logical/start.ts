@@ -12,11 +12,12 @@ import type { Exclusions } from '../../engine/copies/logical-state.js';
 import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
 import { createCluster, type ClusterOptions } from '../create/create.js';
 import { startCluster } from '../daemons/start.js';
+import { operationOf, type Operation } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertEmpty } from '../files/new-directory.js';
-import { awaitWriter, notFollowing } from '../follow/follower.js';
+import { awaitWriter, notFollowing, restartFollower } from '../follow/follower.js';
 import { ownSlot, resolveSource, type SourceOptions } from '../follow/source-url.js';
 import { assertPortFree } from '../ports.js';
 import { followsLogically } from '../status/mode.js';
@@ -40,9 +41,9 @@ export interface LogicalOptions {
   ignoresCollations?: boolean | undefined;
 }
 
-export interface StartOptions extends LogicalOptions, ClusterOptions, Omit<SourceOptions, 'warn'> {
+export interface StartOptions
+  extends Operation, LogicalOptions, Omit<ClusterOptions & SourceOptions, keyof Operation> {
   readonly url: string;
-  readonly timeoutMs: number;
 }
 
 interface Examined extends Checked {
@@ -70,7 +71,7 @@ export async function examineSource(options: StartOptions): Promise<Examined> {
   const areExclusionsGiven = Boolean(excludedSchemas ?? excludedTables);
   const exclusions = before && !areExclusionsGiven ? before.exclusions : given;
   const connection = await resolveSource(options.url, options, wantsPassword);
-  progress?.(`checking ${sourceName({ connection })}`);
+  progress(`checking ${sourceName({ connection })}`);
   const install = await (isNew
     ? findPostgres({ bindir: options.pgBindir, user: options.runAs, progress })
     : postgresOf(Cluster.use(root, ({ manifest }) => manifest.volume)));
@@ -97,7 +98,7 @@ export async function examineSource(options: StartOptions): Promise<Examined> {
 
 /** Returns when main is a consistent copy. The daemon makes it, and continues if this process ends. */
 export async function startLogical(options: StartOptions): Promise<FollowStatus> {
-  const { root, timeoutMs, progress = () => undefined, warn } = options;
+  const { root, progress, warn } = options;
   const layout = clusterLayout(root);
   const isNew = !existsSync(layout.manifest);
   if (isNew) {
@@ -105,7 +106,7 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
     await assertPortFree(options.port, 'Choose another one with -p.');
   }
   const { connection, exclusions, systemId, database, initdbArgs, notice } = await examineSource(options);
-  for (const line of notice) warn?.(line);
+  for (const line of notice) warn(line);
   if (isNew)
     await createCluster({
       ...options,
@@ -126,7 +127,7 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
       former.systemId !== systemId &&
       sourceName({ connection: former.connection }) !== sourceName({ connection })
     )
-      warn?.(`warning: the former source keeps WAL until you run there: ${removalAdvice(former.slot)}`);
+      warn(`warning: the former source keeps WAL until you run there: ${removalAdvice(former.slot)}`);
     const refreshMs = options.refreshMs ?? former?.refreshMs ?? REFRESH_MS;
     const source = {
       volumeId,
@@ -143,15 +144,12 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
   progress(
     `the source gets a replication slot, a publication for each table and, if the role may, event triggers, all named "${slot}...", until "aurora follow stop"`,
   );
-  await startCluster({ root, timeoutMs, wait: true, progress }).catch(async (err: unknown) => {
+  await startCluster(operationOf(options)).catch(async (err: unknown) => {
     if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-    await withWriter(root, async (writer) => {
-      if (writer?.compute.isHere) await writer.order('/source/restart', timeoutMs);
-      else if (writer) warn?.(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
-    });
+    await restartFollower(options);
   });
   progress('the cluster continues if this command is interrupted');
-  const status = await awaitConsistent(root, timeoutMs, progress);
+  const status = await awaitConsistent(options);
   refuseFor(
     status.logical!.notFollowed.flatMap(({ object, reason, kind }) =>
       kind === 'lasting' ? `${object}: ${reason}` : [],
@@ -164,28 +162,19 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
 }
 
 /** The time of a copy does not count. Throws the reason why main cannot follow, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
-export async function awaitConsistent(
-  root: string,
-  timeoutMs: number,
-  progress: (line: string) => void,
-): Promise<FollowStatus> {
+export async function awaitConsistent(operation: Operation): Promise<FollowStatus> {
   for (let shown: string | null = null; ;) {
-    const status = await awaitWriter(
-      root,
-      timeoutMs,
-      'main is not a consistent copy yet',
-      ({ follow, state }) => {
-        if (state === 'starting') return null;
-        if (!follow?.logical) throw notFollowing();
-        if (follow.state === 'failed' || follow.state === 'stopped')
-          throw new DbError(follow.code as ErrorCode, follow.problem!, {
-            hint: follow.hint ?? 'The cluster keeps trying, until "aurora follow stop".',
-          });
-        return follow.state === 'streaming' || follow.state === 'copying' ? follow : null;
-      },
-    );
+    const status = await awaitWriter(operation, 'main is not a consistent copy yet', ({ follow, state }) => {
+      if (state === 'starting') return null;
+      if (!follow?.logical) throw notFollowing();
+      if (follow.state === 'failed' || follow.state === 'stopped')
+        throw new DbError(follow.code as ErrorCode, follow.problem!, {
+          hint: follow.hint ?? 'The cluster keeps trying, until "aurora follow stop".',
+        });
+      return follow.state === 'streaming' || follow.state === 'copying' ? follow : null;
+    });
     if (status.state === 'streaming') return status;
-    if (status.problem !== shown) progress((shown = status.problem!));
+    if (status.problem !== shown) operation.progress((shown = status.problem!));
     await sleep(PROGRESS_MS);
   }
 }

@@ -1,24 +1,18 @@
 /**
  * The operations of a ClusterManager on backups, and BackupArchive, which reads backups without a cluster.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
 import type { EarlierMain } from '../../archive/earlier-mains.js';
 import type { BackupSettings } from '../../archive/settings.js';
 import type { StoreCheck } from '../../archive/stores/check.js';
 import type { Restorable, Survey } from '../../archive/survey.js';
-import { DbError, isDbError, reworded } from '../../base/errors.js';
+import { DbError } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import type { BackupCheck } from '../backup/check.js';
 import type { BackupChoice, ShownBackupSettings } from '../backup/configure.js';
-import type { TriedRestore, Verified } from '../backup/verify.js';
+import type { TriedRestore, Verified, VerifyOptions } from '../backup/verify.js';
 import type { BackupReport } from '../status/backup.js';
-import { assertNotCancelled, begin, type OperationOptions, type Scope } from './operation.js';
-
-/** Between two questions about a base backup: a twentieth of the time so far, within these bounds. */
-const POLL_MS = { least: 100, most: 1000 };
-/** How long a failure may last while other nodes have yet to try. One that lacks the WAL never does. */
-const TAKE_OVER_MS = 30_000;
+import { begin, type OperationOptions, type Scope } from './operation.js';
 
 export class Backups {
   constructor(private readonly scope: Scope) {}
@@ -68,38 +62,7 @@ export class Backups {
    * waiting. Throws BACKUP_FAILED.
    */
   async startAndWait(options: OperationOptions = {}): Promise<NonNullable<BackupReport['base']>> {
-    const { root, timeoutMs, meter } = begin(this.scope, options);
-    const { backupReport, mayBeTakenOver } = await import('../status/backup.js');
-    const { ASK_TIMEOUT_MS, withNodes } = await import('../connections/node-clients.js');
-    const { answers } = await import('../../archive/settings.js');
-    const settings = await this.start();
-    const begunMs = performance.now();
-    const deadlineMs = begunMs + timeoutMs;
-    try {
-      for (let fineMs = performance.now(); ;) {
-        const asked = await withNodes(root, 'backup', (nodes) =>
-          nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS)),
-        );
-        const statuses = asked.flatMap(({ value }) => value ?? []);
-        const backup = backupReport(statuses);
-        const { base = null, making = null, problem = null } = backup ?? {};
-        if (base && answers({ request: base.request! }, settings)) return base;
-        if (problem === null || making) fineMs = performance.now();
-        else if (!mayBeTakenOver(statuses) || performance.now() > Math.min(fineMs + TAKE_OVER_MS, deadlineMs))
-          throw new DbError('BACKUP_FAILED', problem);
-        if (making)
-          meter.report({ what: 'base', done: making.pagesDone, total: making.pagesTotal, unit: 'pages' });
-        if (performance.now() > deadlineMs)
-          throw new DbError(
-            'CLUSTER_TIMEOUT',
-            'the base backup is not complete yet; it continues in the background',
-          );
-        await sleep(Math.min(POLL_MS.most, Math.max(POLL_MS.least, (performance.now() - begunMs) / 20)));
-        assertNotCancelled(options.signal);
-      }
-    } finally {
-      meter.end();
-    }
+    return (await import('../backup/await-base.js')).takeBase(begin(this.scope, options));
   }
 
   /** Opens the backups of this cluster, which must be running. Throws BACKUP_OFF, BACKUP_OTHER_OWNER. */
@@ -113,13 +76,6 @@ export class Backups {
       passphrase,
     );
   }
-}
-
-export interface VerifyOptions extends Pick<OperationOptions, 'meter' | 'signal'> {
-  /** The id of a base backup. Default: the newest. */
-  readonly base?: string;
-  /** All base backups, also those of main's earlier volumes. */
-  readonly all?: boolean;
 }
 
 export class BackupArchive {
@@ -182,23 +138,7 @@ export class BackupArchive {
    * between two base backups. Throws BACKUP_NONE, BACKUP_DAMAGED, BACKUP_LOG_GONE, BACKUP_KEY.
    */
   async verify(options: VerifyOptions = {}): Promise<Verified[]> {
-    const { aboutEarlier } = await import('../../archive/earlier-mains.js');
-    const own = await verifyVolume(this.catalog, await this.list(), options);
-    const earlier: Verified[] = [];
-    for (const one of options.all && !options.base ? await this.earlierMains() : [])
-      try {
-        if ('error' in one) throw one.error;
-        earlier.push(...(await verifyVolume(one.catalog, one.survey, options, { skipsEmptied: true })));
-      } catch (err) {
-        if (!isDbError(err) || options.signal?.aborted) throw err;
-        // The usual hints are about a volume that can get a new base backup.
-        const hint =
-          err.code === 'BACKUP_KEY'
-            ? err.hint
-            : `See what it can restore with: aurora backup list ${one.url}`;
-        throw reworded(err, aboutEarlier(one, err.message), { reaction: err.reaction, hint });
-      }
-    return [...earlier, ...own];
+    return (await import('../backup/verify.js')).verifyBackups(this.catalog, this.passphrase, options);
   }
 
   /** Restores into a temporary directory, starts PostgreSQL there, and checks all tables and indexes. */
@@ -208,39 +148,4 @@ export class BackupArchive {
     const { runAs, progress = () => undefined } = options;
     return (await import('../backup/verify.js')).tryRestore(this.catalog, { runAs, progress });
   }
-}
-
-async function verifyVolume(
-  catalog: Catalog,
-  survey: Survey,
-  { base, all = false, meter, signal }: VerifyOptions,
-  { skipsEmptied = false } = {},
-): Promise<Verified[]> {
-  const { isEmptied } = await import('../../archive/base/completeness.js');
-  const { logGone, requireBase } = await import('../../archive/survey.js');
-  const { verifyBase } = await import('../backup/verify.js');
-  const ids = base ? [base] : survey.ids.slice(all ? 0 : -1);
-  const chosen = ids.map((id) => requireBase(survey, id));
-  const newest = chosen.at(-1);
-  if (!newest)
-    throw new DbError('BACKUP_NONE', 'no base backup is complete yet', {
-      hint: 'List the base backups with: aurora backup list',
-    });
-  if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);
-  const verified: Verified[] = [];
-  try {
-    for (const one of chosen) {
-      assertNotCancelled(signal);
-      const report = (done: number, total: number): void =>
-        meter?.report({ what: `verifying ${one.base.id}`, done, total, unit: 'objects' });
-      try {
-        verified.push(await verifyBase(catalog, one, report));
-      } catch (err) {
-        if (!skipsEmptied || !isEmptied(err)) throw err;
-      }
-    }
-  } finally {
-    meter?.end();
-  }
-  return verified;
 }

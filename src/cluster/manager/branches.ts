@@ -3,64 +3,25 @@ import { isDbError } from '../../base/errors.js';
 import type { Access, AccessOptions } from '../branches/access.js';
 import type { BranchEntry, BranchServer } from '../branches/list/entries.js';
 import type { BranchDetails, ListedBranch } from '../branches/list/list.js';
-import type { NewBranch } from '../branches/create/new-branch.js';
+import type { NewBranch, NewBranchRequest } from '../branches/create/new-branch.js';
 import type { RestoreBranchOptions, RestoredBranch } from '../restore/of-branch.js';
 import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
 import type { ShownBranch } from '../branches/registry/shown.js';
-import { announceBranch, begin, type OperationOptions, type Scope } from './operation.js';
+import { announceBranch, begin, type OperationOptions, type OptionsOf, type Scope } from './operation.js';
 
 export type { BranchDetails, NewBranch };
 
-export interface BranchOptions extends OperationOptions {
-  /** Called with the branch's directory as soon as that is known, and again if it changes. */
-  readonly onDirectory?: (root: string) => Promise<void>;
-  /** Stops init SQL, and no other step. The operation then changes nothing, and throws the signal's reason. */
-  readonly initSqlSignal?: AbortSignal;
-}
+export type BranchOptions = OperationOptions & Pick<RestoreBranchOptions, 'onDirectory' | 'initSqlSignal'>;
 
-export interface NewBranchOptions extends BranchOptions {
-  /** BRANCH, BRANCH@TIME or BRANCH@LSN. Default: main. */
-  readonly parent?: string;
-  /** Default: it does not expire. */
-  readonly expiresAt?: Date | null;
-  /** Default: any free port. */
-  readonly port?: number;
-  /** The idle time after which its compute sleeps. Default: never. */
-  readonly suspendAfterMs?: number;
-  /** Whether to start its server. Default: true. */
-  readonly start?: boolean;
-  /** Settings for the command line of its PostgreSQL. */
-  readonly settings?: Record<string, string>;
-  /**
-   * Return an existing branch of this name, other than main, and start it if `start` says so. It must have the
-   * parent, password, init SQL and destinations that are asked for; the other options are not compared.
-   */
-  readonly ifNotExists?: boolean;
-  /** The database of its URL, in which its init SQL begins. Default: postgres. */
-  readonly database?: string;
-  /** A password of its own, or true for a random one. All passwords that it would inherit are removed. */
-  readonly password?: boolean | string;
-  /** The role that gets that password. Default: the superuser; in a masked branch, the owner of its database. */
-  readonly role?: string;
-  /** Without `role`, that password stays the superuser's even in a masked branch, whose URL then does not show it. */
-  readonly withholdsPassword?: boolean;
-  /** See setDestinations(). They also hold for its init SQL. Default: none. */
-  readonly allowedDestinations?: readonly string[];
-  /** The text of a script that runs before any client can connect, and again at each reset. */
-  readonly initSql?: string;
+export interface NewBranchOptions extends OptionsOf<NewBranchRequest, 'name' | 'upgrade'> {
   /** A later major version of PostgreSQL, to which the branch is upgraded. Default: the parent's. */
   readonly postgresMajor?: number;
   /** The directory of that version's programs. Default: the first that is found. */
   readonly pgBindir?: string;
 }
 
-export interface ResetOptions extends BranchOptions {
-  /** Keep the previous state as a branch with this name. */
-  readonly preserveAs?: string;
-  /** The text of a script that replaces the branch's init SQL. Default: the present one runs again. */
-  readonly initSql?: string;
-}
+export type ResetOptions = BranchOptions & Pick<RestoreBranchOptions, 'preserveAs' | 'initSql'>;
 
 export interface DeleteOptions extends OperationOptions {
   /** Return null if there is no such branch. */
@@ -77,53 +38,17 @@ export class Branches {
    * MOMENT_AHEAD.
    */
   async create(name: string, options: NewBranchOptions = {}): Promise<NewBranch> {
-    const { root, timeoutMs, progress, warn, cancellation } = begin(this.scope, options);
-    const { parseBranchAt } = await import('../branches/registry/branch-at.js');
+    const request = { ...begin(this.scope, options), name };
     const { newBranch } = await import('../branches/create/new-branch.js');
-    const { MAIN } = await import('../branches/registry/registry.js');
-    const { parent = MAIN, expiresAt = null, port, suspendAfterMs, start = true, onDirectory } = options;
-    const { ifNotExists = false, password = false, role, initSql = null } = options;
-    const { postgresMajor, pgBindir } = options;
-    const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
-    const { readLogicalSource } = await import('../../compute/replication/logical-source.js');
-    const { clusterLayout } = await import('../directory/layout.js');
-    const database = options.database ?? (await readLogicalSource(clusterLayout(home).follow))?.database;
-    const upgradeTo = async (major: number): Promise<VolumeUpgrade> => {
+    const { postgresMajor } = options;
+    let upgrade: VolumeUpgrade | undefined;
+    if (postgresMajor !== undefined) {
+      const root = (await import('../branches/registry/branch-directory.js')).homeOf(request.root);
       const { volumeUpgrade } = await import('../upgrade/upgrade-volume.js');
-      return volumeUpgrade({
-        home,
-        postgresMajor: major,
-        pgBindir,
-        purpose: 'branch',
-        timeoutMs,
-        progress,
-        warn,
-      });
-    };
-    const created = await newBranch({
-      upgrade: postgresMajor === undefined ? undefined : await upgradeTo(postgresMajor),
-      root,
-      name,
-      from: await parseBranchAt(root, parent),
-      expiresAt,
-      port,
-      suspendAfterMs,
-      start,
-      settings: options.settings ?? {},
-      ifNotExists,
-      database,
-      password,
-      role,
-      withholdsPassword: options.withholdsPassword ?? false,
-      allowedDestinations: options.allowedDestinations ?? [],
-      initSql,
-      initSqlSignal: options.initSqlSignal,
-      timeoutMs,
-      warn,
-      cancellation,
-      onDirectory,
-    });
-    await announceBranch(created.root, warn);
+      upgrade = await volumeUpgrade({ ...request, root, postgresMajor, purpose: 'branch' });
+    }
+    const created = await newBranch({ ...request, upgrade });
+    await announceBranch({ ...request, root: created.root });
     return created;
   }
 
@@ -184,27 +109,15 @@ export class Branches {
    */
   async restore(name: string, source: string, options: ResetOptions = {}): Promise<RestoredBranch> {
     const { parseBranchAt } = await import('../branches/registry/branch-at.js');
-    const { preserveAs = null, initSql } = options;
-    const from = await parseBranchAt(this.scope.root, source);
-    return this.replaceData({ name, source: from, preserveAs, initSql }, options);
+    return this.replaceData({ ...options, name, source: await parseBranchAt(this.scope.root, source) });
   }
 
   /**
    * ClusterManager.restore() for a branch: `to` has the same forms, and the previous state is always kept.
    */
   async restoreInPlace(name: string, to: string, options: BranchOptions = {}): Promise<RestoredInPlace> {
-    const { parseMoment } = await import('../../engine/moment.js');
-    const { homeOf } = await import('../branches/registry/branch-directory.js');
-    const { MAIN } = await import('../branches/registry/registry.js');
-    const { isName } = await import('../restore/in-place.js');
-    const source =
-      to === MAIN || isName(homeOf(this.scope.root), to)
-        ? { name: to, moment: null }
-        : { name, moment: parseMoment(to, new Date()) };
-    const { branch, keptAs, ran } = await this.replaceData(
-      { name, source, preserveAs: null, keeps: true },
-      options,
-    );
+    const source = (await import('../restore/of-branch.js')).sourceInPlace(this.scope.root, name, to);
+    const { branch, keptAs, ran } = await this.replaceData({ ...options, name, source, keeps: true });
     return { lsn: source.moment && branch.lsn, keptAs: keptAs!, running: ran };
   }
 
@@ -243,23 +156,11 @@ export class Branches {
     }
   }
 
-  private async replaceData(
-    wanted: Pick<RestoreBranchOptions, 'name' | 'source' | 'preserveAs' | 'keeps' | 'initSql'>,
-    options: BranchOptions,
-  ): Promise<RestoredBranch> {
-    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
-    const { onDirectory, initSqlSignal } = options;
-    const { restoreBranch } = await import('../restore/of-branch.js');
-    const restored = await restoreBranch({
-      ...wanted,
-      root,
-      timeoutMs,
-      progress,
-      cancellation,
-      onDirectory,
-      initSqlSignal,
-    });
-    await announceBranch(restored.root, progress);
+  private async replaceData(options: OptionsOf<RestoreBranchOptions>): Promise<RestoredBranch> {
+    const restored = await (
+      await import('../restore/of-branch.js')
+    ).restoreBranch(begin(this.scope, options));
+    await announceBranch({ root: restored.root, warn: options.progress });
     return restored;
   }
 }

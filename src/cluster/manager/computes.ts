@@ -3,48 +3,34 @@
  * that name an existing compute can throw CLUSTER_NO_COMPUTE.
  */
 import { isDbError } from '../../base/errors.js';
-import type { StopMode } from '../../postgres/process.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
-import type { ComputeInfo, ComputeOptions } from '../records/manifest.js';
-import type { StartedPointInTime } from '../point-in-time/start.js';
+import type { AddReplicaOptions, StartComputeOptions, StopComputeOptions } from '../computes/computes.js';
+import type { StartHooks } from '../directory/lock.js';
+import type { Operation } from '../operation/operation.js';
+import type { ComputeInfo } from '../records/manifest.js';
+import type { StartedPointInTime, NamedPointInTimeOptions } from '../point-in-time/start.js';
 import type { AnyCompute } from '../status/all-computes.js';
 import type { ClusterReport, ComputeReport } from '../status/status.js';
-import { announceBranch, begin, findRunning, type OperationOptions, type Scope } from './operation.js';
+import {
+  announceBranch,
+  begin,
+  findRunning,
+  type OperationOptions,
+  type OptionsOf,
+  type Scope,
+} from './operation.js';
 
-export interface StartComputeOptions extends OperationOptions {
-  /** Fail with USAGE_ROLE if the compute has another role. */
-  readonly role?: ComputeInfo['role'];
-  /** PostgreSQL settings, for this start only. */
-  readonly settings?: Record<string, string>;
-}
-
-export interface NewReplicaOptions
-  extends
-    OperationOptions,
-    Partial<Pick<ComputeOptions, 'failover' | 'priority' | 'settings' | 'cacheBytes'>> {
-  /** Default: any free port. */
-  readonly port?: number;
-  /** False: it starts with the next start of the cluster. Default: true. */
-  readonly start?: boolean;
-}
-
-export interface AsOfOptions
-  extends OperationOptions, Pick<NewReplicaOptions, 'port' | 'settings' | 'cacheBytes'> {
-  /** Accept writes, which no other compute sees. Default: false. */
-  readonly scratch?: boolean;
-  /** The compute is removed after this time. Default: 8 hours. */
-  readonly expiresMs?: number;
-}
+export type AsOfOptions = OptionsOf<
+  NamedPointInTimeOptions,
+  'name' | 'asOf' | 'hooks' | 'onSpawned' | 'done'
+>;
 
 export interface StartedAsOf extends StartedPointInTime {
   /** For a scratch compute, lines about the subscriptions and jobs that are disabled in it. */
   readonly notice: readonly string[];
 }
 
-export interface StopComputeOptions extends OperationOptions {
-  /** Default: fast. */
-  readonly mode?: StopMode;
-}
+const implementation = () => import('../computes/computes.js');
 
 export class Computes {
   constructor(private readonly scope: Scope) {}
@@ -62,7 +48,7 @@ export class Computes {
 
   /** Whether this host has a primary or replica with this name. */
   async has(name: string): Promise<boolean> {
-    return (await import('../computes/computes.js')).hasCompute(this.scope.root, name);
+    return (await implementation()).hasCompute(this.scope.root, name);
   }
 
   /**
@@ -71,43 +57,17 @@ export class Computes {
    */
   async addReplica(
     name: string,
-    options: NewReplicaOptions = {},
+    options: OptionsOf<AddReplicaOptions, 'name' | 'hooks'> = {},
   ): Promise<{ port: number; pid: number | null }> {
-    const operation = begin(this.scope, options);
-    const { root, timeoutMs, progress, cancellation } = operation;
-    const { addReplica } = await import('../computes/computes.js');
-    const { endingNewDaemons } = await import('../daemons/interrupt.js');
-    const { DEFAULT_COMPUTE } = await import('../records/manifest.js');
-    const { watchingStart, warnAfterStart } = await import('./start-progress.js');
-    const { port, cacheBytes, settings = {}, start = true } = options;
-    const { failover = DEFAULT_COMPUTE.failover, priority = DEFAULT_COMPUTE.priority } = options;
-    const wanted = { root, name, port, failover, priority, settings, cacheBytes, start, timeoutMs, progress };
-    const added = await watchingStart(
-      operation,
-      () => endingNewDaemons(root, (hooks) => addReplica({ ...wanted, hooks }), cancellation),
-      name,
-    );
-    await announceBranch(root, options.warn);
-    if (start) await warnAfterStart(root, options, name);
-    return added;
+    return startOne({ ...begin(this.scope, options), name }, (await implementation()).addReplica);
   }
 
   /** Starts or wakes one compute. Cancelling stops it again. Throws CLUSTER_RUNNING, CLUSTER_TIMEOUT. */
-  async start(name: string, options: StartComputeOptions = {}): Promise<ComputeInfo> {
-    const operation = begin(this.scope, options);
-    const { root, timeoutMs, progress, cancellation } = operation;
-    const { startComputeNamed } = await import('../computes/computes.js');
-    const { endingNewDaemons } = await import('../daemons/interrupt.js');
-    const { watchingStart, warnAfterStart } = await import('./start-progress.js');
-    const wanted = { root, name, role: options.role, settings: options.settings, timeoutMs, progress };
-    const compute = await watchingStart(
-      operation,
-      () => endingNewDaemons(root, (hooks) => startComputeNamed({ ...wanted, hooks }), cancellation),
-      name,
-    );
-    await announceBranch(root, options.warn);
-    await warnAfterStart(root, options, name);
-    return compute;
+  async start(
+    name: string,
+    options: OptionsOf<StartComputeOptions, 'name' | 'hooks'> = {},
+  ): Promise<ComputeInfo> {
+    return startOne({ ...begin(this.scope, options), name }, (await implementation()).startComputeNamed);
   }
 
   /**
@@ -115,39 +75,26 @@ export class Computes {
    * CLUSTER_COMPUTE_EXISTS, USAGE_MOMENT, MOMENT_TOO_OLD, MOMENT_AHEAD.
    */
   async startAsOf(name: string, asOf: string, options: AsOfOptions = {}): Promise<StartedAsOf> {
-    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
+    const request = { ...begin(this.scope, options), name, asOf };
+    const { endingNewDaemons } = await import('../daemons/undo-start.js');
+    const { startNamedPointInTime } = await import('../point-in-time/start.js');
+    const started = await endingNewDaemons(request, (hooks) => startNamedPointInTime({ ...request, hooks }));
+    if (!options.scratch) return { ...started, notice: [] };
     const { parseLsn } = await import('../../engine/lsn.js');
     const { copyNotice } = await import('../branches/copy-notice.js');
     const { contentsNotice } = await import('../../engine/copies/inherited.js');
-    const { endingNewDaemons } = await import('../daemons/interrupt.js');
-    const { DEFAULT_EXPIRES_MS, startNamedPointInTime } = await import('../point-in-time/start.js');
-    const { port, settings, cacheBytes, scratch = false, expiresMs = DEFAULT_EXPIRES_MS } = options;
-    const wanted = { root, name, asOf, port, settings, cacheBytes, scratch, expiresMs, timeoutMs, progress };
-    const started = await endingNewDaemons(
-      root,
-      (hooks) => startNamedPointInTime({ ...wanted, hooks }),
-      cancellation,
-    );
     return {
       ...started,
-      notice: scratch ? await copyNotice(root, parseLsn(started.past.lsn!), contentsNotice) : [],
+      notice: await copyNotice(request.root, parseLsn(started.past.lsn!), contentsNotice),
     };
   }
 
   /** Stopping the primary causes no failover. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */
-  async stop(name: string, options: StopComputeOptions = {}): Promise<void> {
-    const { root, timeoutMs, progress } = begin(this.scope, options);
-    const { stopComputeNamed } = await import('../computes/computes.js');
-    await findRunning(root);
-    await stopComputeNamed({
-      root,
-      name,
-      mode: options.mode ?? 'fast',
-      timeoutMs,
-      progress,
-      warn: options.warn,
-    });
-    await announceBranch(root, options.warn);
+  async stop(name: string, options: OptionsOf<StopComputeOptions, 'name'> = {}): Promise<void> {
+    const request = { ...begin(this.scope, options), name };
+    await findRunning(request.root);
+    await (await implementation()).stopComputeNamed(request);
+    await announceBranch(request);
   }
 
   /**
@@ -161,7 +108,7 @@ export class Computes {
   /** Sets the idle time after which a compute sleeps; null: never. */
   async setSuspendAfter(name: string, ms: number | null): Promise<AnyCompute> {
     const compute = await (await import('../computes/sleep.js')).setSuspendAfter(this.scope.root, name, ms);
-    await announceBranch(this.scope.root);
+    await announceBranch(this.scope);
     return compute;
   }
 
@@ -172,34 +119,30 @@ export class Computes {
     name: string,
     options: OperationOptions & { readonly force?: boolean } = {},
   ): Promise<{ port: number; tookMs: number }> {
-    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
+    const request = { ...begin(this.scope, options), name };
+    const { root, warn } = request;
     const { promote } = await import('../computes/promote.js');
     const { unloggedNotice } = await import('../branches/copy-notice.js');
     let notice = Promise.resolve<string[]>([]);
     const onSwitchover = (): void => void (notice = unloggedNotice(root, 'on a promoted replica'));
-    const promoted = await promote({
-      root,
-      name,
-      force: options.force ?? false,
-      timeoutMs,
-      progress,
-      keepsSlots: true,
-      onSwitchover,
-    }).catch(async (err: unknown) => {
-      if (isDbError(err, 'CLUSTER_NOT_PROMOTED') && (await notice).length > 0)
-        warn('warning: the switchover had begun, so unlogged tables may be empty on the former primary, too');
-      throw err;
-    });
+    const promoted = await promote({ ...request, keepsSlots: true, onSwitchover }).catch(
+      async (err: unknown) => {
+        if (isDbError(err, 'CLUSTER_NOT_PROMOTED') && (await notice).length > 0)
+          warn(
+            'warning: the switchover had begun, so unlogged tables may be empty on the former primary, too',
+          );
+        throw err;
+      },
+    );
     for (const line of await notice) warn(line);
     return promoted;
   }
 
   /** Stops a replica and removes it from the cluster. Throws CLUSTER_PRIMARY, CLUSTER_ELSEWHERE. */
-  async removeReplica(name: string, options: StopComputeOptions = {}): Promise<void> {
-    const { root, timeoutMs } = begin(this.scope, options);
-    const { removeReplica } = await import('../computes/computes.js');
-    await removeReplica({ root, name, mode: options.mode ?? 'fast', timeoutMs });
-    await announceBranch(root, options.warn);
+  async removeReplica(name: string, options: OptionsOf<StopComputeOptions, 'name'> = {}): Promise<void> {
+    const request = { ...begin(this.scope, options), name };
+    await (await implementation()).removeReplica(request);
+    await announceBranch(request);
   }
 
   /** Stores changed configuration files in the volume, and makes all running computes read them. */
@@ -226,4 +169,17 @@ export class Computes {
     await askCacheHits(cluster, chosen);
     return chosen;
   }
+}
+
+/** Starts one compute, with progress lines. Cancelling stops it again. */
+async function startOne<Request extends Operation & { name: string; start?: boolean }, T>(
+  request: Request,
+  start: (request: Request & { hooks: StartHooks }) => Promise<T>,
+): Promise<T> {
+  const { endingNewDaemons } = await import('../daemons/undo-start.js');
+  const { afterStart, watchingStart } = await import('./start-progress.js');
+  const undoable = (): Promise<T> => endingNewDaemons(request, (hooks) => start({ ...request, hooks }));
+  const started = await watchingStart(request, undoable, request.name);
+  await afterStart(request, request.start ?? true, request.name);
+  return started;
 }

@@ -4,25 +4,16 @@
  */
 import type { Database } from '../catalog/databases.js';
 import type { InUse } from '../catalog/in-use.js';
-import type { RestoredTable } from '../restore/of-table.js';
-import type { DiffedDatabase } from '../schema/schema-diff.js';
-import { begin, type OperationOptions, type Scope } from './operation.js';
+import type { Operation } from '../operation/operation.js';
+import type { RestoredTable, RestoreTableOptions } from '../restore/of-table.js';
+import type { DiffedDatabase, DiffOptions } from '../schema/schema-diff.js';
+import { begin, type OperationOptions, type OptionsOf, type Scope } from './operation.js';
 
-export interface SchemaDiffOptions extends Omit<OperationOptions, 'timeoutMs'> {
-  /** Default: all databases that accept connections, except templates. */
-  readonly database?: string;
-  /** Leave out subscriptions and user mappings, which may contain passwords. */
-  readonly withoutSecrets?: boolean;
-}
+export type SchemaDiffOptions = Omit<OptionsOf<DiffOptions, 'from' | 'to'>, 'timeoutMs'>;
 
 export interface SchemaDiff {
   /** One entry for each database that was compared, whether or not it differs. */
   readonly databases: DiffedDatabase[];
-}
-
-export interface TableRestoreOptions extends OperationOptions {
-  /** The name of the new table. Default: the old name, followed by `_restored`. */
-  readonly as?: string;
 }
 
 export class Databases {
@@ -63,10 +54,7 @@ export class Databases {
     database: string,
     options: Omit<SchemaDiffOptions, 'database'> = {},
   ): Promise<string> {
-    const { root, warn, cancellation } = begin(this.scope, options);
-    const { schemaOf } = await import('../schema/schema-diff.js');
-    const { withoutSecrets = false } = options;
-    return schemaOf(branch, database, { root, withoutSecrets, cancellation, warn: prefixed(warn) });
+    return (await import('../schema/schema-diff.js')).schemaOf(branch, database, this.begin(options));
   }
 
   /**
@@ -75,11 +63,8 @@ export class Databases {
    * DATABASE_UNKNOWN, SQL_FAILED, CLUSTER_NO_PROGRAM.
    */
   async diffSchemas(from: string, to: string, options: SchemaDiffOptions = {}): Promise<SchemaDiff> {
-    const { root, warn, cancellation } = begin(this.scope, options);
     const { schemaDiff } = await import('../schema/schema-diff.js');
-    const { database = null, withoutSecrets = false } = options;
-    const wanted = { root, from, to, database, withoutSecrets };
-    return { databases: await schemaDiff({ ...wanted, cancellation, warn: prefixed(warn) }) };
+    return { databases: await schemaDiff({ ...this.begin(options), from, to }) };
   }
 
   /**
@@ -91,25 +76,14 @@ export class Databases {
     database: string,
     table: string,
     asOf: string,
-    options: TableRestoreOptions = {},
+    options: OptionsOf<RestoreTableOptions, 'database' | 'table' | 'asOf'> = {},
   ): Promise<RestoredTable> {
-    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
     const { restoreTable } = await import('../restore/of-table.js');
-    const { as, signal } = options;
-    return restoreTable({
-      root,
-      database,
-      table,
-      asOf,
-      as,
-      signal,
-      timeoutMs,
-      progress,
-      warn: prefixed(warn),
-    });
+    return restoreTable({ ...this.begin(options), database, table, asOf });
   }
-}
 
-function prefixed(warn: (line: string) => void): (line: string) => void {
-  return (line) => warn(`warning: ${line}`);
+  /** The warnings of a point-in-time compute come without a prefix, because psql adds its own. */
+  private begin<Options extends OperationOptions>(options: Options): Options & Operation {
+    return begin(this.scope, { ...options, warn: (line: string) => options.warn?.(`warning: ${line}`) });
+  }
 }

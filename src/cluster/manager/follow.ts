@@ -2,14 +2,15 @@
 import { existsSync } from 'node:fs';
 import type { FollowStatus } from '../../compute/control/status.js';
 import { DbError } from '../../base/errors.js';
-import { parseLsn } from '../../engine/lsn.js';
 import type { FirstCopyOptions } from '../follow/first-copy.js';
-import type { Promoted, PromotionCheck } from '../follow/mode-change.js';
+import type { Promoted, PromotionCheck, PromoteOptions } from '../follow/mode-change.js';
 import type { Rewound } from '../follow/rewind.js';
 import type { SourceOptions } from '../follow/source-url.js';
 import type * as LogicalOperations from '../logical/operations.js';
+import type { ResumeOptions } from '../follow/start-stop.js';
 import type { LogicalOptions } from '../logical/start.js';
-import { begin, type Operation, type OperationOptions, type Scope } from './operation.js';
+import type { Operation } from '../operation/operation.js';
+import { begin, type OperationOptions, type OptionsOf, type Scope } from './operation.js';
 
 export type Verified = LogicalOperations.Verified;
 
@@ -18,9 +19,8 @@ export interface FollowOptions
   extends
     OperationOptions,
     LogicalOptions,
-    Partial<Omit<FirstCopyOptions, 'root' | 'url' | keyof OperationOptions>> {
-  /** Return main to the last point that it has in common with the source. */
-  readonly rewinds?: boolean;
+    Pick<ResumeOptions, 'rewinds'>,
+    Partial<Omit<FirstCopyOptions, 'url' | keyof Operation>> {
   /** Follow one database, by logical replication. */
   readonly isLogical?: boolean;
 }
@@ -35,14 +35,7 @@ export interface PromotionCheckOptions extends OperationOptions {
   readonly allowsMissing?: boolean;
 }
 
-export interface FollowPromoteOptions extends PromotionCheckOptions {
-  /** Promote without knowing that the source has stopped, or that all its WAL has arrived. */
-  readonly force?: boolean;
-  /** The LSN of the source's shutdown checkpoint. */
-  readonly after?: string | undefined;
-  /** Create the slot "former_source". Default: only if the source is a cluster. */
-  readonly createsSlot?: boolean;
-}
+export type FollowPromoteOptions = PromotionCheckOptions & OptionsOf<PromoteOptions>;
 
 const NEW_CLUSTER = { port: 5432, storageNodes: 3 };
 
@@ -54,40 +47,30 @@ export class Follow {
    * it receives WAL. Cancelling undoes a copy that is not complete. Throws FOLLOW_*, VOLUME_NOT_FOLLOWING, CLUSTER_*.
    */
   async start(url: string, options: FollowOptions = {}): Promise<Following> {
-    const operation = await this.begin(options);
-    const { root, timeoutMs, progress, warn } = operation;
-    if (options.isLogical) {
-      const { startLogical } = await import('../logical/start.js');
-      return {
-        ...(await startLogical({ ...NEW_CLUSTER, ...options, root, url, timeoutMs, progress, warn })),
-        rewound: null,
-      };
-    }
+    const request = { ...NEW_CLUSTER, ...(await this.begin(options)), url };
+    const { root } = request;
+    if (options.isLogical)
+      return { ...(await (await import('../logical/start.js')).startLogical(request)), rewound: null };
     await assertPhysical(root, 'physical replication', 'Add --logical.');
     const { clusterLayout } = await import('../directory/layout.js');
     const { awaitStreaming, resumeFollowing } = await import('../follow/start-stop.js');
-    const { rewinds = false } = options;
     let rewound: Rewound | null = null;
-    if (rewinds || existsSync(clusterLayout(root).manifest))
-      rewound = await resumeFollowing({ ...options, root, url, rewinds, timeoutMs, progress, warn });
-    else await copyAndStart(operation, { ...NEW_CLUSTER, ...options, root, url });
-    return { ...(await awaitStreaming(root, timeoutMs)), rewound };
+    if (options.rewinds || existsSync(clusterLayout(root).manifest)) rewound = await resumeFollowing(request);
+    else await (await import('../follow/first-copy.js')).copyAndStart(request);
+    return { ...(await awaitStreaming(request)), rewound };
   }
 
   /** Makes the checks of a start with `isLogical`, and returns its notes and warnings. Throws FOLLOW_OBSTACLE. */
   async checkLogical(url: string, options: FollowOptions = {}): Promise<PromotionCheck> {
-    const { root, timeoutMs, progress } = await this.begin(options);
-    const { examineSource } = await import('../logical/start.js');
-    return {
-      notice: (await examineSource({ ...NEW_CLUSTER, ...options, root, url, timeoutMs, progress })).notice,
-    };
+    const request = { ...NEW_CLUSTER, ...(await this.begin(options)), url };
+    return { notice: (await (await import('../logical/start.js')).examineSource(request)).notice };
   }
 
   /** Compares main with the database that it follows by logical replication. Throws FOLLOW_*, VOLUME_NOT_FOLLOWING. */
   async verify(options: OperationOptions = {}): Promise<Verified> {
-    const { root, timeoutMs, warn } = await this.begin(options);
-    const logical = await logicalOperations(root);
-    if (logical) return logical.verifyLogical(root, { timeoutMs, warn });
+    const operation = await this.begin(options);
+    const logical = await logicalOperations(operation.root);
+    if (logical) return logical.verifyLogical(operation);
     throw new DbError('VOLUME_NOT_FOLLOWING', 'main does not follow a database by logical replication', {
       reaction: 'usage',
     });
@@ -95,49 +78,46 @@ export class Follow {
 
   /** Throws VOLUME_NOT_FOLLOWING, CLUSTER_NOT_RUNNING. */
   async status(): Promise<FollowStatus> {
-    const { root, timeoutMs } = await this.begin({});
-    const logical = await logicalOperations(root);
-    if (logical) return logical.logicalStatus(root, timeoutMs);
-    return (await import('../follow/follower.js')).followStatus(root);
+    const operation = await this.begin({});
+    const logical = await logicalOperations(operation.root);
+    if (logical) return logical.logicalStatus(operation);
+    return (await import('../follow/follower.js')).followStatus(operation.root);
   }
 
   /** Ends the stream, and drops the slot on the source. Main stays read-only. Throws FOLLOW_NO_SOURCE. */
   async stop(options: OperationOptions = {}): Promise<{ source: string; slot: string }> {
-    const { root, timeoutMs } = await this.begin(options);
-    const logical = await logicalOperations(root);
-    if (logical) return logical.stopLogical(root, timeoutMs);
-    return (await import('../follow/start-stop.js')).stopFollowing(root, timeoutMs);
+    const operation = await this.begin(options);
+    const logical = await logicalOperations(operation.root);
+    if (logical) return logical.stopLogical(operation);
+    return (await import('../follow/start-stop.js')).stopFollowing(operation);
   }
 
   /** Checks, while the source still runs, that main would work after a promotion. Throws FOLLOW_OBSTACLE if not. */
   async checkPromotion(options: PromotionCheckOptions = {}): Promise<PromotionCheck> {
-    const { root, timeoutMs, warn } = await this.begin(options);
-    const logical = await logicalOperations(root);
-    const { allowsMissing = false } = options;
-    if (logical) return logical.rehearseLogical(root, { timeoutMs, warn, allowsMissing });
-    if (allowsMissing) throw onlyLogical();
-    return (await import('../follow/mode-change.js')).rehearsePromotion(root, timeoutMs);
+    const operation = await this.begin(options);
+    const logical = await logicalOperations(operation.root);
+
+    if (logical) return logical.rehearseLogical(operation);
+    if (options.allowsMissing) throw onlyLogical();
+    return (await import('../follow/mode-change.js')).rehearsePromotion(operation);
   }
 
   /** Makes main writable. Throws FOLLOW_INCOMPLETE if that could lose transactions, and as checkPromotion(). */
   async promote(options: FollowPromoteOptions = {}): Promise<Promoted> {
-    const { root, timeoutMs, warn } = await this.begin(options);
-    const { force = false, createsSlot = false, allowsMissing = false } = options;
-    if (createsSlot || options.after !== undefined)
-      await assertPhysical(root, '--after or --create-slot', 'Leave that option out.');
-    const logical = await logicalOperations(root);
-    if (logical) return logical.promoteLogical(root, force, { timeoutMs, warn, allowsMissing });
-    if (allowsMissing) throw onlyLogical();
-    const after = options.after === undefined ? null : parseLsn(options.after);
-    const { promoteMain } = await import('../follow/mode-change.js');
-    return promoteMain({ root, force, after, createsSlot, timeoutMs });
+    const operation = await this.begin(options);
+    if (options.createsSlot || options.after !== undefined)
+      await assertPhysical(operation.root, '--after or --create-slot', 'Leave that option out.');
+    const logical = await logicalOperations(operation.root);
+    if (logical) return logical.promoteLogical(operation);
+    if (options.allowsMissing) throw onlyLogical();
+    return (await import('../follow/mode-change.js')).promoteMain(operation);
   }
 
   /** Stops the primary, and follows the cluster at `url`. Returns the LSN for that cluster's promote(). */
   async demote(url: string, options: OperationOptions & SourceOptions = {}): Promise<{ lsn: string }> {
-    const { root, timeoutMs } = await this.begin(options);
-    await assertPhysical(root, 'a demotion', 'Promote it first.');
-    return (await import('../follow/mode-change.js')).demoteMain({ ...options, root, url, timeoutMs });
+    const operation = await this.begin(options);
+    await assertPhysical(operation.root, 'a demotion', 'Promote it first.');
+    return (await import('../follow/mode-change.js')).demoteMain(operation, url);
   }
 
   /** The hosts and ports of the source that keeps WAL for this directory's cluster; null if there is none. */
@@ -151,7 +131,7 @@ export class Follow {
   }
 
   /** Only main follows, so a branch's manager acts on its cluster. */
-  private async begin(options: OperationOptions): Promise<Operation> {
+  private async begin<Options extends OperationOptions>(options: Options): Promise<Options & Operation> {
     const operation = begin(this.scope, options);
     const { clusterLayout } = await import('../directory/layout.js');
     const { root, manifest } = clusterLayout(operation.root);
@@ -179,16 +159,3 @@ const onlyLogical = (): DbError =>
   new DbError('USAGE_ARGUMENTS', '--allow-missing applies only to following by logical replication', {
     hint: 'Leave that option out.',
   });
-
-async function copyAndStart(operation: Operation, options: FirstCopyOptions): Promise<void> {
-  const { root, timeoutMs, progress, cancellation } = operation;
-  const { Interrupt } = await import('../daemons/interrupt.js');
-  const interrupt = new Interrupt(undefined, cancellation);
-  try {
-    await (await import('../follow/first-copy.js')).copySource({ ...options, signal: interrupt.signal });
-  } finally {
-    interrupt.release();
-    interrupt.check();
-  }
-  await (await import('../daemons/start.js')).startCluster({ root, timeoutMs, wait: true, progress });
-}

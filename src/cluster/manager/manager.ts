@@ -12,20 +12,19 @@
  * that it needs, and releases them. Failures are DbErrors, which errorKind() in error-codes.ts sorts into kinds.
  *
  * Each operation imports its implementation when it is called, so that a command loads only what it uses.
- * This file and those that it imports must therefore import only types from the rest of src/cluster.
+ * This file and those that it imports must therefore import only types from the rest of src/cluster, apart from
+ * operation/operation.ts. A method adds the Operation to its caller's options, and passes them on whole.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import type { StopMode } from '../../postgres/process.js';
-import { isDbError, reworded } from '../../base/errors.js';
 import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
 import type { RestoredCluster, RestoreOptions } from '../create/from-backup/restore.js';
 import type { ResumedRestore } from '../create/from-backup/resume.js';
 import type { Started, StartOptions } from '../daemons/start.js';
-import type { VolumeInfo } from '../records/manifest.js';
+import type { StopManner } from '../daemons/stop.js';
 import type { KeptState, RestoredInPlace, ShownPeriod } from '../restore/in-place.js';
 import type { ClusterReport } from '../status/status.js';
-import type { UndoOptions, Upgraded, UpgradeOptions } from '../upgrade/upgrade.js';
+import type { Upgraded, UpgradeOptions } from '../upgrade/upgrade.js';
 import { Backups } from './backups.js';
 import { Branches, type BranchOptions } from './branches.js';
 import { Certificates } from './certificates.js';
@@ -38,10 +37,15 @@ import {
   announceBranch,
   begin,
   findRunning,
-  type Operation,
+  finishReplacements,
+  stopAll,
+  unfinishedReplacement,
+  volumeIn,
   type OperationOptions,
+  type OptionsOf,
   type Scope,
 } from './operation.js';
+import type { RestartOptions } from './restart.js';
 import { Roles } from './roles.js';
 import { Settings } from './settings.js';
 import { Storage } from './storage.js';
@@ -54,40 +58,7 @@ export interface ManagerOptions {
   readonly handleSignals?: boolean;
 }
 
-export interface StartClusterOptions
-  extends
-    OperationOptions,
-    Pick<
-      StartOptions,
-      | 'port'
-      | 'network'
-      | 'keepsAdvertise'
-      | 'superuser'
-      | 'pgBindir'
-      | 'logFile'
-      | 'settings'
-      | 'redoVerify'
-      | 'leaveOut'
-    > {
-  /** False: return as soon as the compute's process exists. Default: true. */
-  readonly wait?: boolean;
-}
-
-export interface StopClusterOptions extends OperationOptions {
-  /** Default: fast. */
-  readonly mode?: StopMode;
-  /** False: only signal the computes. The storage nodes then run until a stop that waits. Default: true. */
-  readonly wait?: boolean;
-}
-
-export interface RestartOptions
-  extends
-    OperationOptions,
-    Pick<StartClusterOptions, 'port' | 'pgBindir' | 'logFile' | 'settings' | 'wait'>,
-    Pick<StopClusterOptions, 'mode'> {
-  /** Called when the restart is cancelled, and so will be finished without waiting. */
-  readonly onCancelled?: () => void;
-}
+export type StartClusterOptions = OptionsOf<StartOptions, 'enough' | 'hooks' | 'asBefore' | 'isTrial'>;
 
 export class ClusterManager {
   readonly branches: Branches;
@@ -144,7 +115,7 @@ export class ClusterManager {
     const { root, cancellation } = begin(this.scope, options);
     const { ensureRunning } = await import('../branches/start.js');
     const found = await ensureRunning(root, name, options.onDirectory, cancellation);
-    await announceBranch(found, options.warn);
+    await announceBranch({ ...options, root: found });
     return new ClusterManager(found, this.scope);
   }
 
@@ -170,7 +141,7 @@ export class ClusterManager {
   /** Whether `root` is the directory of a branch other than main. False if it is no readable cluster. */
   async isBranch(): Promise<boolean> {
     if (path.basename(path.dirname(path.resolve(this.root))) !== 'branches') return false;
-    return Boolean((await this.volume())?.isBranch);
+    return Boolean((await volumeIn(this.root))?.isBranch);
   }
 
   /** Returns the branch's name and directory, and the cluster's directory; null for main. */
@@ -185,7 +156,7 @@ export class ClusterManager {
    * series of operations on main. It does nothing for any other directory.
    */
   async syncMain(): Promise<void> {
-    if ((await this.volume())?.network)
+    if ((await volumeIn(this.root))?.network)
       await (await import('../branches/registry/hosts.js')).syncMain(this.root);
   }
 
@@ -193,27 +164,16 @@ export class ClusterManager {
    * What is getting another volume, or was when its command was interrupted. A branch counts only in the second case.
    * Null also for a directory that is not a cluster's.
    */
-  async unfinishedReplacement(): Promise<'main' | 'branch' | null> {
-    const volume = await this.volume();
-    if (!volume || volume.isBranch) return null;
-    const { isChangingMain, isInterrupted } = await import('../replace/journal.js');
-    // Another host may have finished it since.
-    if (isChangingMain(this.root))
-      await (await import('../branches/registry/hosts.js')).syncBranches(this.root);
-    if (isChangingMain(this.root)) return 'main';
-    return isInterrupted(this.root) ? 'branch' : null;
+  unfinishedReplacement(): Promise<'main' | 'branch' | null> {
+    return unfinishedReplacement(this.root);
   }
 
   /**
    * Completes each restore, upgrade, rewind or reset that was interrupted, or undoes it if the names were not exchanged
    * yet. Returns whether there was one. In a cluster that is stopped, this is left to start(), which calls it.
    */
-  async finishReplacements(options: OperationOptions = {}): Promise<boolean> {
-    if ((await this.unfinishedReplacement()) === null) return false;
-    if (!(await import('../replace/journal.js')).isInterrupted(this.root)) return false;
-    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
-    const { finishInterrupted } = await import('../upgrade/interrupted.js');
-    return finishInterrupted({ home: path.resolve(root), timeoutMs, progress, warn });
+  finishReplacements(options: OperationOptions = {}): Promise<boolean> {
+    return finishReplacements({ ...options, root: this.root });
   }
 
   /** Creates an empty cluster, without starting it. Cancelling removes all of it. */
@@ -235,9 +195,9 @@ export class ClusterManager {
   }
 
   /** Lets an instant restore continue from `url`, with the credentials in this process's environment. */
-  async resumeRestore(url: string, options: { warn?: (line: string) => void } = {}): Promise<ResumedRestore> {
-    const { resumeRestore } = await import('../create/from-backup/resume.js');
-    return resumeRestore(this.root, url, options.warn ?? (() => undefined));
+  async resumeRestore(url: string, options: OperationOptions = {}): Promise<ResumedRestore> {
+    const { root, warn } = begin(this.scope, options);
+    return (await import('../create/from-backup/resume.js')).resumeRestore(root, url, warn);
   }
 
   /**
@@ -245,110 +205,27 @@ export class ClusterManager {
    * running, and CLUSTER_TIMEOUT if the server is late, in which case it continues to start.
    */
   async start(options: StartClusterOptions = {}): Promise<Started> {
-    const operation = begin(this.scope, options);
-    const { root, timeoutMs, progress, cancellation } = operation;
-    const { wait = true } = options;
-    const { startOrUndo } = await import('../daemons/interrupt.js');
-    const { watchingStart, warnAfterStart } = await import('./start-progress.js');
-    const wanted = { ...options, root, timeoutMs, wait, progress };
-    const hasRestored = await this.restoreBranchDirectories(operation);
-    const started = await watchingStart(operation, () => startOrUndo(wanted, cancellation)).catch(
-      async (err: unknown) => {
-        if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-        if (!(await this.finishReplacements(options)) && !hasRestored) throw err;
-        return (await import('../daemons/start.js')).alreadyStarted(root);
-      },
-    );
-    await this.finishReplacements(options);
-    await this.syncDestinations();
-    await announceBranch(root, options.warn);
-    if (wait) await warnAfterStart(root, options);
-    return started;
-  }
-
-  private async syncDestinations(): Promise<void> {
-    const volume = await this.volume();
-    if (volume?.network && !volume.isBranch)
-      await (await import('../branches/registry/hosts.js')).syncDestinations(this.root);
+    return (await import('./start.js')).startAll(begin(this.scope, options));
   }
 
   /** Stops the computes, then the storage nodes. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */
-  async stop(options: StopClusterOptions = {}): Promise<void> {
-    const { root, timeoutMs, progress } = begin(this.scope, options);
-    const { mode = 'fast', wait = true } = options;
-    const { stopCluster } = await import('../daemons/stop.js');
-    const { nameOfRoot: nameOfBranch } = await import('../branches/registry/branch-directory.js');
-    await stopCluster({ root, mode, timeoutMs, wait, progress, warn: options.warn, nameOfBranch }).finally(
-      () => announceBranch(root, options.warn),
-    );
+  async stop(options: OperationOptions & StopManner = {}): Promise<void> {
+    await stopAll(begin(this.scope, options));
   }
 
   /**
    * Stops the cluster if it is running, and starts it. A restart that ended halfway would be an outage, so
    * cancelling only ends the waiting: all daemons are still started.
    */
-  async restart(options: RestartOptions = {}): Promise<Started> {
+  async restart(options: OptionsOf<RestartOptions> = {}): Promise<Started> {
     const operation = begin(this.scope, options);
     const { root } = operation;
     await findRunning(root);
-    const { runningDaemons } = await import('../daemons/interrupt.js');
+    const { runningDaemons } = await import('../daemons/undo-start.js');
     const { withSpares } = await import('../daemons/daemon-process.js');
-    return withSpares(root, runningDaemons(root), () => this.stopAndStart(operation, options));
-  }
-
-  private async stopAndStart(operation: Operation, options: RestartOptions): Promise<Started> {
-    const { root, timeoutMs, progress, cancellation } = operation;
-    const { mode, port, pgBindir, logFile, wait = true } = options;
-    const settings = options.settings ?? (await import('../daemons/last-start.js')).runningOptions(root);
-    await (await import('../daemons/restart-check.js')).checkRestart(root, options);
-    await (await import('./full-disk-check.js')).assertRoomToRestart(root);
-    await this.syncDestinations();
-    const { Interrupt } = await import('../daemons/interrupt.js');
-    const { startCluster } = await import('../daemons/start.js');
-    const { watchingStart, warnAfterStart } = await import('./start-progress.js');
-    const interrupt = new Interrupt(() => {
-      options.onCancelled?.();
-      interrupt.release();
-    }, cancellation);
-    try {
-      interrupt.check();
-      try {
-        await this.stop({ mode, timeoutMs, progress, warn: options.warn });
-        progress('server stopped');
-      } catch (err) {
-        if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
-        progress('server was not running; starting it anyway');
-      }
-      await this.restoreBranchDirectories(operation);
-      const wanted = {
-        root,
-        port,
-        pgBindir,
-        timeoutMs,
-        wait,
-        enough: interrupt.signal,
-        logFile,
-        settings,
-        progress,
-      };
-      const started = await watchingStart(operation, () => startCluster(wanted)).catch((err: unknown) => {
-        if (!isDbError(err, 'COMPUTE_PG_START')) throw err;
-        const hint = [err.hint, 'The server is stopped. Start it with: aurora start']
-          .filter(Boolean)
-          .join(' ');
-        throw reworded(err, err.message, { reaction: err.reaction, hint });
-      });
-      interrupt.check(`The server is up on port ${started.port}.`);
-      await this.finishReplacements(options);
-      await announceBranch(root, options.warn);
-      if (wait) await warnAfterStart(root, options);
-      return started;
-    } catch (err) {
-      if (isDbError(err, 'CLUSTER_TIMEOUT')) interrupt.check(err.hint);
-      throw err;
-    } finally {
-      interrupt.release();
-    }
+    return withSpares(root, runningDaemons(root), async () =>
+      (await import('./restart.js')).restartAll(operation),
+    );
   }
 
   /**
@@ -371,18 +248,7 @@ export class ClusterManager {
    * Cancelling leaves the cluster as it was, until the server is being stopped; then it has no effect.
    */
   async restore(to: string, options: OperationOptions = {}): Promise<RestoredInPlace> {
-    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
-    const { parseMoment } = await import('../../engine/moment.js');
-    const { Interrupt } = await import('../daemons/interrupt.js');
-    const { MAIN } = await import('../../storage/branch-row.js');
-    const { isName, restoreInPlace } = await import('../restore/in-place.js');
-    const interrupt = new Interrupt(undefined, cancellation);
-    try {
-      const target = isName(root, to) ? to : { name: MAIN, moment: parseMoment(to, new Date()) };
-      return await restoreInPlace({ root, to: target, timeoutMs, stop: interrupt.signal, progress });
-    } finally {
-      interrupt.release();
-    }
+    return (await import('../restore/in-place.js')).restoreMain(begin(this.scope, options), to);
   }
 
   /**
@@ -391,29 +257,15 @@ export class ClusterManager {
    */
   async upgrade(
     postgresMajor: number,
-    options: OperationOptions & Pick<UpgradeOptions, 'onlyChecks' | 'pgBindir' | 'ignoresCollations'> = {},
+    options: OptionsOf<UpgradeOptions, 'postgresMajor'> = {},
   ): Promise<Upgraded> {
     const { upgradeMain } = await import('../upgrade/upgrade.js');
-    return this.upgrading(options, (common) => upgradeMain({ ...options, ...common, postgresMajor }));
+    return upgradeMain({ ...begin(this.scope, options), postgresMajor });
   }
 
   /** Returns to the state before the last upgrade, and keeps the upgraded one. Throws UPGRADE_*. */
   async undoUpgrade(options: OperationOptions = {}): Promise<Upgraded> {
-    return this.upgrading(options, (await import('../upgrade/upgrade.js')).undoUpgrade);
-  }
-
-  private async upgrading(
-    options: OperationOptions,
-    work: (common: UndoOptions) => Promise<Upgraded>,
-  ): Promise<Upgraded> {
-    const { root, timeoutMs, progress, warn, cancellation } = begin(this.scope, options);
-    const home = (await import('../branches/registry/branch-directory.js')).homeOf(root);
-    const interrupt = new (await import('../daemons/interrupt.js')).Interrupt(undefined, cancellation);
-    try {
-      return await work({ home, timeoutMs, progress, warn, stop: interrupt.signal });
-    } finally {
-      interrupt.release();
-    }
+    return (await import('../upgrade/upgrade.js')).undoUpgrade(begin(this.scope, options));
   }
 
   /** Lists the previous states that restore() has kept. */
@@ -431,37 +283,12 @@ export class ClusterManager {
     return (await import('../restore/in-place.js')).shownHistory(this.root);
   }
 
-  private async restoreBranchDirectories({ root, warn }: Operation): Promise<boolean> {
-    const volume = await this.volume();
-    if (!volume || volume.isBranch) return false;
-    return (await import('../branches/registry/branch-directory.js')).restoreDirectories(root, warn);
-  }
-
   private async createOrUndo<Options extends ClusterOptions, Created>(
     options: Options,
     create: (options: Options) => Promise<Created>,
   ): Promise<Created> {
     const { cancellation } = begin(this.scope, options);
-    const { Interrupt } = await import('../daemons/interrupt.js');
-    const interrupt = new Interrupt(undefined, cancellation);
-    try {
-      return await create({ ...options, signal: interrupt.signal });
-    } finally {
-      interrupt.release();
-      // Reports the interruption in place of any other error: the same ^C may have made initdb fail.
-      interrupt.check();
-    }
-  }
-
-  /** Null if the directory is not a readable cluster: the operation that follows reports why. */
-  private async volume(): Promise<VolumeInfo | null> {
-    const { clusterLayout } = await import('../directory/layout.js');
-    if (!existsSync(clusterLayout(this.root).manifest)) return null;
-    const { Cluster } = await import('../records/cluster.js');
-    try {
-      return Cluster.use(this.root, ({ manifest }) => manifest.volume);
-    } catch {
-      return null;
-    }
+    const { Interrupt } = await import('../operation/interrupt.js');
+    return Interrupt.overruling(cancellation, (signal) => create({ ...options, signal }));
   }
 }

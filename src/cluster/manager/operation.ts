@@ -1,19 +1,16 @@
-/** The options that all operations of a ClusterManager share, and their defaults. */
-import { DbError, errorMessage, isDbError } from '../../base/errors.js';
-import type { Progress } from '../../terminal/progress.js';
-import type { Cancellation } from '../daemons/interrupt.js';
+/** How a ClusterManager turns a call into an Operation, and the steps that several of its operations share. */
+import { existsSync } from 'node:fs';
+import { errorMessage, isDbError } from '../../base/errors.js';
+import type { StopManner } from '../daemons/stop.js';
+import {
+  assertNotCancelled,
+  operationOf,
+  type Operation,
+  type OperationRequest,
+} from '../operation/operation.js';
+import type { VolumeInfo } from '../records/manifest.js';
 
-const DEFAULT_TIMEOUT_MS = 60_000;
-
-export interface OperationOptions {
-  /** Time limit for each wait, such as for a server to start. Default: 60 s. */
-  readonly timeoutMs?: number;
-  /** Receives a line for each step. */
-  readonly progress?: (line: string) => void;
-  /** Receives warnings and notices. */
-  readonly warn?: (line: string) => void;
-  /** Receives counts for a progress bar, during long waits. */
-  readonly meter?: Meter;
+export interface OperationOptions extends Partial<Omit<Operation, 'root' | 'cancellation'>> {
   /**
    * Cancels the operation, which then throws INTERRUPTED. It is checked before the first step. After that it
    * affects only the steps that an operation's comment names; the others are short, and run to their end.
@@ -21,7 +18,9 @@ export interface OperationOptions {
   readonly signal?: AbortSignal;
 }
 
-export type Meter = Pick<Progress, 'report' | 'end'>;
+/** The options of the facade for an implementation's `Request`. `Named` are the method's own arguments. */
+export type OptionsOf<Request, Named extends keyof Request = never> = OperationOptions &
+  Omit<Request, keyof Operation | Named>;
 
 /** What a manager passes to its groups of operations. */
 export interface Scope {
@@ -30,38 +29,63 @@ export interface Scope {
   readonly handleSignals: boolean;
 }
 
-/** The options of one call, with their defaults filled in. */
-export interface Operation {
-  readonly root: string;
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
-  readonly warn: (line: string) => void;
-  readonly meter: Meter;
-  readonly cancellation: Cancellation;
+/** Adds the Operation to a caller's options. Throws INTERRUPTED. */
+export function begin<Options extends OperationOptions>(
+  { root, handleSignals }: Scope,
+  options: Options,
+): Options & Operation {
+  assertNotCancelled(options.signal);
+  const cancellation = options.signal ?? (handleSignals ? 'process' : new AbortController().signal);
+  return { ...options, ...operationOf({ ...options, root, cancellation }) };
 }
 
-const ignore = (): void => undefined;
+/** Null if the directory is not a readable cluster: the operation that follows reports why. */
+export async function volumeIn(root: string): Promise<VolumeInfo | null> {
+  const { clusterLayout } = await import('../directory/layout.js');
+  if (!existsSync(clusterLayout(root).manifest)) return null;
+  const { Cluster } = await import('../records/cluster.js');
+  try {
+    return Cluster.use(root, ({ manifest }) => manifest.volume);
+  } catch {
+    return null;
+  }
+}
 
-/** Every operation that takes options begins with this. Throws INTERRUPTED. */
-export function begin({ root, handleSignals }: Scope, options: OperationOptions): Operation {
-  assertNotCancelled(options.signal);
-  return {
-    root,
-    timeoutMs: options.timeoutMs ?? DEFAULT_TIMEOUT_MS,
-    progress: options.progress ?? ignore,
-    warn: options.warn ?? ignore,
-    meter: options.meter ?? { report: ignore, end: ignore },
-    cancellation: options.signal ?? (handleSignals ? 'process' : new AbortController().signal),
-  };
+/** See ClusterManager.unfinishedReplacement(). */
+export async function unfinishedReplacement(root: string): Promise<'main' | 'branch' | null> {
+  const volume = await volumeIn(root);
+  if (!volume || volume.isBranch) return null;
+  const { isChangingMain, isInterrupted } = await import('../replace/journal.js');
+  // Another host may have finished it since.
+  if (isChangingMain(root)) await (await import('../branches/registry/hosts.js')).syncBranches(root);
+  if (isChangingMain(root)) return 'main';
+  return isInterrupted(root) ? 'branch' : null;
+}
+
+/** See ClusterManager.finishReplacements(). */
+export async function finishReplacements(request: OperationRequest & OperationOptions): Promise<boolean> {
+  if ((await unfinishedReplacement(request.root)) === null) return false;
+  if (!(await import('../replace/journal.js')).isInterrupted(request.root)) return false;
+  assertNotCancelled(request.signal);
+  return (await import('../upgrade/interrupted.js')).finishInterrupted(request);
 }
 
 /** Tells the other hosts that the branch in `root` was started or stopped here. Does nothing for main. */
-export async function announceBranch(root: string, warn: OperationOptions['warn'] = ignore): Promise<void> {
+export async function announceBranch({ root, warn }: OperationRequest): Promise<void> {
   const { announceHost } = await import('../branches/branch-hosts.js');
   await announceHost(root).catch((err: unknown) => {
     if (!isDbError(err, 'CLUSTER_MISSING'))
-      warn(`warning: the cluster's record of where the branch runs is not changed yet: ${errorMessage(err)}`);
+      warn?.(
+        `warning: the cluster's record of where the branch runs is not changed yet: ${errorMessage(err)}`,
+      );
   });
+}
+
+/** See ClusterManager.stop(). */
+export async function stopAll(options: OperationRequest & StopManner): Promise<void> {
+  const { stopCluster } = await import('../daemons/stop.js');
+  const { nameOfRoot } = await import('../branches/registry/branch-directory.js');
+  await stopCluster({ ...options, nameOfBranch: nameOfRoot }).finally(() => announceBranch(options));
 }
 
 /** Restores the pid files that running daemons have lost. Returns the pids of daemons from before a move. */
@@ -71,9 +95,4 @@ export async function findRunning(root: string): Promise<number[]> {
   const found = findDaemons(clusterLayout(root));
   restorePidFiles(found);
   return found.filter(({ standing }) => standing === 'moved').map(({ pid }) => pid);
-}
-
-/** Throws INTERRUPTED. */
-export function assertNotCancelled(signal: AbortSignal | undefined): void {
-  if (signal?.aborted) throw new DbError('INTERRUPTED', 'interrupted by the caller');
 }

@@ -5,7 +5,8 @@
 import type { SettingsSession } from '../computes/settings-session.js';
 import type { Setting, SettingChange } from '../computes/settings.js';
 import type { ConnectionOptions } from '../../pgwire/client/options.js';
-import { assertNotCancelled, type OperationOptions } from './operation.js';
+import { assertNotCancelled } from '../operation/operation.js';
+import type { OperationOptions } from './operation.js';
 
 export interface SettingsOptions extends Pick<OperationOptions, 'warn' | 'signal'> {
   /** The server and the role. Default: the cluster's server on this host, and its superuser. */

@@ -10,9 +10,6 @@ import type { LoneNode } from '../members/standalone-node.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 import type { NodeStartOptions } from './storage.js';
 
-/** A member that can be reached answers at once. */
-const JOIN_MS = 5000;
-
 const implementation = () => import('../members/standalone-node.js');
 
 export interface StandaloneReport extends Pick<LoneNode, 'nodeId' | 'advertise'> {
@@ -42,25 +39,22 @@ export class StandaloneNode {
    * cancelled, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE, CLUSTER_RUNNING.
    */
   async join(node: LoneNode, options: NodeStartOptions = {}): Promise<{ pid: number }> {
-    const { root, timeoutMs, cancellation } = begin(this.scope, options);
-    return (await implementation()).joinLoneNode(root, node, timeoutMs, cancellation, options.walDir);
+    return (await implementation()).joinLoneNode(begin(this.scope, options), node, options.walDir);
   }
 
   /** Waits a few seconds for a member to answer the node. Returns false if none has; the node keeps trying. */
   async hasJoined(): Promise<boolean> {
-    return (await implementation()).hasJoined(this.scope.root, JOIN_MS);
+    return (await implementation()).hasJoined(this.scope.root);
   }
 
   /** Throws CLUSTER_RUNNING. */
   async start(options: NodeStartOptions = {}): Promise<{ pid: number }> {
-    const { root, timeoutMs } = begin(this.scope, options);
-    return (await implementation()).startLoneNode(root, timeoutMs, options.walDir);
+    return (await implementation()).startLoneNode(begin(this.scope, options), options.walDir);
   }
 
   /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
   async stop(options: OperationOptions = {}): Promise<boolean> {
-    const { root, timeoutMs, warn } = begin(this.scope, options);
-    return (await implementation()).stopLoneNode(root, timeoutMs, warn);
+    return (await implementation()).stopLoneNode(begin(this.scope, options));
   }
 
   /** Sets the page pool for the next start. Throws USAGE_CONFIG. */

@@ -6,8 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDbError, reworded } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { warnOfStart } from '../computes/start-warning.js';
+import { isHeard, type Operation } from '../operation/operation.js';
 import { clusterStatus, type ClusterReport } from '../status/status.js';
-import type { Operation, OperationOptions } from './operation.js';
+import { announceBranch } from './operation.js';
 
 /** An ordinary start is over by then. A status would take processor time from it, and delay its return. */
 const FIRST_ASK_MS = 2000;
@@ -40,9 +41,10 @@ export async function watchingStart<T>(
   }
 }
 
-/** Passes on the warnings of computes that have just started, if the caller wants them. */
-export async function warnAfterStart(root: string, { warn }: OperationOptions, name?: string): Promise<void> {
-  if (warn) await warnOfStart(root, warn, name);
+/** Tells the other hosts of a start, and passes on the warnings of its computes if the caller has waited for them. */
+export async function afterStart(operation: Operation, isUp: boolean, name?: string): Promise<void> {
+  await announceBranch(operation);
+  if (isUp && isHeard(operation.warn)) await warnOfStart(operation.root, operation.warn, name);
 }
 
 async function watch(

@@ -4,29 +4,18 @@
  */
 import { DbError } from '../../base/errors.js';
 import type { PoolSettings } from '../../storage/config.js';
+import type { NewNode } from '../members/entry-and-exit.js';
 import type { WantedPool } from '../records/pool-settings.js';
-import type { AddOptions, ChangeOptions, ChangeResult } from '../members/change.js';
+import type { ChangeOptions, ChangeResult, RemoveOptions } from '../members/change.js';
 import type { HistorySetting, WantedHistory } from '../members/history-window.js';
 import type { StorageList } from '../members/nodes.js';
 import type { PlacementSetting, WantedPlacement } from '../spread/configure.js';
 import type { StorageNodeReport } from '../status/status.js';
-import { begin, findRunning, type OperationOptions, type Scope } from './operation.js';
+import { begin, findRunning, type OperationOptions, type OptionsOf, type Scope } from './operation.js';
 
 /** `timeoutMs` limits the whole change, which includes rebuilding a new node. */
-export interface MemberOptions extends OperationOptions {
-  /** Allow a change that spreads the nodes unevenly over the zones. */
-  readonly force?: boolean;
-}
-
-export interface NewNodeOptions extends MemberOptions, Pick<AddOptions, 'zone' | 'at' | 'walDir'> {
-  /** The new node's name. Default: the next number. */
-  readonly id?: string;
-}
-
-export interface RemoveNodeOptions extends MemberOptions {
-  /** Also delete the directory of the node that leaves. */
-  readonly deleteData?: boolean;
-}
+export type MemberOptions = OptionsOf<ChangeOptions, 'others'>;
+type RemoveNodeOptions = OptionsOf<RemoveOptions, 'others' | 'id'>;
 
 export interface NodeStartOptions extends OperationOptions {
   /** Moves each node's WAL to a subdirectory of this one before the start. It stays there afterwards. */
@@ -55,21 +44,17 @@ export class Storage {
 
   /** Starts one node, or all on this host, and returns those that it started. Cancelling stops them again. */
   async start(id?: string, options: NodeStartOptions = {}): Promise<string[]> {
-    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
-    const { endingNewDaemons } = await import('../daemons/interrupt.js');
+    const request = { ...begin(this.scope, options), id };
+    const { endingNewDaemons } = await import('../daemons/undo-start.js');
     const { startStorageNodes } = await import('../members/nodes.js');
-    return endingNewDaemons(
-      root,
-      (hooks) => startStorageNodes(root, id, timeoutMs, progress, hooks, options.walDir),
-      cancellation,
-    );
+    return endingNewDaemons(request, (hooks) => startStorageNodes({ ...request, hooks }));
   }
 
   /** Stops one node, or all on this host, and returns those that were running. */
   async stop(id?: string, options: OperationOptions = {}): Promise<string[]> {
-    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
-    await findRunning(root);
-    return (await import('../members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress, warn);
+    const request = { ...begin(this.scope, options), id };
+    await findRunning(request.root);
+    return (await import('../members/nodes.js')).stopStorageNodes(request);
   }
 
   /** Sets the page pool for the next start of this host's nodes. Throws USAGE_CONFIG. */
@@ -83,40 +68,28 @@ export class Storage {
    * Adds a node, and rebuilds it from the others. It becomes a voter, unless the cluster is spread and has enough of
    * them.
    */
-  async add(options: NewNodeOptions = {}): Promise<ChangeResult> {
-    const { id = 'auto', zone, at, walDir } = options;
-    return (await changes()).addMember({ ...this.common(options), id, zone, at, walDir });
+  async add(options: NewNode & MemberOptions = {}): Promise<ChangeResult> {
+    return (await changes()).addMember(begin(this.scope, options));
   }
 
   /** A node of a spread cluster is drained first. Throws USAGE_NO_NODE, MEMBER_*. */
   async remove(id: string, options: RemoveNodeOptions = {}): Promise<ChangeResult> {
-    const { deleteData = false } = options;
-    return (await changes()).removeMember({ ...this.common(options), id, deleteData });
+    return (await changes()).removeMember({ ...begin(this.scope, options), id });
   }
 
   /** Adds a new node, then removes `old`, which may be dead. */
-  async replace(old: string, options: NewNodeOptions & RemoveNodeOptions = {}): Promise<ChangeResult> {
-    const { id = 'auto', zone, at, walDir, deleteData = false } = options;
-    return (await changes()).replaceMember({
-      ...this.common(options),
-      old,
-      id,
-      zone,
-      at,
-      walDir,
-      deleteData,
-    });
+  async replace(old: string, options: NewNode & RemoveNodeOptions = {}): Promise<ChangeResult> {
+    return (await changes()).replaceMember({ ...begin(this.scope, options), old });
   }
 
   /** Passes a vote to a page node. `from` may be dead. Throws USAGE_NOT_SPREAD, USAGE_NO_NODE, USAGE_VOTE, MEMBER_*. */
   async passVote(from: string, to: string, options: MemberOptions = {}): Promise<ChangeResult> {
-    return (await changes()).passMembersVote({ ...this.common(options), from, to });
+    return (await changes()).passMembersVote({ ...begin(this.scope, options), from, to });
   }
 
   /** Lets rebuilt nodes vote again in branches without a writer, and returns their names. What is left is a warning. */
   async rejoin(options: OperationOptions = {}): Promise<string[]> {
-    const { root, timeoutMs, warn } = begin(this.scope, options);
-    return (await import('../rejoin.js')).rejoinVolumes(root, { timeoutMs, warn });
+    return (await import('../rejoin.js')).rejoinVolumes(begin(this.scope, options));
   }
 
   /**
@@ -132,10 +105,5 @@ export class Storage {
    */
   async configureHistory(wanted: WantedHistory = {}): Promise<HistorySetting> {
     return (await import('../members/history-window.js')).configureHistory(this.scope.root, wanted);
-  }
-
-  private common(options: MemberOptions): ChangeOptions {
-    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
-    return { root, timeoutMs, progress, cancellation, force: options.force ?? false };
   }
 }

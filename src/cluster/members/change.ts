@@ -3,6 +3,7 @@
  * pages, and has a vote. steps.ts makes each step.
  */
 import { DbError } from '../../base/errors.js';
+import type { OperationRequest } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { whileChanging } from '../directory/lock.js';
 import {
@@ -17,15 +18,15 @@ import {
   type NewNode,
 } from './entry-and-exit.js';
 import { Steps, type ChangeResult } from './steps.js';
-import { Waiter, type WaitOptions } from './waiter.js';
+import { Waiter } from './waiter.js';
 import { assertEven, emptiestZone } from './zones.js';
 
 export type { ChangeResult };
 
-export interface ChangeOptions extends WaitOptions {
-  root: string;
+/** `timeoutMs` limits the whole change, which includes rebuilding a new node. Finished steps stay done. */
+export interface ChangeOptions extends OperationRequest {
   /** Allow an uneven spread over the zones. */
-  force: boolean;
+  force?: boolean;
   /**
    * Applies the change to the branches. It is called before a node is removed, with its name, and after one
    * is added. Absent if the volume that changes is itself a branch.
@@ -34,8 +35,9 @@ export interface ChangeOptions extends WaitOptions {
 }
 
 export type AddOptions = ChangeOptions & NewNode;
-export type RemoveOptions = ChangeOptions & { id: string; deleteData: boolean };
-export type ReplaceOptions = AddOptions & { old: string; deleteData: boolean };
+/** `deleteData`: also delete the directory of the node that leaves. */
+export type RemoveOptions = ChangeOptions & { id: string; deleteData?: boolean };
+export type ReplaceOptions = AddOptions & { old: string; deleteData?: boolean };
 
 /** Adds a node, or continues adding it. Throws MEMBER_*, CLUSTER_*. */
 export function addStorageNode(options: AddOptions): Promise<ChangeResult> {
@@ -85,7 +87,7 @@ function withSteps(
   };
   return Cluster.use(options.root, (cluster) =>
     whileChanging(cluster.layout, () =>
-      Waiter.use(options, (waiter) => run(new Steps(cluster, waiter, options.force))),
+      Waiter.use(options, (waiter) => run(new Steps(cluster, waiter, options.force ?? false))),
     ),
   );
 }

@@ -17,8 +17,8 @@ import type { StepExtras, Steps } from './steps.js';
 const STOP_MS = 30_000;
 
 export interface NewNode {
-  /** 'auto': the next number, or the node that is being added already. */
-  id: string;
+  /** Default, or 'auto': the next number, or the node that is being added already. */
+  id?: string | undefined;
   zone?: string | undefined;
   /** A node that runs elsewhere (aurora storage start --join). */
   at?: { host: string; port: number } | undefined;
@@ -27,9 +27,13 @@ export interface NewNode {
 }
 
 /** `unfinished`: the members that are being added. Throws USAGE_NODE_ID. */
-export function chooseId({ record, manifest }: Steps, wanted: string, unfinished: readonly string[]): string {
+export function chooseId(
+  { record, manifest }: Steps,
+  wanted: string | undefined,
+  unfinished: readonly string[],
+): string {
   const { retired } = record.membership;
-  if (wanted === 'auto') {
+  if (wanted === undefined || wanted === 'auto') {
     const taken = [...record.storageNodes.map((node) => node.id), ...retired];
     // With several hosts, the joining node may belong to another one, which will finish adding it.
     const isOurs = (id: string): boolean =>
@@ -78,7 +82,7 @@ export function assertNoneUnfinished([other]: readonly string[]): void {
 /** Makes the node a member without a vote, and starts it if it is on this host. */
 export async function enter(
   steps: Steps,
-  { id, zone, at, walDir }: NewNode & { zone: string },
+  { id, zone, at, walDir }: NewNode & { id: string; zone: string },
   extras: Pick<StepExtras, 'replaces' | 'amend' | 'after'> = {},
 ): Promise<void> {
   const { record, manifest, nodes } = steps;
@@ -119,7 +123,7 @@ async function startIfLocal(steps: Steps, id: string, walDir?: string): Promise<
   if (walDir !== undefined) await moveWal(nodeAt(steps, node), walDir, isStorageActive(layout, id));
   if (isRunning) return;
   waiter.say(`starting storage node ${id}`);
-  await startStorageNode(layout, manifest, manifest.volume, node, waiter.remainingMs);
+  await startStorageNode({ layout, manifest, timeoutMs: waiter.remainingMs }, node);
 }
 
 /** The step that ends a membership. */
@@ -143,7 +147,7 @@ export function warnOfTheNextLoss({ record, waiter }: Steps): void {
 }
 
 /** Stops a former member if it runs here, and removes it from the record. */
-export async function retire(steps: Steps, node: StorageNodeInfo, deleteData: boolean): Promise<void> {
+export async function retire(steps: Steps, node: StorageNodeInfo, deleteData = false): Promise<void> {
   const { layout, record, waiter } = steps;
   const { id, host, port, dir } = node;
   await steps.settled();

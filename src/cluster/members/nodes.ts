@@ -4,6 +4,8 @@ import { recordUnwanted } from '../../base/daemon/wanted-file.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';
+import { withCluster } from '../operation/context.js';
+import type { OperationRequest } from '../operation/operation.js';
 import type { Manifest, StorageNodeInfo } from '../records/manifest.js';
 import { moveWal } from '../files/move-wal.js';
 import { whileStartingHere } from '../files/new-place.js';
@@ -54,21 +56,23 @@ export function listStorageNodes(root: string): StorageList {
   });
 }
 
+export interface NodesRequest extends OperationRequest {
+  /** Default: all nodes on this host. */
+  readonly id?: string | undefined;
+}
+
 /**
  * Starts one node, or all that are not running, and returns those that it started. With `walDir`, their
  * WAL is moved there first. Throws USAGE_NO_NODE, USAGE_WAL_DIR, CLUSTER_BUSY, and a node's error.
  */
 export async function startStorageNodes(
-  root: string,
-  id: string | undefined,
-  timeoutMs: number,
-  progress?: (line: string) => void,
-  hooks?: StartHooks,
-  walDir?: string,
+  request: NodesRequest & { hooks?: StartHooks; walDir?: string },
 ): Promise<string[]> {
-  return Cluster.use(root, async ({ layout, manifest }) => {
+  const { id, hooks, walDir } = request;
+  return withCluster(request, async (context) => {
+    const { layout, manifest, progress } = context;
     chosen(manifest, id);
-    return await whileStartingHere(layout, { timeoutMs, progress, hooks }, async () => {
+    return await whileStartingHere(layout, { ...context, hooks }, async () => {
       for (const node of chosen(manifest, id))
         await cancelPendingRestart(layout.run, storageDaemonName(node.id));
       if (walDir !== undefined)
@@ -77,14 +81,14 @@ export async function startStorageNodes(
           const { id: nodeId, dir } = node;
           const { volumeId } = manifest.cluster.firstVolume;
           await moveWal({ dir, nodeId, volumeId }, walDir, isStorageActive(layout, nodeId));
-          progress?.(`storage node ${nodeId} keeps its WAL in ${walDirectoryOf(dir)}`);
+          progress(`storage node ${nodeId} keeps its WAL in ${walDirectoryOf(dir)}`);
         }
       const due = chosen(manifest, id).filter((node) => storagePid(layout, node.id) === null);
       // A node that cannot start must not keep the others down.
       const results = await Promise.allSettled(
         due.map((node) => {
-          progress?.(`starting storage node ${node.id}`);
-          return startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
+          progress(`starting storage node ${node.id}`);
+          return startStorageNode(context, node);
         }),
       );
       assertAllStarted(due, results);
@@ -116,18 +120,12 @@ function assertAllStarted(
  * Stops one node, or all that are running, and returns those that it stopped. Throws USAGE_NO_NODE,
  * CLUSTER_TIMEOUT.
  */
-export async function stopStorageNodes(
-  root: string,
-  id: string | undefined,
-  timeoutMs: number,
-  progress?: (line: string) => void,
-  warn?: (line: string) => void,
-): Promise<string[]> {
-  return Cluster.use(root, async ({ layout, manifest }) => {
+export async function stopStorageNodes({ id, ...request }: NodesRequest): Promise<string[]> {
+  return withCluster(request, async ({ layout, manifest, timeoutMs, progress, warn }) => {
     for (const node of chosen(manifest, id)) recordUnwanted(layout.run, storageDaemonName(node.id));
     const due = chosen(manifest, id).filter((node) => isStorageActive(layout, node.id));
     for (const node of due) {
-      progress?.(`stopping storage node ${node.id}`);
+      progress(`stopping storage node ${node.id}`);
       if (!(await endDaemon(layout.run, storageDaemonName(node.id), 'SIGTERM', timeoutMs)))
         throw new DbError('CLUSTER_TIMEOUT', `storage node ${node.id} does not shut down`);
     }

@@ -6,11 +6,11 @@
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage } from '../../base/errors.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
 import { signalTo } from '../../base/daemon/pid-file.js';
+import { pollUntil } from '../../base/time/waiting.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { loadSecret } from '../../net/security/secret.js';
 import { TlsCredentials, type TlsFiles } from '../../net/security/tls.js';
@@ -20,13 +20,16 @@ import { LOG_DIRECTORY } from '../../storage/directories.js';
 import { recordWalDirectory, removeWalDirectory, type NodeAt } from '../../storage/wal-directory.js';
 import { warnOfUnarchived } from '../daemons/backup-warning.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
-import { Interrupt, type Cancellation } from '../daemons/interrupt.js';
 import { moveWal } from '../files/move-wal.js';
 import { makeDirectories, removeEmpty } from '../files/new-directory.js';
+import { Interrupt } from '../operation/interrupt.js';
+import type { Operation } from '../operation/operation.js';
 import { keptPoolSettings } from '../records/pool-settings.js';
 import { storageDaemonName, runningPid, isStorageActive } from '../directory/running.js';
 
 const ASK_MS = 3000;
+/** A member that can be reached answers at once. */
+const JOIN_MS = 5000;
 const JOIN_POLL_MS = 100;
 /** All entries of a node's directory. */
 const PARTS = ['node', '.node.wal-dir', 'log', 'run', 'node.json', 'node.json.new'];
@@ -73,12 +76,11 @@ export function readLoneNode(dir: string): LoneNode {
  * another node's directory, INTERRUPTED, and what startLoneNode throws.
  */
 export async function joinLoneNode(
-  dir: string,
+  operation: Operation,
   node: LoneNode,
-  timeoutMs: number,
-  cancellation?: Cancellation,
   walDir?: string,
 ): Promise<{ pid: number }> {
+  const { root: dir, timeoutMs, cancellation } = operation;
   const isNew = !isLoneNode(dir);
   // After the loss of its directory a node finds its former WAL there, which a failed start must not delete.
   const hadWal = walDir !== undefined && existsSync(path.join(walDir, node.nodeId, LOG_DIRECTORY));
@@ -89,7 +91,7 @@ export async function joinLoneNode(
     if (pid !== null) signalTo(pid, 'SIGTERM');
   }, cancellation);
   try {
-    const started = await startLoneNode(dir, timeoutMs, walDir);
+    const started = await startLoneNode(operation, walDir);
     interrupt.check();
     return started;
   } catch (err) {
@@ -107,14 +109,11 @@ export async function joinLoneNode(
 }
 
 /** Waits until a running node has received the list of members. Returns false after the time-out. */
-export async function hasJoined(dir: string, timeoutMs: number): Promise<boolean> {
-  const deadline = Date.now() + timeoutMs;
-  for (;;) {
-    const status = await loneNodeStatus(dir);
-    if (status && status.membership.configuration !== null) return true;
-    if (!status || Date.now() > deadline) return false;
-    await sleep(JOIN_POLL_MS);
-  }
+export async function hasJoined(dir: string): Promise<boolean> {
+  let status: NodeStatus | null = null;
+  const isDecided = async (): Promise<boolean> =>
+    (status = await loneNodeStatus(dir))?.membership.configuration !== null;
+  return (await pollUntil(isDecided, JOIN_MS, JOIN_POLL_MS)) && status !== null;
 }
 
 /** Returns the directories that it made, the outermost first. */
@@ -141,8 +140,7 @@ function prepareLoneNode(dir: string, node: LoneNode): string[] {
 
 /** With `walDir`, the node's WAL is moved there first. Throws the node's error, USAGE_WAL_DIR, CLUSTER_RUNNING. */
 export async function startLoneNode(
-  dir: string,
-  timeoutMs: number,
+  { root: dir, timeoutMs }: Operation,
   walDir?: string,
 ): Promise<{ pid: number }> {
   const node = readLoneNode(dir);
@@ -160,11 +158,7 @@ export async function startLoneNode(
 }
 
 /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
-export async function stopLoneNode(
-  dir: string,
-  timeoutMs: number,
-  warn?: (line: string) => void,
-): Promise<boolean> {
+export async function stopLoneNode({ root: dir, timeoutMs, warn }: Operation): Promise<boolean> {
   const node = readLoneNode(dir);
   const { nodeId } = node;
   const name = storageDaemonName(nodeId);

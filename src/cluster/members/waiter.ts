@@ -1,7 +1,8 @@
 /** The time limit, cancellation and progress lines of a command that changes members. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../base/errors.js';
-import { Interrupt, type Cancellation } from '../daemons/interrupt.js';
+import { Interrupt } from '../operation/interrupt.js';
+import { operationOf, type Operation, type OperationRequest } from '../operation/operation.js';
 
 const ROUND_MS = 300;
 /**
@@ -11,33 +12,23 @@ const REPEAT_MS = 10_000;
 const PROGRESS_MS = 2000;
 const GO_ON = 'Finished steps are kept: run the same command again to continue.';
 
-export interface WaitOptions {
-  /** For the whole command; finished steps stay done. */
-  timeoutMs: number;
-  progress?: ((line: string) => void) | undefined;
-  /** Default: the signals of this process. */
-  cancellation?: Cancellation;
-}
-
 export class Waiter {
   private readonly deadline: number;
   private saidLast = '';
   private saidAt = 0;
 
   private constructor(
-    private readonly options: WaitOptions,
+    private readonly operation: Operation,
     private readonly interrupt: Interrupt,
   ) {
-    this.deadline = Date.now() + options.timeoutMs;
+    this.deadline = Date.now() + operation.timeoutMs;
   }
 
-  static async use<T>(options: WaitOptions, work: (waiter: Waiter) => Promise<T>): Promise<T> {
-    const interrupt = new Interrupt(undefined, options.cancellation);
-    try {
-      return await work(new Waiter(options, interrupt));
-    } finally {
-      interrupt.release();
-    }
+  /** Here the request's `timeoutMs` is for all of `work`. */
+  static use<T>(request: OperationRequest, work: (waiter: Waiter) => Promise<T>): Promise<T> {
+    return Interrupt.during(request.cancellation, (interrupt) =>
+      work(new Waiter(operationOf(request), interrupt)),
+    );
   }
 
   get remainingMs(): number {
@@ -67,6 +58,6 @@ export class Waiter {
   say(line: string): void {
     this.saidLast = line;
     this.saidAt = Date.now();
-    this.options.progress?.(line);
+    this.operation.progress(line);
   }
 }

@@ -11,6 +11,7 @@ import { majorOf } from '../../engine/majors.js';
 import { IN_BACKUPS, type Moment } from '../../engine/moment.js';
 import { homeOf, nameOfRoot } from '../branches/registry/branch-directory.js';
 import { startDaemon, type StartedDaemon } from '../daemons/daemon-process.js';
+import { interrupted, signalOf, type Operation } from '../operation/operation.js';
 import { clearUpReaders, forgetReader, newReaderName, readerDirectory } from '../records/backup-readers.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
@@ -20,12 +21,8 @@ import type { ReaderConfig, ReaderReady } from './reader-main.js';
 /** The backups exist, but not of that moment. */
 const OUT_OF_REACH = ['BACKUP_NONE', 'BACKUP_TOO_OLD', 'BACKUP_TOO_NEW', 'BACKUP_LOG_GONE'];
 
-export interface ReaderOptions {
-  readonly root: string;
+export interface ReaderOptions extends Operation {
   readonly expiresMs: number;
-  readonly warn?: ((line: string) => void) | undefined;
-  /** Cancels the restore. */
-  readonly signal?: AbortSignal | undefined;
   /** Stops the reader before this process ends. */
   readonly done: AbortSignal;
 }
@@ -61,7 +58,7 @@ export async function startReader(moment: Moment, tooOld: DbError, options: Read
   const { url } = openStore(source.place);
   const whose = source.branch === null ? `volume ${source.volume.volumeId}` : `branch "${source.branch}"`;
   const of = source.branch === nameOfRoot(root) ? '' : ` of ${whose}`;
-  warn?.(`that moment is before the history window; reading the backups${of} in ${url}`);
+  warn(`that moment is before the history window; reading the backups${of} in ${url}`);
 
   const { layout, volume } = Cluster.use(root, ({ layout, manifest }) => ({
     layout,
@@ -88,8 +85,10 @@ export async function startReader(moment: Moment, tooOld: DbError, options: Read
 async function spawnReader(
   { place, key, volume, moment }: BackupSource,
   postgres: Pick<ReaderConfig, 'pgBindir' | 'runAs'>,
-  { root, expiresMs, signal, done }: ReaderOptions,
+  options: ReaderOptions,
 ): Promise<ReaderReady> {
+  const { root, expiresMs, done } = options;
+  const signal = signalOf(options);
   const { run: runDir } = clusterLayout(homeOf(root));
   await clearUpReaders(runDir);
   const name = newReaderName();
@@ -111,7 +110,7 @@ async function spawnReader(
     // It is still running, and cleans up by itself.
     if (isDbError(err, 'CLUSTER_TIMEOUT'))
       throw signal?.aborted
-        ? new DbError('INTERRUPTED', 'interrupted by the caller')
+        ? interrupted()
         : reworded(err, `the restore did not end within ${expiresMs / 1000} s`, {});
     const lastLine = readIfThere(logFile)?.trim().split('\n').at(-1);
     await forgetReader(runDir, name);

@@ -178,7 +178,7 @@ function startNode(
     manifest.setNodePort(manifest.storageNodes[0]!.id, await freePort());
     const { volume, configuration, storageNodes } = manifest;
     const config = storageConfig({
-      ...(nodeConfig(layout, manifest, volume, storageNodes[0]!, null) as unknown as StorageConfigInput),
+      ...(nodeConfig({ layout, manifest }, storageNodes[0]!, null) as unknown as StorageConfigInput),
       pool: { bytes: 0 },
       fabric: { provider: null },
       vacuum: { enabled: false },

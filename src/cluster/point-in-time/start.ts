@@ -15,12 +15,13 @@ import { parseCommandLine } from '../../psql/options.js';
 import { creationAsLsn, assertNoFormer, inHistory, withFormerHint } from '../branches/create/former.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
 import { computeConfig } from '../daemons/start.js';
-import { Cluster } from '../records/cluster.js';
 import { computesDirectory } from '../files/compute-directories.js';
 import { clusterLayout, daemonLogFile } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
-import { whileStartingHere } from '../files/new-place.js';
+import { whileStartingHere, whileStartingIn } from '../files/new-place.js';
 import { assertOwner } from '../directory/owner.js';
+import { withCluster, type Context } from '../operation/context.js';
+import { operationOf, type OperationRequest } from '../operation/operation.js';
 import {
   clearUpPointInTime,
   clearUpSessionDirectories,
@@ -39,26 +40,30 @@ import type { Reader } from './from-backups.js';
  */
 const SESSION_PORTS = 1024;
 const END_MS = 10_000;
-export const DEFAULT_EXPIRES_MS = 8 * 3_600_000;
+const DEFAULT_EXPIRES_MS = 8 * 3_600_000;
 
-export interface PointInTimeOptions {
-  root: string;
+export interface PointInTimeOptions extends OperationRequest {
   /** As parseMoment() takes it. */
   asOf: string;
-  timeoutMs: number;
-  expiresMs: number;
+  /** The compute is removed after this time. Default: 8 hours. */
+  expiresMs?: number;
   /** Settings for PostgreSQL's command line. */
   settings?: Record<string, string>;
   /** See ComputeConfig; absent: as the cluster has it. */
   cacheBytes?: number | undefined;
   hooks?: StartHooks;
-  warn?: (line: string) => void;
   /** See DaemonSpec. */
   onSpawned?: () => void;
   /** Stops a session's compute before this process ends. */
   done?: AbortSignal;
-  /** Cancels a session's restore from backups. */
-  signal?: AbortSignal | undefined;
+}
+
+export interface NamedPointInTimeOptions extends PointInTimeOptions {
+  name: string;
+  /** Default: any free port. */
+  port?: number | undefined;
+  /** Accept writes, which no other compute sees. Default: false. */
+  scratch?: boolean;
 }
 
 export interface StartedPointInTime {
@@ -74,39 +79,30 @@ export interface StartedPointInTime {
  * Starts a compute that stays until it is stopped or expires. Throws USAGE_MOMENT, USAGE_COMPUTE_NAME,
  * CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE, and what startSessionPointInTime throws.
  */
-export async function startNamedPointInTime(
-  options: PointInTimeOptions & {
-    name: string;
-    port?: number | undefined;
-    scratch: boolean;
-    progress?: (line: string) => void;
-  },
-): Promise<StartedPointInTime> {
-  const { name, scratch } = options;
+export async function startNamedPointInTime(options: NamedPointInTimeOptions): Promise<StartedPointInTime> {
+  const { name, scratch = false } = options;
   const moment = parseMoment(options.asOf, new Date());
-  assertNoFormer(options.root, moment, options.warn ?? options.progress);
-  return Cluster.use(options.root, (cluster) =>
-    whileStartingHere(cluster.layout, options, async () => {
-      const former = pointInTimeComputes(cluster.layout).find((one) => one.name === name && one.pid === null);
-      if (former) await forgetPointInTime(cluster.layout, former);
-      // Imported here rather than at the top, so that sessions, which a user waits for, start without it.
-      const { assertNewName } = await import('../computes/computes.js');
-      assertNewName(cluster, name);
-      const port = options.port ?? (await freePort());
-      if (cluster.manifest.computes.some((compute) => compute.port === port))
-        throw new DbError('CLUSTER_PORT_IN_USE', `port ${port} is another compute's`);
-      await assertPortFree(port, 'Choose another one with -p, or none: then any that is free is taken.');
-      const dir = path.join(computesDirectory(cluster.manifest.volume, cluster.manifest.computes), name);
-      await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
-      await fs.mkdir(dir, { mode: 0o711 });
-      return start(
-        cluster,
-        { name, port, dir, moment: creationAsLsn(options.root, moment) },
-        { scratch, session: false },
-        options,
-      );
-    }),
-  ).catch((err: unknown) => {
+  assertNoFormer(options.root, moment, options.progress);
+  return whileStartingIn(options, async (context) => {
+    const former = pointInTimeComputes(context.layout).find((one) => one.name === name && one.pid === null);
+    if (former) await forgetPointInTime(context.layout, former);
+    // Imported here rather than at the top, so that sessions, which a user waits for, start without it.
+    const { assertNewName } = await import('../computes/computes.js');
+    assertNewName(context, name);
+    const port = options.port ?? (await freePort());
+    if (context.manifest.computes.some((compute) => compute.port === port))
+      throw new DbError('CLUSTER_PORT_IN_USE', `port ${port} is another compute's`);
+    await assertPortFree(port, 'Choose another one with -p, or none: then any that is free is taken.');
+    const dir = path.join(computesDirectory(context.manifest.volume, context.manifest.computes), name);
+    await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
+    await fs.mkdir(dir, { mode: 0o711 });
+    return start(
+      context,
+      { name, port, dir, moment: creationAsLsn(options.root, moment) },
+      { scratch, session: false },
+      options,
+    );
+  }).catch((err: unknown) => {
     // The compute would belong to the other branch, for listing and stopping, so the user has to name that
     // branch.
     throw withFormerHint(err, options.root, moment);
@@ -115,7 +111,8 @@ export async function startNamedPointInTime(
 
 /**
  * Starts a read-only compute for a session. It stops when `done` fires, or when this process exits for any
- * reason. A moment that the storage nodes no longer have is read from the backups. Throws USAGE_MOMENT,
+ * reason. A moment that the storage nodes no longer have is read from the backups, which can be
+ * cancelled. Throws USAGE_MOMENT,
  * MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, BACKUP_*, INTERRUPTED, and its daemon's error.
  */
 export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
@@ -124,7 +121,9 @@ export function startSessionPointInTime(options: PointInTimeOptions): Promise<St
   const startIn = async (root: string): Promise<StartedPointInTime> => {
     // A kept state may not have been started since the cluster was moved, and then has no directory for sockets.
     if (root !== options.root)
-      await whileStartingHere(clusterLayout(root), { timeoutMs: options.timeoutMs }, () => Promise.resolve());
+      await whileStartingHere(clusterLayout(root), { timeoutMs: operationOf(options).timeoutMs }, () =>
+        Promise.resolve(),
+      );
     return startSession(root, creationAsLsn(root, moment), options);
   };
   return inHistory(options.root, moment, startIn, options.warn).catch((err: unknown) => {
@@ -142,10 +141,15 @@ async function startFromBackups(
   // The caller need not wait for a process any longer, and can show what is being done.
   options.onSpawned?.();
   const { startReader } = await import('./from-backups.js');
+  const { expiresMs = DEFAULT_EXPIRES_MS } = options;
   const ended = new AbortController();
   options.done?.addEventListener('abort', () => ended.abort(), { once: true });
   try {
-    const reader = await startReader(moment, tooOld, { ...options, done: ended.signal });
+    const reader = await startReader(moment, tooOld, {
+      ...operationOf(options),
+      expiresMs,
+      done: ended.signal,
+    });
     if (options.done?.aborted) ended.abort();
     // Unencrypted backups lack private keys, and a socket needs none.
     const settings = { ...options.settings, ssl: 'off' };
@@ -162,17 +166,17 @@ function startSession(
   options: PointInTimeOptions,
   reader?: Reader,
 ): Promise<StartedPointInTime> {
-  return Cluster.use(root, async (cluster) => {
-    const { volume, computes } = cluster.manifest;
+  return withCluster({ ...options, root }, async (context) => {
+    const { volume, computes } = context.manifest;
     const directory = computesDirectory(volume, computes);
     await fs.mkdir(directory, { recursive: true, mode: 0o711 });
     const { port, dir, name } = await sessionDirectory(directory);
     const clearing = Promise.all([
-      clearUpPointInTime(cluster.layout),
-      clearUpSessionDirectories(cluster.layout, directory, computes),
+      clearUpPointInTime(context.layout),
+      clearUpSessionDirectories(context.layout, directory, computes),
     ]);
     const started = await start(
-      cluster,
+      context,
       { name, port, dir, moment, reader },
       { scratch: false, session: true, ...(reader && { backups: reader.backups }) },
       options,
@@ -199,11 +203,12 @@ async function sessionDirectory(directory: string): Promise<{ port: number; dir:
 
 /** Starts the daemon. If that fails, all of its files are removed. */
 async function start(
-  { layout, manifest }: Cluster,
+  context: Context,
   compute: { name: string; port: number; dir: string; moment: Moment; reader?: Reader | undefined },
   kind: Pick<PointInTimeConfig, 'scratch' | 'session' | 'backups'>,
-  { timeoutMs, expiresMs, settings, cacheBytes, hooks, onSpawned, done }: PointInTimeOptions,
+  { expiresMs = DEFAULT_EXPIRES_MS, settings, cacheBytes, hooks, onSpawned, done }: PointInTimeOptions,
 ): Promise<StartedPointInTime> {
+  const { layout, manifest, timeoutMs } = context;
   const { name, port, dir, moment } = compute;
   const { volume } = manifest;
   const { socketDir: host, superuser: user } = volume;
@@ -219,27 +224,14 @@ async function start(
     const tls = await memberTls(layout, volume, 'tool');
     const info = { name, role: 'replica', port, dir } as const;
     const config = {
-      ...computeConfig(layout, manifest, volume, info, tls, { timeoutMs, ...(settings && { settings }) }),
+      ...computeConfig(context, info, tls, { settings }),
       ...(cacheBytes !== undefined && { cacheBytes }),
       ...compute.reader?.config,
       past,
     };
     const logFile = kind.session ? path.join(dir, 'daemon.log') : daemonLogFile(layout, daemon);
-    const started = await startDaemon(
-      {
-        kind: 'compute',
-        name: daemon,
-        runDir: layout.run,
-        logFile,
-        config,
-        isTied: kind.session,
-        done,
-        onSpawned,
-      },
-      timeoutMs,
-      'ready',
-      hooks?.signal,
-    );
+    const spec = { name: daemon, runDir: layout.run, logFile, config, isTied: kind.session, done, onSpawned };
+    const started = await startDaemon({ kind: 'compute', ...spec }, timeoutMs, 'ready', hooks?.signal);
     return { name, host, port, user, past: started.past! };
   } catch (err) {
     await endDaemon(layout.run, daemon, 'SIGKILL', END_MS);
@@ -255,7 +247,6 @@ async function start(
   }
 }
 
-const START_MS = 60_000;
 /** Options that psql either refuses together with --as-of, or handles without a server. */
 const ELSEWHERE = new Set(['h', 'p', 'V', '?', 'help']);
 
@@ -268,11 +259,7 @@ async function sessionServer(
   warn: (line: string) => void,
   onSpawned?: () => void,
 ): Promise<PointInTimeServer> {
-  const wishes = { root, asOf, timeoutMs: START_MS, expiresMs: DEFAULT_EXPIRES_MS, warn };
-  const { host, port, user, past } = await startSessionPointInTime({
-    ...wishes,
-    ...(onSpawned && { onSpawned }),
-  });
+  const { host, port, user, past } = await startSessionPointInTime({ root, asOf, warn, onSpawned });
   for (const line of warningsOf(past)) warn(line);
   return { host, port, user, about: aboutMoment(past) };
 }

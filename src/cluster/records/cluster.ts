@@ -8,7 +8,7 @@ export class Cluster {
     readonly manifest: Manifest,
   ) {}
 
-  /** Throws CLUSTER_MISSING, CLUSTER_DENIED. */
+  /** The caller closes the manifest. Throws CLUSTER_MISSING, CLUSTER_DENIED. */
   static open(root: string): Cluster {
     const layout = clusterLayout(root);
     return new Cluster(layout, Manifest.open(layout));
@@ -21,15 +21,11 @@ export class Cluster {
     try {
       result = work(cluster);
     } catch (err) {
-      cluster.close();
+      cluster.manifest.close();
       throw err;
     }
-    if (result instanceof Promise) return result.finally(() => cluster.close()) as T;
-    cluster.close();
+    if (result instanceof Promise) return result.finally(() => cluster.manifest.close()) as T;
+    cluster.manifest.close();
     return result;
-  }
-
-  close(): void {
-    this.manifest.close();
   }
 }

@@ -3,7 +3,7 @@
  * computes, ports, settings, password, history window and backups.
  */
 import { randomUUID } from 'node:crypto';
-import { errorMessage, isDbError } from '../../base/errors.js';
+import { errorMessage, ignoring } from '../../base/errors.js';
 import type { CreatedBranch } from '../branches/create/create.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
 import { removeBranch } from '../branches/delete/delete.js';
@@ -13,25 +13,20 @@ import { copyComputes, retireComputes } from '../branches/registry/carry-over.js
 import { changeBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, identityOf, parentOf, type Branch } from '../branches/registry/registry.js';
 import { shownBranch } from '../branches/registry/shown.js';
+import { runningDaemons, startOrUndo } from '../daemons/undo-start.js';
+import type { Context } from '../operation/context.js';
+import { onlyWarnings, operationOf } from '../operation/operation.js';
 import { putAside, takeOver } from './take-over.js';
 import { applySettings } from '../branches/settings.js';
 import { withSpares } from '../daemons/daemon-process.js';
-import { runningDaemons, startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../records/cluster.js';
-import { branchDirectory, clusterLayout } from '../directory/layout.js';
+import { branchDirectory } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
 import { adoptNodeSettings, nodeSettingsOf } from '../branches/backups/node-settings.js';
 import type { Journal, Replacement } from './journal.js';
 
-export interface BranchChangeOptions {
-  /** For each start of its server. */
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
-  /** Cancels the start of its server. Default: the signals of this process. */
-  readonly cancellation?: Cancellation;
-  /** Gets the branch's directory when that is known, and again when it has changed. */
-  readonly onDirectory?: ((root: string) => Promise<void>) | undefined;
-}
+/** Gets a branch's directory when that is known, and again when it has changed. */
+export type OnDirectory = (root: string) => Promise<void>;
 
 export interface BranchChange {
   readonly old: Branch;
@@ -41,32 +36,31 @@ export interface BranchChange {
   readonly keepsPreviousState: boolean;
   /** `made` comes from the branch itself, or from one of its former states. */
   readonly isOwnHistory: boolean;
+  readonly onDirectory: OnDirectory | undefined;
 }
 
 /** Returns the branch's new entry, and whether its server ran. The caller holds the locks for changes and for resets. */
 export function changeBranch(
-  home: string,
+  context: Context,
   journal: Journal,
   change: BranchChange,
-  options: BranchChangeOptions,
 ): Promise<{ entry: Branch; ran: boolean }> {
-  const running = runningDaemons(branchDirectory(clusterLayout(home), change.old.volumeId));
-  return withSpares(change.made.root, running, () => takePlace(home, journal, change, options));
+  const running = runningDaemons(branchDirectory(context.layout, change.old.volumeId));
+  return withSpares(change.made.root, running, () => takePlace(context, journal, change));
 }
 
 async function takePlace(
-  home: string,
+  context: Context,
   journal: Journal,
-  { old, made, aside, keepsPreviousState, isOwnHistory }: BranchChange,
-  options: BranchChangeOptions,
+  { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory }: BranchChange,
 ): Promise<{ entry: Branch; ran: boolean }> {
-  const { timeoutMs, progress } = options;
-  const oldRoot = branchDirectory(clusterLayout(home), old.volumeId);
-  const { notice } = await takeOver({ home, next: made.branch, replacedId: old.volumeId, timeoutMs });
+  const { root: home, progress } = context;
+  const oldRoot = branchDirectory(context.layout, old.volumeId);
+  const { notice } = await takeOver(context, { next: made.branch, replacedId: old.volumeId });
   const script = isOwnHistory && old.initSqlDigest ? storedInitSql(oldRoot, old.initSqlDigest) : null;
   if (script !== null) await storeInitSql(made.root, script);
   await copyComputes(oldRoot, made.root);
-  await applySettings(made.root, old.settings, options);
+  await applySettings({ ...context, root: made.root }, old.settings);
   await adoptNodeSettings(made.root, await nodeSettingsOf(made.root, old.volumeId));
 
   await Cluster.use(oldRoot, ({ layout, manifest: { volume, computes } }) =>
@@ -78,7 +72,7 @@ async function takePlace(
     }),
   );
   await stopComputes(oldRoot);
-  if (keepsPreviousState) await putAside(oldRoot, timeoutMs, progress);
+  if (keepsPreviousState) await putAside(context, oldRoot);
   // A failover, or a command, may have changed them meanwhile.
   await copyComputes(oldRoot, made.root);
 
@@ -114,27 +108,27 @@ async function takePlace(
   );
   for (const line of notice) progress(line);
   const ran = journal.entry.running.length > 0;
-  await completeBranchChange(home, journal, options);
+  await completeBranchChange(context, journal, onDirectory);
   return { entry: { ...made.branch, ...takenOver }, ran };
 }
 
 /** The steps after the names are exchanged, which may be repeated. The caller holds the same locks. */
 export async function completeBranchChange(
-  home: string,
+  context: Context,
   journal: Journal,
-  options: BranchChangeOptions,
+  onDirectory?: OnDirectory,
 ): Promise<void> {
-  const { timeoutMs, progress } = options;
+  const { root: home, timeoutMs, progress } = context;
   const { formerId, nextId, isDiscarded } = journal.entry.exchange!;
   const [former, next] = BranchRegistry.use(home, ({ all }) =>
     [formerId, nextId].map((id) => all.find(({ volumeId }) => volumeId === id)),
   );
-  const [oldRoot, root] = [formerId, nextId].map((id) => branchDirectory(clusterLayout(home), id));
+  const [oldRoot, root] = [formerId, nextId].map((id) => branchDirectory(context.layout, id));
   const isWhole = former?.state === 'ready';
   if (isWhole) await retireComputes(oldRoot!, root!);
-  await options.onDirectory?.(root!);
+  await onDirectory?.(root!);
   try {
-    await resumeBranch(home, next!, journal.entry, options);
+    await resumeBranch(context, next!, journal.entry);
   } finally {
     await journal.record({ running: [], warnings: [] });
     // Before its volume is deleted, or gets another password.
@@ -145,36 +139,27 @@ export async function completeBranchChange(
     // A branch may have been made from it since a kill.
     const isShared = BranchRegistry.use(home, (registry) => registry.sharing(formerId).length > 0);
     if (former && isDiscarded && !isShared) await removeBranch(home, former);
-    else if (isWhole) await keep(home, former, next!.name, options);
+    else if (isWhole) await keep(context, former, next!.name);
     await journal.end();
   }
 }
 
 /** Starts the branch's server, if the replacement has stopped it. */
 export async function resumeBranch(
-  home: string,
+  context: Context,
   { volumeId }: Branch,
-  { running, settings = {} }: Replacement,
-  { timeoutMs, progress, cancellation }: BranchChangeOptions,
+  { running, settings }: Replacement,
 ): Promise<void> {
   if (running.length === 0) return;
-  const root = branchDirectory(clusterLayout(home), volumeId);
+  const root = branchDirectory(context.layout, volumeId);
   // Such as the warning of a replica that failed.
-  const onlyWarnings = (line: string): void => void (line.startsWith('warning:') && progress(line));
-  await startOrUndo({ root, timeoutMs, wait: true, settings, progress: onlyWarnings }, cancellation).catch(
-    (err: unknown) => {
-      if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-    },
-  );
+  const progress = onlyWarnings(context.progress);
+  await startOrUndo({ ...operationOf(context), root, settings, progress }).catch(ignoring('CLUSTER_RUNNING'));
 }
 
 /** Takes the branch's password from its previous state, and says who still has that state's data. */
-async function keep(
-  home: string,
-  kept: Branch,
-  name: string,
-  { timeoutMs, progress }: BranchChangeOptions,
-): Promise<void> {
+async function keep(context: Context, kept: Branch, name: string): Promise<void> {
+  const { root: home, progress } = context;
   progress(`the previous state is kept as branch "${kept.name}"`);
   const children = BranchRegistry.use(home, ({ all, volumes, main }) =>
     all.filter((one) => !one.isPutAside && parentOf(volumes, one, main.volumeId) === name),
@@ -185,7 +170,7 @@ async function keep(
     );
   if (!kept.password) return;
   const { replacePasswords } = await import('../branches/passwords/kept-password.js');
-  await replacePasswords(home, kept.volumeId, kept.password, timeoutMs).catch((err: unknown) =>
+  await replacePasswords(context, kept.volumeId, kept.password).catch((err: unknown) =>
     progress(`warning: the password of "${name}" may still open branch "${kept.name}": ${errorMessage(err)}`),
   );
 }

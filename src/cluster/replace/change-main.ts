@@ -21,6 +21,8 @@ import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
+import type { Context } from '../operation/context.js';
+import type { Operation } from '../operation/operation.js';
 import type { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
@@ -53,9 +55,6 @@ export interface MainOptions {
   readonly stopped?: Stopped;
   /** Set if `next` is to follow a server on this timeline. `prepare` then takes the place of takeOver(). */
   readonly following?: { readonly timeline: number; prepare(): Promise<void> };
-  /** Applies to the stop and to the start separately. */
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
 }
 
 /**
@@ -63,20 +62,19 @@ export interface MainOptions {
  * been started again. Throws CLUSTER_*, RESTORE_HOSTS, RESTORE_TOO_FEW, and what startCluster throws.
  */
 export async function changeMain(
-  cluster: Cluster,
+  context: Context,
   journal: Journal,
   options: MainOptions,
 ): Promise<TakenOver & { running: boolean; startedAtMs: number }> {
-  const { next, aside, stopped, following, timeoutMs, progress } = options;
-  const { layout, manifest } = cluster;
-  const { root } = layout;
+  const { next, aside, stopped, following } = options;
+  const { root, layout, manifest, progress } = context;
   const { volume } = manifest;
   const formerId = volume.volumeId;
   if (!following) await assertNotFollowing(root, 'replace main');
   const asideDirectory = await ensureDirectory(root, formerId);
   const nextDirectory = branchDirectory(layout, next.volumeId);
   await assertUnused(nextDirectory);
-  const others = await OtherHosts.find(cluster);
+  const others = await OtherHosts.find(context);
   await assertHasLastSegment(root, next);
   await stopComputes(nextDirectory);
   const reason =
@@ -84,19 +82,13 @@ export async function changeMain(
   await following?.prepare();
   const taken = following
     ? { timeline: following.timeline, notice: [] }
-    : await takeOver({
-        home: root,
-        next,
-        replacedId: formerId,
-        isContinued: reason === 'upgrade',
-        timeoutMs,
-      });
+    : await takeOver(context, { next, replacedId: formerId, isContinued: reason === 'upgrade' });
   const running =
     stopped?.computes ?? manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
-  const nodes = runningNodes(cluster);
+  const nodes = runningNodes(context);
   const exchange = { formerId, nextId: next.volumeId };
   await journal.record({ running: running.map(({ name }) => name), nodes, exchange });
-  if (!stopped) await stop(cluster, running, options);
+  if (!stopped) await stop(context, running);
   const begin = await periodBegin(root, formerId, next.volumeId);
   await stopped?.assertIdle();
   // The former volume's epochs are meaningless in the next.
@@ -106,10 +98,16 @@ export async function changeMain(
   // This must happen before anybody starts it as a branch. With several hosts, its primary may still be
   // running. And the clients of an upgrade have waited long enough.
   const isPutAside = !others && !stopped;
-  if (isPutAside) await putAside(asideDirectory, timeoutMs, progress);
+  if (isPutAside) await putAside(context, asideDirectory);
   progress(`the previous state is kept as branch "${aside}"`);
-  const exchanged = { journal, formerId, running, nodes, others, isPutAside, timeoutMs, progress };
-  const startedAtMs = await completeChange(cluster, exchanged);
+  const startedAtMs = await completeChange(context, {
+    journal,
+    formerId,
+    running,
+    nodes,
+    others,
+    isPutAside,
+  });
   return { ...taken, running: running.length > 0 || others?.isRunning === true, startedAtMs };
 }
 
@@ -134,20 +132,18 @@ async function assertHasLastSegment(root: string, { name, volumeId }: Branch): P
   );
 }
 
-export type Patience = Pick<MainOptions, 'timeoutMs' | 'progress'>;
-
 /** Starts the daemons that an unfinished replacement has stopped. Throws what startCluster throws. */
-export async function resumeMain(cluster: Cluster, entry: Replacement, options: Patience): Promise<void> {
-  await resumeNodes(cluster, entry, options);
-  await start(cluster, computesOf(cluster, entry), options);
+export async function resumeMain(context: Context, entry: Replacement): Promise<void> {
+  await resumeNodes(context, entry);
+  await start(context, computesOf(context, entry));
 }
 
 /** Completes a change whose command was killed after the names were exchanged. Throws as changeMain(). */
-export async function finishMainChange(cluster: Cluster, journal: Journal, options: Patience): Promise<void> {
-  const { layout, manifest } = cluster;
+export async function finishMainChange(context: Context, journal: Journal): Promise<void> {
+  const { layout, manifest } = context;
   const { entry } = journal;
   const { formerId } = entry.exchange!;
-  await resumeNodes(cluster, entry, options);
+  await resumeNodes(context, entry);
   // Release 0.5 had no mark for missing settings.
   if (BranchRegistry.use(layout.root, ({ main }) => main.history === undefined))
     await changeBranches(layout.root, (registry) => {
@@ -157,42 +153,38 @@ export async function finishMainChange(cluster: Cluster, journal: Journal, optio
   // An earlier release removes it only after the exchange.
   if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
     removeLastPrimary(manifest.volume.socketDir);
-  const [others, nodes] = [await OtherHosts.find(cluster), runningNodes(cluster)];
-  const running = computesOf(cluster, entry);
-  await completeChange(cluster, { ...options, journal, formerId, running, nodes, others, isPutAside: false });
+  const [others, nodes] = [await OtherHosts.find(context), runningNodes(context)];
+  const running = computesOf(context, entry);
+  await completeChange(context, { journal, formerId, running, nodes, others, isPutAside: false });
 }
 
 /** Gives main the settings that a change on any host has not. Returns that change; null: main has them. */
 export async function finishMainSettings(
-  cluster: Cluster,
-  options: Patience,
+  context: Context,
 ): Promise<NonNullable<Replacement['exchange']> | null> {
-  const formerId = BranchRegistry.use(cluster.layout.root, ({ settingsSource }) => settingsSource);
+  const formerId = BranchRegistry.use(context.root, ({ settingsSource }) => settingsSource);
   if (formerId === null) return null;
-  options.progress('giving main the settings of history and backups that it had before its last change');
+  context.progress('giving main the settings of history and backups that it had before its last change');
   // The daemons are left alone: a command on another host may still be starting them.
   const nothing = { journal: null, running: [], nodes: [], others: null, isPutAside: false };
-  await completeChange(cluster, { ...options, ...nothing, formerId });
-  return { formerId, nextId: cluster.manifest.cluster.mainId };
+  await completeChange(context, { ...nothing, formerId });
+  return { formerId, nextId: context.manifest.cluster.mainId };
 }
 
 function computesOf({ manifest }: Cluster, { running }: Replacement): ComputeInfo[] {
   return manifest.computes.filter(({ name }) => running.includes(name));
 }
 
-async function resumeNodes(
-  { layout, manifest }: Cluster,
-  { nodes = [] }: Replacement,
-  { timeoutMs, progress }: Patience,
-): Promise<void> {
+async function resumeNodes(context: Context, { nodes = [] }: Replacement): Promise<void> {
+  const { layout, manifest, progress } = context;
   for (const node of manifest.storageNodes)
     if (nodes.includes(node.id) && storagePid(layout, node.id) === null)
-      await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs).catch((err: unknown) =>
+      await startStorageNode(context, node).catch((err: unknown) =>
         progress(`warning: ${errorMessage(err)}`),
       );
 }
 
-interface Exchanged extends Patience {
+interface Exchanged {
   readonly journal: Journal | null;
   readonly formerId: string;
   /** The computes of this host that are to run. */
@@ -208,25 +200,25 @@ interface Exchanged extends Patience {
  * A failure does not keep the later steps from running. It also ends the journal, because a server that cannot start
  * must not hold up the change that leads away from it; missing settings stay marked in the registry.
  */
-async function completeChange(cluster: Cluster, options: Exchanged): Promise<number> {
-  const { formerId, running, nodes, others, isPutAside, timeoutMs, progress } = options;
-  const { root } = cluster.layout;
-  const asideDirectory = branchDirectory(cluster.layout, formerId);
+async function completeChange(context: Context, options: Exchanged): Promise<number> {
+  const { formerId, running, nodes, others, isPutAside } = options;
+  const { root, timeoutMs, progress } = context;
+  const asideDirectory = branchDirectory(context.layout, formerId);
   const resume = async (): Promise<number> => {
-    const startHere = (): Promise<void> => start(cluster, running, options);
-    await (others?.resume({ running, start: startHere, asideDirectory, timeoutMs, progress }) ?? startHere());
+    const startHere = (): Promise<void> => start(context, running);
+    await (others?.resume({ running, start: startHere, asideDirectory }) ?? startHere());
     return performance.now();
   };
   // First, so that main commits nothing without backups.
-  const [settings] = await Promise.allSettled([takeSettings(root, timeoutMs)]);
+  const [settings] = await Promise.allSettled([takeSettings(context)]);
   const [resumed] = await Promise.allSettled([resume()]);
   // Also if the server is late: gateways stay with the former main until the nodes name the new one.
-  const [restarted] = await Promise.allSettled([restartNodes(cluster, others ? [] : nodes, timeoutMs)]);
+  const [restarted] = await Promise.allSettled([restartNodes(context, others ? [] : nodes)]);
   if (restarted.status === 'rejected')
     progress(
       `warning: ${errorMessage(restarted.reason)}; gateways may stay with the former main until each storage node is restarted`,
     );
-  if (!isPutAside) await putAside(asideDirectory, timeoutMs, progress);
+  if (!isPutAside) await putAside(context, asideDirectory);
   if (settings.status === 'fulfilled') {
     const closing = { timeoutMs: Math.min(timeoutMs, ARCHIVE_MS), warn: progress };
     await closeBackups(asideDirectory, closing).catch((err: unknown) =>
@@ -247,7 +239,7 @@ async function completeChange(cluster: Cluster, options: Exchanged): Promise<num
 }
 
 /** Gives main the settings of history and backups that the volume before it had, unless it has them. */
-function takeSettings(home: string, timeoutMs: number): Promise<void> {
+function takeSettings({ root: home, timeoutMs }: Operation): Promise<void> {
   return untilAnswered(timeoutMs, async () => {
     const sourceNow = (): string | null => BranchRegistry.use(home, ({ settingsSource }) => settingsSource);
     const source = sourceNow();
@@ -292,39 +284,26 @@ function runningNodes({ layout, manifest }: Cluster): string[] {
   );
 }
 
-async function stop(
-  cluster: Cluster,
-  running: readonly ComputeInfo[],
-  { timeoutMs, progress }: Patience,
-): Promise<void> {
-  const { layout, manifest } = cluster;
-  if (running.length > 0) progress('stopping the server');
-  const mode = { mode: 'fast', timeoutMs, wait: true, progress, warn: progress } as const;
-  await Promise.all(running.map((compute) => stopCompute(layout, manifest.volume, compute, mode)));
+async function stop(context: Context, running: readonly ComputeInfo[]): Promise<void> {
+  if (running.length > 0) context.progress('stopping the server');
+  await Promise.all(running.map((compute) => stopCompute({ ...context, warn: context.progress }, compute)));
 }
 
-async function start(
-  { layout }: Cluster,
-  computes: readonly ComputeInfo[],
-  { timeoutMs, progress }: Patience,
-): Promise<void> {
-  if (computes.some(({ name }) => computePid(layout, name) === null))
-    await startCluster({ root: layout.root, timeoutMs, wait: true, asBefore: computes, progress });
+async function start(context: Context, computes: readonly ComputeInfo[]): Promise<void> {
+  if (computes.some(({ name }) => computePid(context.layout, name) === null))
+    await startCluster({ ...context, asBefore: computes });
 }
 
 /**
  * Runs `work` with this host's storage nodes. Those of a stopped cluster are started for it, and stopped
  * again.
  */
-export async function withStorage<T>(
-  { layout, manifest }: Cluster,
-  timeoutMs: number,
-  work: () => Promise<T>,
-): Promise<T> {
+export async function withStorage<T>(context: Context, work: () => Promise<T>): Promise<T> {
+  const { layout, manifest } = context;
   const here = manifest.storageNodes.filter(({ dir }) => dir !== '');
   if (here.some(({ id }) => storagePid(layout, id) !== null)) return work();
   try {
-    for (const node of here) await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
+    for (const node of here) await startStorageNode(context, node);
     return await work();
   } finally {
     for (const { id } of here) await endDaemon(layout.run, storageDaemonName(id), 'SIGTERM', STOP_MS);
@@ -336,16 +315,13 @@ export async function withStorage<T>(
  * main, and give it most of their memory. They restart one at a time, so clients notice nothing as long as
  * there is a node to spare.
  */
-async function restartNodes(
-  { layout, manifest }: Cluster,
-  ids: readonly string[],
-  timeoutMs: number,
-): Promise<void> {
+async function restartNodes(context: Context, ids: readonly string[]): Promise<void> {
+  const { layout, manifest, timeoutMs } = context;
   for (const node of manifest.storageNodes) {
     if (!ids.includes(node.id)) continue;
     if (!(await endDaemon(layout.run, storageDaemonName(node.id), 'SIGTERM', STOP_MS)))
       throw new DbError('CLUSTER_TIMEOUT', `storage node ${node.id} does not shut down`);
     // A short limit for the server must not keep the other nodes from their restart.
-    await startStorageNode(layout, manifest, manifest.volume, node, Math.max(timeoutMs, STOP_MS));
+    await startStorageNode({ ...context, timeoutMs: Math.max(timeoutMs, STOP_MS) }, node);
   }
 }

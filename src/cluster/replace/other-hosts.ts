@@ -7,8 +7,8 @@ import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../base/errors.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import { whileElected } from '../computes/own-writer.js';
-import { promote } from '../computes/promote.js';
-import type { Cluster } from '../records/cluster.js';
+import { isWriter, promote } from '../computes/promote.js';
+import type { Context } from '../operation/context.js';
 import type { ComputeInfo } from '../records/manifest.js';
 import { Computes, withComputes, type AnyCompute } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
@@ -22,13 +22,11 @@ export interface ResumeOptions {
   readonly start: () => Promise<void>;
   /** The directory of the former main. */
   readonly asideDirectory: string;
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
 }
 
 export class OtherHosts {
   private constructor(
-    private readonly cluster: Cluster,
+    private readonly context: Context,
     /** The computes on other hosts that answer. */
     private readonly computes: readonly AnyCompute[],
     /** The cluster's primary, on whichever host; null: none answers. */
@@ -36,11 +34,11 @@ export class OtherHosts {
   ) {}
 
   /** Null for a cluster on one host. Throws INSPECT_NO_NODE. */
-  static async find(cluster: Cluster): Promise<OtherHosts | null> {
-    if (!cluster.manifest.volume.network) return null;
-    return withNodes(cluster.layout.root, 'restore', async (nodes) => {
+  static async find(context: Context): Promise<OtherHosts | null> {
+    if (!context.manifest.volume.network) return null;
+    return withNodes(context.root, 'restore', async (nodes) => {
       await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
-      const computes = new Computes(cluster, nodes);
+      const computes = new Computes(context, nodes);
       const running = (await computes.list()).filter(({ isRunning }) => isRunning);
       const answers = await Promise.all(
         running.map((compute) => compute.isHere || askToSwitch(computes, compute)),
@@ -48,7 +46,7 @@ export class OtherHosts {
       const switching = running.filter((_, i) => answers[i]);
       const primary = switching.find(({ role }) => role === 'primary') ?? null;
       const elsewhere = switching.filter(({ isHere }) => !isHere);
-      return new OtherHosts(cluster, elsewhere, primary);
+      return new OtherHosts(context, elsewhere, primary);
     });
   }
 
@@ -61,29 +59,28 @@ export class OtherHosts {
    * `start` throws.
    */
   async resume(options: ResumeOptions): Promise<void> {
-    const { running, start, timeoutMs, progress } = options;
-    const { layout, manifest } = this.cluster;
+    const { running, start } = options;
     const hasPrimary = await this.switchElsewhere(options);
     const leader = running.find(({ name }) => name === this.primary?.name) ?? running[0];
-    if (!hasPrimary && leader) manifest.setPrimary(leader.name);
+    if (!hasPrimary && leader) this.context.manifest.setPrimary(leader.name);
     await start();
     const [first] = this.computes;
-    if (!hasPrimary && !leader && first)
-      await promote({ root: layout.root, name: first.name, force: true, timeoutMs, progress });
+    if (!hasPrimary && !leader && first) await promote({ ...this.context, name: first.name, force: true });
   }
 
   /** Returns whether the new main has a primary on another host. */
-  private async switchElsewhere({ asideDirectory, timeoutMs, progress }: ResumeOptions): Promise<boolean> {
-    const { cluster, computes, primary } = this;
+  private async switchElsewhere({ asideDirectory }: ResumeOptions): Promise<boolean> {
+    const { context, computes, primary } = this;
+    const { timeoutMs, progress } = context;
     // They would notice on their own a moment later, but until then they are connected to the former main.
     await withNodes(asideDirectory, 'restore', (nodes) =>
-      Promise.all(computes.map((compute) => askToSwitch(new Computes(cluster, nodes), compute))),
+      Promise.all(computes.map((compute) => askToSwitch(new Computes(context, nodes), compute))),
     );
     if (primary?.isHere) return false;
     if (primary) {
       progress(`waiting for the primary, ${primary.name} on ${primary.host}`);
       const writes = (): Promise<boolean> =>
-        withComputes(cluster, (asked, all) => isWriting(asked, all, primary.name));
+        withComputes(context, (asked, all) => isWriting(asked, all, primary.name));
       if (await pollUntil(writes, timeoutMs, POLL_MS)) return true;
     }
     // A new epoch fences a primary that is cut off. Otherwise it could commit in the former main when it
@@ -110,5 +107,5 @@ async function isWriting(computes: Computes, all: readonly AnyCompute[], name: s
   const status = await computes
     .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
     .catch(() => null);
-  return status?.role === 'primary' && ['running', 'throttled'].includes(status.state);
+  return isWriter(status);
 }

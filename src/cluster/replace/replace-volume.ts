@@ -14,28 +14,24 @@ import { errorMessage } from '../../base/errors.js';
 import { removeTemporary } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, identityOf, MAIN, type Branch } from '../branches/registry/registry.js';
-import type { Cluster } from '../records/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
+import type { Context } from '../operation/context.js';
 import { completeBranchChange, resumeBranch } from './change-branch.js';
-import { finishMainChange, finishMainSettings, resumeMain, type Patience } from './change-main.js';
+import { finishMainChange, finishMainSettings, resumeMain } from './change-main.js';
 import { Journal, type Replacement } from './journal.js';
 
-export interface ReplaceOptions extends Patience {
-  /** The caller holds the lock for changes. Otherwise `work` takes it for the exchange. */
+export interface Planned extends Pick<Replacement, 'identity' | 'temporary'> {
+  /** The caller holds the lock for changes. Otherwise the work takes it for the exchange. */
   readonly isLocked: boolean;
-  /** Default: `progress`. */
-  readonly warn?: (line: string) => void;
 }
 
 /** Runs `work`, which takes the four steps. If it fails, the replacement is undone or completed as after a kill. */
 export function replaceVolume<T>(
-  cluster: Cluster,
-  planned: Pick<Replacement, 'identity' | 'temporary'>,
-  options: ReplaceOptions,
+  context: Context,
+  { isLocked, ...planned }: Planned,
   work: (journal: Journal) => Promise<T>,
 ): Promise<T> {
-  const { layout } = cluster;
-  const { warn = options.progress } = options;
+  const { layout, warn } = context;
   return Journal.use(layout.root, { ...planned, running: [] }, async (journal) => {
     try {
       const result = await work(journal);
@@ -46,11 +42,11 @@ export function replaceVolume<T>(
       const settle = async (): Promise<void> => {
         // An exchange that has failed here may have reached the other hosts.
         if (journal.entry.exchange) await syncBranches(layout.root);
-        await finish(cluster, journal, options);
+        await finish(context, journal);
       };
       const cleanUp = async (): Promise<void> => {
         if (!journal.isEnded && !hasBegun(layout.root, journal.entry)) await journal.end();
-        if (!journal.isEnded) await (options.isLocked ? settle() : whileChanging(layout, settle));
+        if (!journal.isEnded) await (isLocked ? settle() : whileChanging(layout, settle));
       };
       await cleanUp().catch((again: unknown) =>
         warn(
@@ -66,44 +62,38 @@ export function replaceVolume<T>(
  * Undoes or completes what killed commands have left, and returns the replacements that it has completed. The caller
  * holds the lock for changes, and storage nodes run. Throws what starting a server and deleting a branch throw.
  */
-export async function finishReplacements(
-  cluster: Cluster,
-  options: Omit<ReplaceOptions, 'isLocked'>,
-): Promise<Replacement[]> {
-  const home = cluster.layout.root;
+export async function finishReplacements(context: Context): Promise<Replacement[]> {
+  const home = context.root;
   const completed: Replacement[] = [];
   for (const journal of Journal.interrupted(home)) {
     const { entry } = journal;
     const [now, isDone] = [holderOf(home, entry), isExchanged(home, entry)];
     const what =
       entry.identity === MAIN ? 'change of main' : `reset or restore of branch "${now?.name ?? ''}"`;
-    if (now) options.progress(`${isDone ? 'completing' : 'undoing'} an interrupted ${what}`);
-    await finish(cluster, journal, options);
+    if (now) context.progress(`${isDone ? 'completing' : 'undoing'} an interrupted ${what}`);
+    await finish(context, journal);
     if (isDone) completed.push(entry);
   }
-  const exchange = await finishMainSettings(cluster, options);
+  const exchange = await finishMainSettings(context);
   return exchange ? [...completed, { identity: MAIN, running: [], exchange }] : completed;
 }
 
-async function finish(
-  cluster: Cluster,
-  journal: Journal,
-  options: Omit<ReplaceOptions, 'isLocked'>,
-): Promise<void> {
-  const { layout } = cluster;
+async function finish(given: Context, journal: Journal): Promise<void> {
+  // The caller's signal may be the reason for this repair, so only a new signal to the process cancels it.
+  const context: Context = { ...given, cancellation: 'process' };
+  const { layout, warn } = context;
   const { entry } = journal;
   const isMain = entry.identity === MAIN;
-  const { warn = options.progress } = options;
   if (isExchanged(layout.root, entry)) {
     for (const line of entry.warnings ?? []) warn(line);
-    if (isMain) await finishMainChange(cluster, journal, options);
-    else await whileResetting(layout, () => completeBranchChange(layout.root, journal, options));
+    if (isMain) await finishMainChange(context, journal);
+    else await whileResetting(layout, () => completeBranchChange(context, journal));
     return;
   }
   const holder = holderOf(layout.root, entry);
   try {
-    if (isMain) await resumeMain(cluster, entry, options);
-    else if (holder) await resumeBranch(layout.root, holder, entry, options);
+    if (isMain) await resumeMain(context, entry);
+    else if (holder) await resumeBranch(context, holder, entry);
   } finally {
     // A server that cannot start must not hold up the replacement that leads away from it.
     await journal.record({ running: [], nodes: [], exchange: undefined });

@@ -26,6 +26,7 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import { loadFileSecret } from '../../net/security/secret.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { readNodeSettings, untilAnswered } from '../branches/backups/node-settings.js';
+import type { Operation } from '../operation/operation.js';
 import { formerStates } from './former-states.js';
 import { changeBranches } from '../branches/registry/hosts.js';
 import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
@@ -37,14 +38,11 @@ const CLIENT = 'restore';
 const APPLIED_MS = 15_000;
 
 export interface TakeOverOptions {
-  /** The cluster's directory. */
-  readonly home: string;
   /** The branch that is about to take the other's place. No compute of it runs. */
   readonly next: Branch;
   readonly replacedId: string;
   /** It has all that the replaced volume has committed, so its subscriptions and jobs continue. */
   readonly isContinued?: boolean;
-  readonly timeoutMs: number;
 }
 
 export interface TakenOver {
@@ -58,8 +56,11 @@ export interface TakenOver {
  * that has followed the replaced volume would skip changes. To be called before the names change, so that no
  * client sees `next` without all this. Throws QUORUM_LOST, INSPECT_NO_NODE, CLUSTER_*.
  */
-export async function takeOver(options: TakeOverOptions): Promise<TakenOver> {
-  const { home, next, replacedId, isContinued, timeoutMs } = options;
+export async function takeOver(
+  { root: home, timeoutMs }: Operation,
+  options: TakeOverOptions,
+): Promise<TakenOver> {
+  const { next, replacedId, isContinued } = options;
   const { root, volumes } = BranchRegistry.use(home, (registry) => ({
     root: registry.directory(next),
     volumes: registry.volumes,
@@ -153,7 +154,7 @@ function slotsFileOf(files: DataDirFrame['files']): Buffer | undefined {
  * stopped. A failure is a warning: a restore must also get away from a volume that cannot be read or written
  * any more. A kept state may connect to no other server, and destinations.ts keeps it so until they are disabled.
  */
-export async function putAside(root: string, timeoutMs: number, warn: (line: string) => void): Promise<void> {
+export async function putAside({ timeoutMs, progress }: Operation, root: string): Promise<void> {
   try {
     const needsWriter = await withNodes(root, CLIENT, (nodes) =>
       untilAnswered(timeoutMs, async () => {
@@ -167,9 +168,9 @@ export async function putAside(root: string, timeoutMs: number, warn: (line: str
       const { point } = writeOn(epoch, await isolatingRecords(copy, loadFileSecret(nodes.layout.secret)));
       await epoch.writer.committed(point.lsn, timeoutMs);
     });
-    warn("the previous state's subscriptions and pg_cron jobs are disabled");
+    progress("the previous state's subscriptions and pg_cron jobs are disabled");
   } catch (err) {
-    warn(
+    progress(
       `warning: any subscriptions of the previous state are still enabled, but cannot connect: ${errorMessage(err)}`,
     );
   }

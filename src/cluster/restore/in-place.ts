@@ -3,11 +3,15 @@
  * The previous state is kept as a branch, which can become main in the same way, so a wrong restore can be
  * undone by another one.
  */
+import { parseMoment } from '../../engine/moment.js';
 import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
 import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { deleteBranch } from '../branches/delete/delete.js';
 import type { BranchAt } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
+import { withCluster } from '../operation/context.js';
+import { Interrupt } from '../operation/interrupt.js';
+import { operationOf, type Operation, type OperationRequest } from '../operation/operation.js';
 import { changeMain, withStorage } from '../replace/change-main.js';
 import { isInterrupted } from '../replace/journal.js';
 import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
@@ -24,21 +28,18 @@ import { DbError } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { bringBack, removeKept } from './kept-nodes.js';
 
-export interface RestoreOptions {
-  readonly root: string;
+export interface RestoreOptions extends OperationRequest {
   /** The name of the branch that becomes main, such as a state that an earlier restore has kept; or what to copy. */
   readonly to: string | BranchAt;
   /** The name of the previous state. Default: one with the present time. */
   readonly preserveAs?: string;
   /** If the source of the copy was stopped cleanly at that moment, main gets its unlogged rows. */
   readonly keepsUnlogged?: boolean;
-  /** Applies to the stop and to the start separately. */
-  readonly timeoutMs: number;
+
   /**
    * Cancels the restore, and leaves the cluster as it was. It is ignored once the server is being stopped.
    */
   readonly stop: AbortSignal;
-  progress(line: string): void;
 }
 
 export interface RestoredInPlace {
@@ -62,32 +63,39 @@ export interface KeptState {
   readonly keptAt: string;
 }
 
-/** Throws RESTORE_*, MOMENT_*, BRANCH_*, CLUSTER_*, INSPECT_NO_NODE. */
+/** As restoreInPlace(), to a name, a time or an LSN as the user has written it. */
+export function restoreMain(operation: Operation, text: string): Promise<RestoredInPlace> {
+  return Interrupt.during(operation.cancellation, async ({ signal: stop }) => {
+    const to = isName(operation.root, text) ? text : { name: MAIN, moment: parseMoment(text, new Date()) };
+    return restoreInPlace({ ...operationOf(operation), to, stop });
+  });
+}
+
+/** Its warnings are among its progress lines. Throws RESTORE_*, MOMENT_*, BRANCH_*, CLUSTER_*, INSPECT_NO_NODE. */
 export async function restoreInPlace(options: RestoreOptions): Promise<RestoredInPlace> {
-  const { root: home, to, timeoutMs, stop, progress } = options;
-  return Cluster.use(home, async (cluster) => {
-    return whileChanging(cluster.layout, async () => {
+  const { root: home, to, stop } = options;
+  return withCluster({ ...options, warn: options.progress }, async (context) => {
+    return whileChanging(context.layout, async () => {
       stop.throwIfAborted();
       await syncBranches(home);
-      if (isInterrupted(home))
-        await withStorage(cluster, timeoutMs, () => finishReplacements(cluster, options));
+      if (isInterrupted(home)) await withStorage(context, () => finishReplacements(context));
       const keptAs = options.preserveAs ?? freeName(home);
       const old = KeptVolumes.use(home, (kept) => kept.all.find(({ name }) => name === to));
       if (old) {
-        await requireAllHere(cluster);
-        const running = await bringBack(cluster, old, { keptName: keptAs, timeoutMs, progress });
+        await requireAllHere(context);
+        const running = await bringBack(context, old, keptAs);
         return { lsn: null, keptAs, running };
       }
       const found = typeof to === 'string' ? branchOf(home, to) : null;
       const temporary = freeName(home).replace(PREFIX, 'restoring-');
-      const planned = { identity: MAIN, ...(!found && { temporary }) };
-      return replaceVolume(cluster, planned, { timeoutMs, progress, isLocked: true }, async (journal) => {
+      const planned = { identity: MAIN, ...(!found && { temporary }), isLocked: true };
+      return replaceVolume(context, planned, async (journal) => {
         const { branch: next, clockWarning } = found
           ? { branch: found, clockWarning: null }
-          : await branchAt(home, to as BranchAt, temporary, options);
+          : await branchAt(context, to as BranchAt, temporary, options);
         stop.throwIfAborted();
-        const { timeline, notice, running } = await withStorage(cluster, timeoutMs, () =>
-          changeMain(cluster, journal, { next, aside: keptAs, timeoutMs, progress }),
+        const { timeline, notice, running } = await withStorage(context, () =>
+          changeMain(context, journal, { next, aside: keptAs }),
         );
         const lsn = found ? null : next.lsn;
         return { lsn, keptAs, timeline, notice, running, ...(clockWarning && { clockWarning }) };
@@ -158,19 +166,12 @@ export async function giveUpKept(
 
 /** Makes the branch that is to become main, under a temporary name. */
 async function branchAt(
-  home: string,
+  { root, timeoutMs, progress }: Operation,
   from: BranchAt,
   name: string,
-  { keepsUnlogged, timeoutMs, stop, progress }: RestoreOptions,
+  { keepsUnlogged, stop }: RestoreOptions,
 ): Promise<CreatedBranch> {
-  const made = await makeBranch(home, {
-    root: home,
-    name,
-    from,
-    expiresAt: null,
-    stop,
-    progress,
-  });
+  const made = await makeBranch(root, { root, name, from, stop, progress });
   if (keepsUnlogged) await inheritUnlogged(made, timeoutMs);
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { removeLastPrimary } from '../../compute/failover/last-primary.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
-import type { Cluster } from '../records/cluster.js';
+import type { Context } from '../operation/context.js';
 import type { KeptVolume } from '../records/cluster-info.js';
 import { KeptVolumes } from '../records/kept-volumes.js';
 import { branchDirectory, storageDir, type ClusterLayout } from '../directory/layout.js';
@@ -17,28 +17,17 @@ import { IDENTITY_FILE } from '../../storage/identity.js';
 import { carryOver } from '../../storage/import/carry-over.js';
 import { removeWalDirectory } from '../../storage/wal-directory.js';
 
-export interface BackOptions {
-  /** The present state is kept under this name. */
-  readonly keptName: string;
-  readonly timeoutMs: number;
-  progress(line: string): void;
-}
-
 /**
  * Stops the cluster, swaps the volumes, and restarts the server if it was running. Returns whether it was.
- * Throws RESTORE_GONE, CLUSTER_*.
+ * The present state is kept as `keptName`. Throws RESTORE_GONE, CLUSTER_*.
  */
-export async function bringBack(
-  { layout, manifest }: Cluster,
-  next: KeptVolume,
-  { keptName, timeoutMs, progress }: BackOptions,
-): Promise<boolean> {
-  const { root } = layout;
+export async function bringBack(context: Context, next: KeptVolume, keptName: string): Promise<boolean> {
+  const { root, layout, manifest, timeoutMs, progress } = context;
   requireWhole(layout, next);
   const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   const ran = running.length > 0;
   if (ran || manifest.storageNodes.some(({ id }) => isStorageActive(layout, id)))
-    await stopCluster({ root, mode: 'fast', timeoutMs, wait: true, progress });
+    await stopCluster({ root, timeoutMs, progress });
   const { firstVolume } = manifest.cluster;
   for (const { id } of next.nodes) {
     const from = { dir: firstVolume.nodeDir(id), nodeId: id, volumeId: firstVolume.volumeId };
@@ -55,7 +44,7 @@ export async function bringBack(
   // The other volume's epochs are meaningless in this one.
   removeLastPrimary(manifest.volume.socketDir);
   progress(`the previous state is kept as "${keptName}"`);
-  if (ran) await startCluster({ root, timeoutMs, wait: true, asBefore: running, progress });
+  if (ran) await startCluster({ ...context, asBefore: running });
   return ran;
 }
 

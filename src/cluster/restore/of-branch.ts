@@ -4,6 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { DbError } from '../../base/errors.js';
+import { parseMoment } from '../../engine/moment.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
 import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
@@ -22,24 +23,25 @@ import {
   type Lasting,
 } from '../branches/registry/registry.js';
 import { shownBranch, type ShownBranch } from '../branches/registry/shown.js';
+import { withCluster, type Context } from '../operation/context.js';
+import type { Operation, OperationRequest } from '../operation/operation.js';
 import { hasMask, isMasked } from '../records/branch-rules.js';
-import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { nodeSettingsOf } from '../branches/backups/node-settings.js';
 import { shellWord } from '../../base/shell-word.js';
-import { changeBranch, type BranchChangeOptions } from '../replace/change-branch.js';
+import { changeBranch, type OnDirectory } from '../replace/change-branch.js';
 import { Journal } from '../replace/journal.js';
 import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
+import { isName } from './in-place.js';
 
 const WATCH_MS = 1000;
 
-export interface RestoreBranchOptions extends BranchChangeOptions {
-  readonly root: string;
+export interface RestoreBranchOptions extends OperationRequest {
   readonly name: string;
   /** `^self` and `^parent` stand for the branch itself and for its parent. */
   readonly source: BranchAt;
-  /** The previous state is kept under this name; null: it is deleted. */
-  readonly preserveAs: string | null;
+  /** The previous state is kept under this name. Default: it is deleted. */
+  readonly preserveAs?: string | undefined;
   /** Keep it also without `preserveAs`, under a name that is chosen here. */
   readonly keeps?: boolean;
   /** If the source was stopped cleanly at that moment, the branch gets its unlogged rows. */
@@ -48,6 +50,7 @@ export interface RestoreBranchOptions extends BranchChangeOptions {
   readonly initSql?: string | undefined;
   /** Stops its init SQL, and nothing after that. */
   readonly initSqlSignal?: AbortSignal | undefined;
+  readonly onDirectory?: OnDirectory | undefined;
 }
 
 export interface RestoredBranch {
@@ -71,34 +74,38 @@ interface Plan {
   readonly keepsPreviousState: boolean;
 }
 
-/** Throws BRANCH_*, MOMENT_*, USAGE_INIT_SQL, and as createBranch. */
+/** Its warnings are among its progress lines. Throws BRANCH_*, MOMENT_*, USAGE_INIT_SQL, and as createBranch. */
 export async function restoreBranch(options: RestoreBranchOptions): Promise<RestoredBranch> {
   const home = homeOf(options.root);
   await syncBranches(home);
-  return Cluster.use(home, async (cluster) => {
-    const { layout } = cluster;
-    const { timeoutMs, progress } = options;
-    if (Journal.interrupted(home).length > 0)
-      await whileChanging(layout, () => finishReplacements(cluster, { timeoutMs, progress }));
+  return withCluster({ ...options, root: home, warn: options.progress }, async (context) => {
+    const { layout, timeoutMs } = context;
+    if (Journal.interrupted(home).length > 0) await whileChanging(layout, () => finishReplacements(context));
     const first = planOf(home, options);
     await options.onDirectory?.(first.oldRoot);
     await assertNoBackupsOfMask(home, first, options);
     const temporary = withSuffix(first.old.name, `_new_${randomUUID().slice(0, 8)}`);
-    const planned = { identity: identityOf(first.old), temporary };
-    return replaceVolume(cluster, planned, { timeoutMs, progress, isLocked: false }, async (journal) => {
-      const prepared = await prepare(home, first, temporary, options);
+    const planned = { identity: identityOf(first.old), temporary, isLocked: false };
+    return replaceVolume(context, planned, async (journal) => {
+      const prepared = await prepare(context, first, temporary, options);
       return whileChanging(layout, () =>
         whileResetting(layout, async () => {
           const plan = planOf(home, options, temporary);
           assertSameBranch(first, plan);
           await assertUnused(plan.oldRoot);
-          const made = prepared ?? (await makeBranch(home, wishesOf(home, plan, temporary, options)));
+          const made = prepared ?? (await makeBranch(home, wishesOf(context, plan, temporary, options)));
           if (options.keepsUnlogged && !prepared) await inheritUnlogged(made, timeoutMs);
-          return exchange(home, journal, plan, made, options);
+          return exchange(context, journal, plan, made, options);
         }),
       );
     });
   });
+}
+
+/** Resolves what restoreMain() takes, for a branch. Throws USAGE_MOMENT. */
+export function sourceInPlace(root: string, name: string, to: string): BranchAt {
+  const isBranch = to === MAIN || isName(homeOf(root), to);
+  return isBranch ? { name: to, moment: null } : { name, moment: parseMoment(to, new Date()) };
 }
 
 /** `replacement`: the name of the new volume, if it exists already. */
@@ -110,12 +117,12 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
     });
   return BranchRegistry.use(home, (registry) => {
     const old = registry.getReady(name);
-    if (preserveAs !== null) registry.assertFree(preserveAs);
+    if (preserveAs !== undefined) registry.assertFree(preserveAs);
     const from = sourceOf(registry, old, registry.main.volumeId, source);
     const other = registry.find(from.name);
     const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
     // The new one would share pages with it.
-    const keepsPreviousState = preserveAs !== null || options.keeps === true || from.name === name;
+    const keepsPreviousState = preserveAs !== undefined || options.keeps === true || from.name === name;
     if (!keepsPreviousState || old.isProtected) assertGivenUp(registry, old, replacement);
     return { old, oldRoot: registry.directory(old), from, isOwnHistory, keepsPreviousState };
   });
@@ -149,7 +156,7 @@ function assertSameBranch(first: Plan, now: Plan): void {
 }
 
 function wishesOf(
-  home: string,
+  { root, progress }: Operation,
   { old, from }: Plan,
   name: string,
   options: RestoreBranchOptions,
@@ -157,14 +164,8 @@ function wishesOf(
   const { database, password, allowedDestinations } = old;
   const initSqlDigest = options.initSql === undefined ? old.initSqlDigest : digestOf(options.initSql);
   const lasting: Lasting = { database, password, initSqlDigest, allowedDestinations };
-  return {
-    root: home,
-    name,
-    from,
-    expiresAt: old.expiresAt === null ? null : new Date(old.expiresAt),
-    lasting,
-    progress: options.progress,
-  };
+  const expiresAt = old.expiresAt === null ? null : new Date(old.expiresAt);
+  return { root, name, from, expiresAt, lasting, progress };
 }
 
 /**
@@ -172,17 +173,17 @@ function wishesOf(
  * and the branch serves its clients meanwhile. Null: it needs neither.
  */
 async function prepare(
-  home: string,
+  context: Context,
   plan: Plan,
   name: string,
   options: RestoreBranchOptions,
 ): Promise<CreatedBranch | null> {
   if (options.initSql !== undefined) await assertInitSql(options.initSql);
   const initSql = initSqlFor(plan, options.initSql);
-  if (initSql === null && !plan.old.password) return null;
+  if (initSql === undefined && !plan.old.password) return null;
   await assertUnused(plan.oldRoot);
   const { createAndSetUp } = await import('../branches/create/set-up.js');
-  const { timeoutMs, cancellation } = options;
+  const { root: home, timeoutMs, cancellation } = context;
   // A kept state has the branch's password of the time in its history, and a new one at its end.
   const formerPasswords = BranchRegistry.use(home, ({ all }) =>
     all.flatMap((one) => (plan.isOwnHistory && isOfLine(plan.old, one) ? (one.password ?? []) : [])),
@@ -191,7 +192,7 @@ async function prepare(
   const initSqlSignal = AbortSignal.any([deletion.signal, options.initSqlSignal ?? []].flat());
   try {
     return await createAndSetUp({
-      ...wishesOf(home, plan, name, options),
+      ...wishesOf(context, plan, name, options),
       initSql,
       initSqlSignal,
       formerPasswords,
@@ -221,15 +222,15 @@ function watchDeletion(home: string, branch: Branch): { signal: AbortSignal; end
 }
 
 /**
- * Returns the script to run; null: none. The branch's own history has been through its script already. Throws
+ * Returns the script to run, if any. The branch's own history has been through its script already. Throws
  * USAGE_INIT_SQL, BRANCH_NO_INIT_SQL.
  */
-function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefined): string | null {
+function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefined): string | undefined {
   if (given !== undefined) {
     if (!isOwnHistory) return given;
     throw new DbError('USAGE_INIT_SQL', 'a restore from the history of the branch itself takes no init SQL');
   }
-  if (isOwnHistory || old.initSqlDigest === undefined) return null;
+  if (isOwnHistory || old.initSqlDigest === undefined) return undefined;
   const stored = storedInitSql(oldRoot, old.initSqlDigest);
   if (stored !== null) return stored;
   throw new DbError('BRANCH_NO_INIT_SQL', `this host does not have the init SQL of branch "${old.name}"`, {
@@ -238,19 +239,20 @@ function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefi
 }
 
 async function exchange(
-  home: string,
+  context: Context,
   journal: Journal,
   { old, from, isOwnHistory, ...plan }: Plan,
   made: CreatedBranch,
   options: RestoreBranchOptions,
 ): Promise<RestoredBranch> {
+  const { root: home } = context;
   const aside = options.preserveAs ?? freeName(home, old.name);
   // The source's history may have led to the old one, whose pages are shared then.
   const keepsPreviousState =
     plan.keepsPreviousState ||
     BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
-  const change = { old, made, aside, keepsPreviousState, isOwnHistory };
-  const { entry, ran } = await changeBranch(home, journal, change, options);
+  const change = { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory: options.onDirectory };
+  const { entry, ran } = await changeBranch(context, journal, change);
   const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
   return { branch, from: from.name, keptAs: keepsPreviousState ? aside : null, root: made.root, ran };
 }

@@ -8,15 +8,15 @@ import { DbError, isDbError } from '../../base/errors.js';
 import type { DefaultServer } from '../../pgwire/client/options.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { defaultServer } from '../default-server.js';
+import { operationOf, type OperationRequest } from '../operation/operation.js';
 import { PROTECTION, protectTable, type Protection } from './table-protection.js';
-import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
+import { startSessionPointInTime } from '../point-in-time/start.js';
 import { ownSession } from '../computes/own-session.js';
 import { copyBetween, serverMajor, sql } from '../computes/wire-sql.js';
 
 const SUFFIX = '_restored';
 
-export interface RestoreTableOptions {
-  root: string;
+export interface RestoreTableOptions extends OperationRequest {
   database: string;
   /** As in SQL, with or without a schema. */
   table: string;
@@ -26,11 +26,6 @@ export interface RestoreTableOptions {
    * necessary, followed by `_restored`.
    */
   as?: string | undefined;
-  timeoutMs: number;
-  progress?: (line: string) => void;
-  warn: (line: string) => void;
-  /** Cancels a restore from backups. */
-  signal?: AbortSignal | undefined;
 }
 
 export interface RestoredTable {
@@ -50,7 +45,9 @@ export interface RestoredTable {
  * startSessionPointInTime throws.
  */
 export async function restoreTable(options: RestoreTableOptions): Promise<RestoredTable> {
-  const { root, database, asOf, timeoutMs, progress, warn } = options;
+  const { database, asOf } = options;
+  const operation = operationOf(options);
+  const { root, progress } = operation;
   const sessions: Wire[] = [];
   const done = new AbortController();
   const open = async (server: DefaultServer): Promise<Wire> => {
@@ -63,21 +60,13 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
   };
   try {
     const to = await open(defaultServer(root)!);
-    progress?.('starting a compute as of that moment');
-    const server = await startSessionPointInTime({
-      root,
-      asOf,
-      timeoutMs,
-      expiresMs: DEFAULT_EXPIRES_MS,
-      warn,
-      done: done.signal,
-      signal: options.signal,
-    });
+    progress('starting a compute as of that moment');
+    const server = await startSessionPointInTime({ ...operation, asOf, done: done.signal });
     const from = await open(server);
     const old = await readTable(from, options.table);
     const table = (await serverMajor(to)).hasNamedNotNull ? old : withUnnamedNotNull(old);
     const as = await newName(to, table, options.as);
-    progress?.(`copying ${table.schema}.${table.name} to ${as}`);
+    progress(`copying ${table.schema}.${table.name} to ${as}`);
     await sql(to, `set search_path to ''; begin`);
     await sql(to, createTable(table, as));
     const publications = await publicationsOf(to, as);
@@ -86,7 +75,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
     if (publications.length > 0) await sql(to, `alter table ${as} set unlogged`);
     const rows = await copyRows(from, table, to, as);
     if (publications.length > 0) await sql(to, `alter table ${as} set logged`);
-    progress?.(`${rows} rows copied; making indexes`);
+    progress(`${rows} rows copied; making indexes`);
     await finishTable(to, table, as);
     await protectTable(to, table.protection, as);
     await sql(to, 'commit');

@@ -11,9 +11,9 @@ import { homeOf, rootOfBranch } from '../branches/registry/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
 import { assertDatabase } from '../catalog/databases.js';
 import { findProgram } from '../client-program.js';
-import type { Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';
-import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
+import type { Operation } from '../operation/operation.js';
+import { startSessionPointInTime } from '../point-in-time/start.js';
 import { inSession } from '../computes/own-session.js';
 import { serverMajor, sql, stopConverting } from '../computes/wire-sql.js';
 import { dumpSchema, withoutVersion } from './schema-dump.js';
@@ -24,19 +24,17 @@ export interface DiffedDatabase {
   readonly patch: string;
 }
 
-export interface DumpOptions {
-  readonly root: string;
-  readonly withoutSecrets: boolean;
-  readonly cancellation: Cancellation;
-  readonly warn: (line: string) => void;
+export interface DumpOptions extends Operation {
+  /** Leave out subscriptions and user mappings, which may contain passwords. */
+  readonly withoutSecrets?: boolean;
 }
 
 export interface DiffOptions extends DumpOptions {
   /** BRANCH, BRANCH@TIME or BRANCH@LSN. */
   readonly from: string;
   readonly to: string;
-  /** Null: all databases. */
-  readonly database: string | null;
+  /** Default: all databases that accept connections, except templates. */
+  readonly database?: string;
 }
 
 /** A branch, and a point in time as the user wrote it. */
@@ -44,8 +42,6 @@ interface Side {
   readonly name: string;
   readonly asOf: string | null;
 }
-
-const START_MS = 60_000;
 
 /** Throws BRANCH_UNKNOWN, DATABASE_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING, CLUSTER_NO_PROGRAM. */
 export async function schemaDiff(options: DiffOptions): Promise<DiffedDatabase[]> {
@@ -63,19 +59,15 @@ export async function schemaOf(branch: string, database: string, options: DumpOp
   try {
     const server = await serverOf(await splitBranchAt(options.root, branch), options, done.signal);
     await assertDatabase(server, database);
-    return await dumpSchema(
-      await pgDumpFor([server], options.root),
-      server,
-      database,
-      options.withoutSecrets,
-    );
+    const pgDump = await pgDumpFor([server], options.root);
+    return await dumpSchema(pgDump, server, database, options.withoutSecrets ?? false);
   } finally {
     done.abort();
   }
 }
 
 async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedDatabase[]> {
-  const { root, from, to, database } = options;
+  const { root, from, to, database = null, withoutSecrets = false } = options;
   const sides = [await splitBranchAt(root, from), await splitBranchAt(root, to)];
   const servers = await Promise.all(sides.map((side) => serverOf(side, options, done)));
   const pgDump = await pgDumpFor(servers, root);
@@ -90,7 +82,7 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
       servers.map((server, i) =>
         // A database that only one side has is all difference.
         lists[i]!.includes(name) || !lists.flat().includes(name)
-          ? dumpSchema(pgDump, server, name, options.withoutSecrets).then(withoutVersion)
+          ? dumpSchema(pgDump, server, name, withoutSecrets).then(withoutVersion)
           : '',
       ),
     );
@@ -120,11 +112,9 @@ async function serverOf(
   const server = await startSessionPointInTime({
     root: rootOfBranch(home, name),
     asOf,
-    timeoutMs: START_MS,
-    expiresMs: DEFAULT_EXPIRES_MS,
     warn,
+    cancellation,
     done,
-    signal: cancellation === 'process' ? undefined : cancellation,
   });
   if (server.past.clockWarning !== undefined) warn(server.past.clockWarning);
   return server;

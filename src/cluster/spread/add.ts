@@ -67,7 +67,11 @@ async function takeBack(steps: Steps, id: string): Promise<void> {
  * Makes the node a member of all volumes. `replaces` begins to drain in the same change of the placement that opens the
  * new node to the balancer, so its groups go there, and no others have to move.
  */
-export async function bringIn(session: Session, node: NewNode, replaces?: string): Promise<void> {
+export async function bringIn(
+  session: Session,
+  node: NewNode & { id: string },
+  replaces?: string,
+): Promise<void> {
   const { id } = node;
   const isNew = await session.withHome(async (steps, state) => {
     const inherits = replaces !== undefined && steps.member(replaces)?.voter === true;
@@ -103,7 +107,7 @@ export async function bringIn(session: Session, node: NewNode, replaces?: string
 async function begin(
   steps: Steps,
   state: SpreadState,
-  node: NewNode & { zone: string },
+  node: NewNode & { id: string; zone: string },
   replaces: string | undefined,
 ): Promise<void> {
   const { id, at } = node;

@@ -94,13 +94,8 @@ export async function configurePlacement(
     const first = await whileChanging(layout, () => assertMaySpread(access).then(change));
     // A change of members that was interrupted may have left branches behind, where no group could then move.
     if (haveBranchesOtherMembers(root)) {
-      const options = {
-        root,
-        force: false,
-        timeoutMs: FOLLOW_MS,
-        cancellation: new AbortController().signal,
-      };
-      await Session.use(options, syncBranchMembers);
+      const cancellation = new AbortController().signal;
+      await Session.use({ root, timeoutMs: FOLLOW_MS, cancellation }, syncBranchMembers);
     }
     return settingOf(first!, record);
   });

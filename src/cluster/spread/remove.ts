@@ -60,7 +60,7 @@ export function replaceInSpread(options: ReplaceOptions): Promise<ChangeResult> 
 
 interface Removal {
   readonly id: string;
-  readonly deleteData: boolean;
+  readonly deleteData?: boolean;
   /** Its successor has been added. */
   readonly isReplaced?: boolean;
 }

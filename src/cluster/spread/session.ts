@@ -68,7 +68,9 @@ export class Session {
   ) {}
 
   static use<T>(options: ChangeOptions, work: (session: Session) => Promise<T>): Promise<T> {
-    return Waiter.use(options, (waiter) => work(new Session(homeOf(options.root), waiter, options.force)));
+    return Waiter.use(options, (waiter) =>
+      work(new Session(homeOf(options.root), waiter, options.force ?? false)),
+    );
   }
 
   /** Runs `work` on the first volume, in as many turns as it needs. */

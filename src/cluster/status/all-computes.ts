@@ -39,7 +39,7 @@ export class Computes {
   mayHavePrimaryElsewhere = false;
 
   constructor(
-    private readonly cluster: Pick<Cluster, 'layout' | 'manifest'>,
+    private readonly cluster: Cluster,
     private readonly nodes: NodeClients,
   ) {}
 
@@ -167,7 +167,7 @@ export class Computes {
 
 /** Runs `work` with the computes of a cluster. */
 export async function withComputes<T>(
-  cluster: Pick<Cluster, 'layout' | 'manifest'>,
+  cluster: Cluster,
   work: (computes: Computes, all: readonly AnyCompute[]) => Promise<T>,
 ): Promise<T> {
   return withNodes(cluster.layout.root, 'computes', async (nodes) => {

@@ -53,10 +53,7 @@ export function takeOverMembers(
 /**
  * Asks the nodes, and updates the record of their volume as takeOverMembers does. Silent nodes are skipped.
  */
-export async function syncMembers(
-  { layout, manifest }: Pick<Cluster, 'layout' | 'manifest'>,
-  nodes: NodeClients,
-): Promise<void> {
+export async function syncMembers({ layout, manifest }: Cluster, nodes: NodeClients): Promise<void> {
   const record = manifest.cluster.volume(nodes.members().volume.volumeId);
   while (
     takeOverMembers(layout, record, await nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)))

@@ -1,17 +1,17 @@
 /** Finishes the replacements of volumes that commands have left unfinished, and reports an upgrade among them. */
 import { isDbError } from '../../base/errors.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { Cluster } from '../records/cluster.js';
 import { whileChanging } from '../directory/lock.js';
 import { computePid, storagePid } from '../directory/running.js';
+import { withCluster } from '../operation/context.js';
+import type { OperationRequest } from '../operation/operation.js';
 import { rebuildParagraphs } from './rebuilds.js';
-import { recover, type RecoverOptions } from './upgrade.js';
+import { recover } from './upgrade.js';
 
 /** Returns false if another command is changing something, or the cluster is stopped. Throws as finishReplacements(). */
-export function finishInterrupted(options: RecoverOptions): Promise<boolean> {
-  const { home } = options;
-  return Cluster.use(home, async (cluster) => {
-    const { layout, manifest } = cluster;
+export function finishInterrupted(request: OperationRequest): Promise<boolean> {
+  return withCluster(request, async (context) => {
+    const { root, layout, manifest, warn } = context;
     const isStopped =
       manifest.storageNodes.every(({ id }) => storagePid(layout, id) === null) &&
       manifest.computes.every(({ name }) => computePid(layout, name) === null);
@@ -19,9 +19,9 @@ export function finishInterrupted(options: RecoverOptions): Promise<boolean> {
     let hasLock = false;
     const finish = async (): Promise<void> => {
       hasLock = true;
-      await syncBranches(home);
-      const finished = await recover(cluster, options);
-      for (const text of rebuildParagraphs(finished?.cautions ?? [])) options.warn(text);
+      await syncBranches(root);
+      const finished = await recover(context);
+      for (const text of rebuildParagraphs(finished?.cautions ?? [])) warn(text);
     };
     try {
       await whileChanging(layout, finish, 0);

@@ -29,6 +29,7 @@ import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import type { VolumeUpgrade } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { templateFor } from '../create/templates.js';
+import type { Operation } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { withNodes } from '../connections/node-clients.js';
 import { catalogRecords } from './catalog-records.js';
@@ -49,9 +50,8 @@ import {
 import { makeDataDirs, newDir, oldDir, runPgUpgrade, type Version, type Workspace } from './pg-upgrade.js';
 import { surveyOf } from './survey.js';
 
-export interface VolumeUpgradeOptions {
-  /** The cluster's directory. */
-  readonly home: string;
+/** `root` is the cluster's directory. */
+export interface VolumeUpgradeOptions extends Operation {
   readonly postgresMajor: number;
   /** The programs of that version, for this cluster from now on. Default: those named before, or the first that are found. */
   readonly pgBindir?: string | undefined;
@@ -60,9 +60,6 @@ export interface VolumeUpgradeOptions {
   readonly ignoresCollations?: boolean | undefined;
   /** Each caution that is not in this list is added to it, and is a warning. */
   readonly cautions?: UpgradeCaution[];
-  readonly timeoutMs: number;
-  readonly progress: (line: string) => void;
-  readonly warn: (line: string) => void;
 }
 
 const CLIENT = 'upgrade';
@@ -73,7 +70,7 @@ const DEFAULT_ORIGINS = 10;
 
 /** Finds the programs, or fetches them. Throws USAGE_PG_VERSION, and as findPostgres(). */
 export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<VolumeUpgrade> {
-  const { home, pgBindir, progress } = options;
+  const { root: home, pgBindir, progress } = options;
   const major = requestedMajor(options.postgresMajor);
   const { postgresMajor } = major;
   const { runAs, pgBindirs } = Cluster.use(home, ({ manifest }) => manifest.volume);
@@ -103,7 +100,7 @@ async function upgradeVolume(
   const { state, files } = await withNodes(root, CLIENT, (nodes) => readCopy(nodes, parseLsn(lsn)));
   if (purpose === 'main') await inheritUnlogged(init, timeoutMs);
   progress('reading the catalogs');
-  const survey = await withPrivateServer(root, { timeoutMs, signal }, async (server) => {
+  const survey = await withPrivateServer({ root, timeoutMs, signal }, async (server) => {
     if (purpose === 'branch') await rollBackPrepared(server);
     return surveyOf(server, from, to);
   });
@@ -145,7 +142,7 @@ async function checkPrograms(
   { to, survey }: Workspace,
   options: VolumeUpgradeOptions,
 ): Promise<{ obstacles: string[]; cautions: UpgradeCaution[] }> {
-  const { home, purpose, ignoresCollations, warn } = options;
+  const { root: home, purpose, ignoresCollations, warn } = options;
   const locales = icuLocales(survey);
   const [own, others] = await Promise.all([
     inventoryOf(to.install, locales),
@@ -171,7 +168,7 @@ async function checkPrograms(
 /** Tries the volume's settings, and then those of each of main's computes on top of them. */
 async function settingObstacles(
   space: Workspace,
-  { home, purpose }: VolumeUpgradeOptions,
+  { root: home, purpose }: VolumeUpgradeOptions,
 ): Promise<string[]> {
   const { install } = space.to;
   const failureWith = async (settings: Record<string, string>): Promise<string | undefined> => {

@@ -9,12 +9,16 @@ import { DbError } from '../../base/errors.js';
 import { majorOf, requestedMajor } from '../../engine/majors.js';
 import { newestCommit } from '../branches/create/create.js';
 import { deleteBranch } from '../branches/delete/delete.js';
+import { homeOf } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { beforeUpgrade } from '../branches/registry/main-history.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
 import { createAndSetUp } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { stopInOrder } from '../daemons/stop.js';
+import { withCluster, type Context } from '../operation/context.js';
+import { Interrupt } from '../operation/interrupt.js';
+import type { Operation } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
@@ -31,15 +35,13 @@ import { askOtherHosts } from './hosts.js';
 import { assertNoObstacles } from './obstacles.js';
 import { volumeUpgrade, type VolumeUpgradeOptions } from './upgrade-volume.js';
 
-export type RecoverOptions = Pick<VolumeUpgradeOptions, 'home' | 'timeoutMs' | 'progress' | 'warn'>;
-
-export interface UndoOptions extends RecoverOptions {
-  /** Cancels the operation, and leaves main as it was. It is ignored once the names are being exchanged. */
+interface Upgrade extends Context {
+  /** Fires at the cancellation, which leaves main as it was. It is ignored once the names are being exchanged. */
   readonly stop: AbortSignal;
 }
 
 export interface UpgradeOptions
-  extends UndoOptions, Pick<VolumeUpgradeOptions, 'postgresMajor' | 'pgBindir' | 'ignoresCollations'> {
+  extends Operation, Pick<VolumeUpgradeOptions, 'postgresMajor' | 'pgBindir' | 'ignoresCollations'> {
   /** Only the rehearsal is run. */
   readonly onlyChecks?: boolean | undefined;
 }
@@ -69,13 +71,13 @@ interface UpgradeRecord {
 /** A branch that a killed command has left expires, in case that the command is never repeated. */
 const LIFETIME_MS = 24 * 3_600_000;
 
-/** Throws UPGRADE_*, USAGE_PG_VERSION, CLUSTER_*, RESTORE_HOSTS, and the reason of `stop`. */
+/** Throws UPGRADE_*, USAGE_PG_VERSION, CLUSTER_*, RESTORE_HOSTS, INTERRUPTED. */
 export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
-  const { home, onlyChecks, timeoutMs, stop, progress, warn } = options;
   const { postgresMajor } = requestedMajor(options.postgresMajor);
-  return withCluster(options, async (cluster, finished) => {
-    const present = majorOf(cluster.manifest.volume).postgresMajor;
-    if (present === postgresMajor) return finished ?? unchanged(cluster);
+  return asOnlyUpgrade(options, async (context, finished) => {
+    const { root: home, timeoutMs, stop, progress, warn } = context;
+    const present = majorOf(context.manifest.volume).postgresMajor;
+    if (present === postgresMajor) return finished ?? unchanged(context);
     if (present > postgresMajor)
       throw new DbError(
         'USAGE_PG_VERSION',
@@ -88,15 +90,14 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     const cautions: UpgradeCaution[] = [];
     const makeBranch = async (purpose: 'rehearsal' | 'main'): Promise<Branch> => {
       const step = (line: string): void => progress(`  ${line}`);
-      const upgrade = await volumeUpgrade({ ...options, purpose, cautions, progress: step });
+      const upgrade = await volumeUpgrade({ ...options, root: home, purpose, cautions, progress: step });
       const { branch } = await whileDisksHaveRoom(home, stop, (cancellation) =>
         createAndSetUp({
           root: home,
           name,
           from: { name: MAIN, moment: null },
           expiresAt: new Date(Date.now() + LIFETIME_MS),
-          initSql: null,
-          initSqlSignal: undefined,
+
           upgrade,
           timeoutMs,
           cancellation,
@@ -105,26 +106,24 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
       );
       return branch;
     };
-    const planned = { identity: MAIN, temporary: name };
-    return replaceVolume(cluster, planned, { ...options, isLocked: false }, async (journal) => {
+    const planned = { identity: MAIN, temporary: name, isLocked: false };
+    return replaceVolume(context, planned, async (journal) => {
       progress(`rehearsing the upgrade from PostgreSQL ${present} to ${postgresMajor} on a branch`);
       await makeBranch('rehearsal');
       await deleteBranch({ root: home, name, progress: warn });
-      const done = onlyChecks
-        ? unchanged(cluster)
-        : await exchange(cluster, journal, { reason: 'upgrade', cautions }, options, () =>
-            makeBranch('main'),
-          );
+      const done = options.onlyChecks
+        ? unchanged(context)
+        : await exchange(context, journal, { reason: 'upgrade', cautions }, () => makeBranch('main'));
       return { ...done, cautions };
     });
   });
 }
 
 /** Makes the volume main again that was so before the last upgrade. Throws UPGRADE_NO_UNDO, and like upgradeMain(). */
-export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
-  const { home, warn } = options;
-  return withCluster(options, async (cluster, finished) => {
-    const present = majorOf(cluster.manifest.volume).postgresMajor;
+export function undoUpgrade(operation: Operation): Promise<Upgraded> {
+  return asOnlyUpgrade(operation, async (context, finished) => {
+    const { root: home, manifest, progress, warn } = context;
+    const present = majorOf(context.manifest.volume).postgresMajor;
     const { before, former } = BranchRegistry.use(home, ({ volumes, main, all }) => {
       const before = beforeUpgrade(volumes, main);
       return {
@@ -142,25 +141,20 @@ export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
         },
       );
     const { postgresMajor } = majorOf(former);
-    const install = await postgresOf(
-      cluster.manifest.describe(cluster.manifest.cluster.volume(former.volumeId)),
-      options,
-    );
+    const install = await postgresOf(manifest.describe(manifest.cluster.volume(former.volumeId)), {
+      progress,
+    });
     const { obstacles } = await askOtherHosts(home, postgresMajor, [], warn);
     assertNoObstacles([...obstacles, ...(await optionObstacles(home, install))], postgresMajor);
     const written = await withNodes(home, { clientId: 'upgrade', volumeId: former.volumeId }, newestCommit);
     if (written !== null && written > before!.until)
       warn(`warning: branch "${former.name}" was written to after the upgrade, and main gets those changes`);
     let until = null as string | null;
-    const done = await replaceVolume(
-      cluster,
-      { identity: MAIN },
-      { ...options, isLocked: false },
-      (journal) =>
-        exchange(cluster, journal, { reason: 'undo-upgrade' }, options, async () => {
-          until = await withNodes(home, 'upgrade', newestCommit);
-          return former;
-        }),
+    const done = await replaceVolume(context, { identity: MAIN, isLocked: false }, (journal) =>
+      exchange(context, journal, { reason: 'undo-upgrade' }, async () => {
+        until = await withNodes(home, 'upgrade', newestCommit);
+        return former;
+      }),
     );
     const since = before!.until;
     return until !== null && until > since ? { ...done, leftBehind: { since, until } } : done;
@@ -168,18 +162,18 @@ export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
 }
 
 /** Runs `work` as the only upgrade, with running storage nodes. `finished`: a killed command's change, completed just now. */
-function withCluster(
-  options: UndoOptions,
-  work: (cluster: Cluster, finished: Upgraded | null) => Promise<Upgraded>,
+function asOnlyUpgrade(
+  operation: Operation,
+  work: (context: Upgrade, finished: Upgraded | null) => Promise<Upgraded>,
 ): Promise<Upgraded> {
-  const { home, timeoutMs } = options;
-  return Cluster.use(home, (cluster) =>
-    whileUpgrading(cluster.layout, () =>
-      withStorage(cluster, timeoutMs, async () => {
-        await syncBranches(home);
-        await assertNotFollowing(home, 'change the major version');
-        return work(cluster, await whileChanging(cluster.layout, () => recover(cluster, options)));
-      }),
+  const run = async (context: Upgrade): Promise<Upgraded> => {
+    await syncBranches(context.root);
+    await assertNotFollowing(context.root, 'change the major version');
+    return work(context, await whileChanging(context.layout, () => recover(context)));
+  };
+  return Interrupt.during(operation.cancellation, ({ signal: stop }) =>
+    withCluster({ ...operation, root: homeOf(operation.root) }, (context) =>
+      whileUpgrading(context.layout, () => withStorage(context, () => run({ ...context, stop }))),
     ),
   );
 }
@@ -192,16 +186,15 @@ interface Change {
 
 /** Stops main, and gives its name to the branch that `prepare` returns. */
 async function exchange(
-  cluster: Cluster,
+  context: Upgrade,
   journal: Journal,
   { reason, cautions }: Change,
-  options: UndoOptions,
+
   prepare: () => Promise<Branch>,
 ): Promise<Upgraded> {
-  const { home, timeoutMs, stop, progress, warn } = options;
-  const { layout, manifest } = cluster;
+  const { root: home, layout, manifest, timeoutMs, stop, progress } = context;
   // Another command may have been killed during the rehearsal.
-  await whileChanging(layout, () => finishReplacements(cluster, options));
+  await whileChanging(layout, () => finishReplacements(context));
   const { volume } = manifest;
   const computes = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   const running = computes.map(({ name }) => name);
@@ -209,14 +202,7 @@ async function exchange(
   await journal.record({ running });
   const begun = performance.now();
   if (running.length > 0) progress('stopping the server');
-  await stopInOrder(layout, volume, computes, {
-    root: home,
-    mode: 'fast',
-    timeoutMs,
-    wait: true,
-    progress,
-    warn,
-  });
+  await stopInOrder(context, computes);
   // The election fences a primary that could not be reached, and decides which of its last commits count.
   const epoch = await whileWritten(home, timeoutMs, async (own) => own?.core.epoch);
   const next = await prepare();
@@ -226,20 +212,11 @@ async function exchange(
   return whileChanging(layout, async () => {
     stop.throwIfAborted();
     const keptAs = freeName(home);
-    const assertIdle = (): Promise<void> => assertNoWriterSince(cluster, volume.volumeId, epoch);
-    const {
-      notice,
-      running: isRunning,
-      startedAtMs,
-    } = await changeMain(cluster, journal, {
-      next,
-      aside: keptAs,
-      stopped: { computes, assertIdle, reason },
-      timeoutMs,
-      progress,
-    });
-    const stoppedMs = running.length > 0 ? Math.round(startedAtMs - begun) : null;
-    return { postgresMajor, keptAs, running: isRunning, stoppedMs, notice };
+    const assertIdle = (): Promise<void> => assertNoWriterSince(context, volume.volumeId, epoch);
+    const stopped = { computes, assertIdle, reason };
+    const changed = await changeMain(context, journal, { next, aside: keptAs, stopped });
+    const stoppedMs = running.length > 0 ? Math.round(changed.startedAtMs - begun) : null;
+    return { postgresMajor, keptAs, running: changed.running, stoppedMs, notice: changed.notice };
   });
 }
 
@@ -282,19 +259,17 @@ async function assertNoWriterSince(
  * Ends the replacements that were interrupted. Null unless main has got its next volume by that. The caller holds the
  * lock for changes.
  */
-export async function recover(cluster: Cluster, options: RecoverOptions): Promise<Upgraded | null> {
-  const completed = (await finishReplacements(cluster, options)).findLast(
-    ({ identity }) => identity === MAIN,
-  );
+export async function recover(context: Context): Promise<Upgraded | null> {
+  const completed = (await finishReplacements(context)).findLast(({ identity }) => identity === MAIN);
   if (!completed) return null;
   const cautions = (completed.upgraded as UpgradeRecord | undefined)?.cautions;
   // The journal of an earlier release has no warnings.
-  if (cautions && !completed.warnings) for (const line of warningsOf(cautions)) options.warn(line);
+  if (cautions && !completed.warnings) for (const line of warningsOf(cautions)) context.warn(line);
   const { formerId } = completed.exchange!;
-  const kept = BranchRegistry.use(options.home, ({ all }) =>
+  const kept = BranchRegistry.use(context.root, ({ all }) =>
     all.find(({ volumeId }) => volumeId === formerId),
   );
-  return { ...unchanged(cluster), keptAs: kept?.name ?? null, ...(cautions && { cautions }) };
+  return { ...unchanged(context), keptAs: kept?.name ?? null, ...(cautions && { cautions }) };
 }
 
 function warningsOf(cautions: readonly UpgradeCaution[]): string[] {

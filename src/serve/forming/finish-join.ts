@@ -10,7 +10,6 @@ import { addMember } from '../../cluster/change-members.js';
 import { addReplica } from '../../cluster/computes/computes.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { computesDirectory } from '../../cluster/files/compute-directories.js';
-import { DEFAULT_COMPUTE } from '../../cluster/records/manifest.js';
 import { IN_THE_WAY } from '../../cluster/hosts/join/join.js';
 import { HOST_PARTS } from '../../cluster/hosts/join/token.js';
 import { recordOwnHost } from '../../cluster/hosts/record/host-list.js';
@@ -97,7 +96,7 @@ async function attempt({ parts, name }: Joining, { settings, start, say, stop }:
   if (!parts.includes('storage')) return;
   // That may have learned of a member that a command before the interruption has added.
   const id = Cluster.use(root, ownMember)?.id ?? 'auto';
-  await addMember({ root, id, force: false, timeoutMs: ATTEMPT_MS, cancellation: stop, progress: say });
+  await addMember({ root, id, timeoutMs: ATTEMPT_MS, cancellation: stop, progress: say });
 }
 
 function ownMember({
@@ -132,7 +131,7 @@ function addCompute(root: string, name: string, port: number): Promise<void> {
       });
     // An interruption may have left it, and a cache may have outlived the directory.
     await fs.rm(path.join(computesDirectory(volume, computes), name), { recursive: true, force: true });
-    await addReplica({ ...DEFAULT_COMPUTE, root, name, port, start: false, timeoutMs: ATTEMPT_MS });
+    await addReplica({ root, name, port, start: false, timeoutMs: ATTEMPT_MS });
     // Nobody takes over from a primary that was stopped. Like any primary that starts, this one yields to a successor.
     if (known?.role === 'primary') cluster.manifest.setPrimary(name);
   });

@@ -252,7 +252,7 @@ async function orProblem<T extends object>(answer: Promise<T>): Promise<T | stri
 
 /** Such a host's pages must come from the backups. Throws RESTORE_WRONG_HOST. */
 function assertNoShare(invitation: Invitation, network: Network, progress: Say): void {
-  if (ownShare(invitation, network, { progress, timeoutMs: 0 }) === null) return;
+  if (ownShare(invitation, network, { progress }) === null) return;
   throw new DbError('RESTORE_WRONG_HOST', 'the cluster is being restored, and this host has a share of it', {
     reaction: 'usage',
     hint: 'Empty its directory, let it join with "aurora join", and start "aurora serve" afterwards.',

@@ -9,7 +9,7 @@ import { HOST_PARTS, type Invitation } from '../../cluster/hosts/join/token.js';
 import { syncHosts } from '../../cluster/hosts/record/host-list.js';
 import { readRoster } from '../../compute/failover/roster.js';
 import { jsonOrNull } from '../../base/absent-files.js';
-import { DbError, isDbError } from '../../base/errors.js';
+import { DbError, ignoring, isDbError } from '../../base/errors.js';
 import { quorumOf, type Configuration } from '../../engine/quorum/index.js';
 import { addressText } from '../../net/routes.js';
 import { endpointOf } from '../../storage/config.js';
@@ -140,9 +140,7 @@ export class Peers {
     if (!applicant)
       throw new DbError('CLUSTER_NOT_ADMITTED', 'the request does not say which host is asking');
     // A host that has lost its volume may be needed for the quorum.
-    await syncHosts(root).catch((err: unknown) => {
-      if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
-    });
+    await syncHosts(root).catch(ignoring('DOCUMENT_TOO_FEW'));
     const hosts = new Map(knownHosts(clusterLayout(root)).map(({ address, state }) => [address, state]));
     // The list of a cluster that release 0.7 has formed lacks its hosts.
     const { members } = Cluster.use(root, ({ manifest }) => manifest.stored.configuration);

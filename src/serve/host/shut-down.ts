@@ -30,7 +30,7 @@ export async function shutDown({ root, drain, hurry, say }: ShutDownOptions): Pr
   await handOver(HAND_OVER_AGAIN_MS);
   for (const mode of hurry.aborted ? (['immediate'] as const) : (['fast', 'immediate'] as const))
     try {
-      return await stopCluster({ root, mode, timeoutMs: STOP_MS, wait: true, progress: say, warn: say });
+      return await stopCluster({ root, mode, timeoutMs: STOP_MS, progress: say, warn: say });
     } catch (err) {
       if (isDbError(err, 'CLUSTER_NOT_RUNNING')) return;
       if (mode === 'immediate' || !isDbError(err, 'CLUSTER_TIMEOUT')) throw err;

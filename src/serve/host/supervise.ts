@@ -5,6 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { endDaemon } from '../../cluster/daemons/daemon-process.js';
 import { startCompute, startStorageNode } from '../../cluster/daemons/start.js';
+import { withCluster } from '../../cluster/operation/context.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
 import { whileStartingHere } from '../../cluster/files/new-place.js';
@@ -153,16 +154,11 @@ function inDirectory<T>({ root }: ClusterLayout, read: (cluster: Cluster) => T):
 }
 
 function startOne({ layout: { root }, name }: Daemon, stop: AbortSignal): Promise<unknown> {
-  return Cluster.use(root, ({ layout, manifest }) => {
-    const { volume, computes, storageNodes } = manifest;
+  return withCluster({ root, timeoutMs: START_MS }, (context) => {
+    const { computes, storageNodes } = context.manifest;
     const node = storageNodes.find(({ id }) => storageDaemonName(id) === name);
-    if (node) return startStorageNode(layout, manifest, volume, node, START_MS, stop, true);
+    if (node) return startStorageNode(context, node, { enough: stop, isRestart: true });
     const compute = computes.find((one) => computeDaemonName(one.name) === name)!;
-    return startCompute(layout, manifest, volume, compute, {
-      timeoutMs: START_MS,
-      wait: false,
-      asBefore: [compute],
-      isRestart: true,
-    });
+    return startCompute(context, compute, { wait: false, asBefore: [compute], isRestart: true });
   });
 }

@@ -12,7 +12,7 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { computeDaemonName } from '../../cluster/directory/running.js';
 import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
 import { hostsIn, isRemoved, ownHost, recordOwnHost } from '../../cluster/hosts/record/host-list.js';
-import { isDbError, withHint } from '../../base/errors.js';
+import { ignoring, isDbError, withHint } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { recordWanted, wantedIn } from '../../base/daemon/wanted-file.js';
 import { type Say } from '../output.js';
@@ -106,16 +106,13 @@ export class RecordFollower {
       if (!(await adoptBranch(root, say))) return;
       say("the cluster's record gives it to this host: starting it");
       const settings = Cluster.use(root, ({ manifest }) => manifest.volume.autostart?.settings);
-      await startCluster({ root, settings, timeoutMs: START_MS, wait: true, enough: this.stop }).catch(
-        (err: unknown) => {
-          // From here on the supervisor repeats the start.
-          Cluster.use(root, ({ layout, manifest }) => {
-            for (const compute of manifest.computes)
-              recordWanted(layout.run, computeDaemonName(compute.name));
-          });
-          throw err;
-        },
-      );
+      await startCluster({ root, settings, timeoutMs: START_MS, enough: this.stop }).catch((err: unknown) => {
+        // From here on the supervisor repeats the start.
+        Cluster.use(root, ({ layout, manifest }) => {
+          for (const compute of manifest.computes) recordWanted(layout.run, computeDaemonName(compute.name));
+        });
+        throw err;
+      });
     } catch (err) {
       if (!isDbError(err, 'CLUSTER_MISSING') && !isDbError(err, 'CLUSTER_RUNNING'))
         say(`warning: ${withHint(err)}`);
@@ -126,11 +123,7 @@ export class RecordFollower {
 /** Stops all daemons of a host that was removed. Without its computes, no later start brings one back as a replica. */
 export async function leave(home: string, say: Say): Promise<void> {
   say(REMOVED);
-  await stopCluster({ root: home, mode: 'fast', timeoutMs: STOP_MS, wait: true, progress: say }).catch(
-    (err: unknown) => {
-      if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
-    },
-  );
+  await stopCluster({ root: home, timeoutMs: STOP_MS, progress: say }).catch(ignoring('CLUSTER_NOT_RUNNING'));
   Cluster.use(home, ({ manifest }) => {
     manifest.setComputes([]);
     for (const { root } of manifest.cluster.branches)

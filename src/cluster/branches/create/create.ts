@@ -41,7 +41,8 @@ export interface CreateBranchOptions {
   readonly root: string;
   readonly name: string;
   readonly from: BranchAt;
-  readonly expiresAt: Date | null;
+  /** Default: it does not expire. */
+  readonly expiresAt?: Date | null;
   /** Default: any that is free. */
   readonly port?: number | undefined;
   readonly lasting?: Lasting;

@@ -1,12 +1,15 @@
 /** The whole of `branch create`: makes the branch or finds the existing one, and starts its server. */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pollUntil } from '../../../base/time/waiting.js';
 import { checkedDestinations } from '../../../compute/outbound.js';
 import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
+import { readLogicalSource } from '../../../compute/replication/logical-source.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import { computeStatus } from '../../daemons/control-client.js';
 import { spawnSpare } from '../../daemons/daemon-process.js';
-import { startOrUndo, type Cancellation } from '../../daemons/interrupt.js';
+import { notInTime } from '../../daemons/start.js';
+import { startOrUndo } from '../../daemons/undo-start.js';
+import { assertNotCancelled, signalOf, type Operation } from '../../operation/operation.js';
 import { isMasked } from '../../records/branch-rules.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -15,6 +18,7 @@ import { computeDaemonName } from '../../directory/running.js';
 import { dataAgeNotice } from '../../status/data-age.js';
 import { shellWord } from '../../../base/shell-word.js';
 import { accessAt, addressElsewhere, addressHere, runsHere, type Access } from '../access.js';
+import { parseBranchAt } from '../registry/branch-at.js';
 import { homeOf, type BranchAt } from '../registry/branch-directory.js';
 import { copyNotice } from '../copy-notice.js';
 import { createBranch, type CreateBranchOptions, type CreatedBranch } from './create.js';
@@ -32,39 +36,50 @@ import {
   type Branch,
   type Lasting,
 } from '../registry/registry.js';
-import type { VolumeUpgrade } from './set-up.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import { ensureRunning } from '../start.js';
+import type { SetUpOptions } from './set-up.js';
 
 const POLL_MS = 100;
 /** How often a name may turn out to be taken, and then free again. */
 const ATTEMPTS = 3;
 
-export interface WantedBranch {
-  readonly root: string;
-  readonly name: string;
-  readonly from: BranchAt;
-  readonly expiresAt: Date | null;
-  readonly port: number | undefined;
-  readonly suspendAfterMs: number | undefined;
-  readonly start: boolean;
-  readonly settings: Record<string, string>;
-  readonly ifNotExists: boolean;
-  readonly database: string | undefined;
-  /** True: a random one. False: none. */
-  readonly password: boolean | string;
-  readonly role: string | undefined;
-  /** See NewBranchOptions. */
-  readonly withholdsPassword: boolean;
-  readonly allowedDestinations: readonly string[];
-  readonly initSql: string | null;
-  readonly initSqlSignal: AbortSignal | undefined;
-  readonly upgrade: VolumeUpgrade | undefined;
-  readonly timeoutMs: number;
-  readonly warn: (line: string) => void;
-  readonly cancellation: Cancellation;
-  readonly onDirectory: ((root: string) => Promise<void>) | undefined;
+export interface NewBranchRequest
+  extends Operation, Pick<SetUpOptions, 'name' | 'upgrade' | 'initSqlSignal'> {
+  /** BRANCH, BRANCH@TIME or BRANCH@LSN. Default: main. */
+  readonly parent?: string;
+  /** Default: it does not expire. */
+  readonly expiresAt?: Date | null;
+  /** Default: any free port. */
+  readonly port?: number;
+  /** The idle time after which its compute sleeps. Default: never. */
+  readonly suspendAfterMs?: number;
+  /** Whether to start its server. Default: true. */
+  readonly start?: boolean;
+  /** Settings for the command line of its PostgreSQL. */
+  readonly settings?: Record<string, string>;
+  /**
+   * Return an existing branch of this name, other than main, and start it if `start` says so. It must have the
+   * parent, password, init SQL and destinations that are asked for; the other options are not compared.
+   */
+  readonly ifNotExists?: boolean;
+  /** The database of its URL, in which its init SQL begins. Default: postgres. */
+  readonly database?: string;
+  /** A password of its own, or true for a random one. All passwords that it would inherit are removed. */
+  readonly password?: boolean | string;
+  /** The role that gets that password. Default: the superuser; in a masked branch, the owner of its database. */
+  readonly role?: string;
+  /** Without `role`, that password stays the superuser's even in a masked branch, whose URL then does not show it. */
+  readonly withholdsPassword?: boolean;
+  /** See destinations.ts. They also hold for its init SQL. Default: none. */
+  readonly allowedDestinations?: readonly string[];
+  /** The text of a script that runs before any client can connect, and again at each reset. */
+  readonly initSql?: string;
+  /** Called with the branch's directory as soon as that is known. */
+  readonly onDirectory?: (root: string) => Promise<void>;
 }
+
+type WantedBranch = NewBranchRequest & { readonly from: BranchAt; readonly start: boolean };
 
 export interface NewBranch extends Omit<CreatedBranch, 'branch' | 'sourceNotice'>, Access {
   readonly branch: ShownBranch;
@@ -75,9 +90,15 @@ export interface NewBranch extends Omit<CreatedBranch, 'branch' | 'sourceNotice'
 }
 
 /** Throws as createAndSetUp and startCluster. */
-export async function newBranch(wanted: WantedBranch): Promise<NewBranch> {
-  const home = homeOf(wanted.root);
-  if (wanted.initSql !== null) await assertInitSql(wanted.initSql);
+export async function newBranch(request: NewBranchRequest): Promise<NewBranch> {
+  const home = homeOf(request.root);
+  const wanted: WantedBranch = {
+    ...request,
+    database: request.database ?? (await readLogicalSource(clusterLayout(home).follow))?.database,
+    from: await parseBranchAt(home, request.parent ?? MAIN),
+    start: request.start ?? true,
+  };
+  if (wanted.initSql !== undefined) await assertInitSql(wanted.initSql);
   const lasting = lastingOf(home, wanted);
   for (let attempt = 1; ; attempt++) {
     try {
@@ -93,7 +114,7 @@ export async function newBranch(wanted: WantedBranch): Promise<NewBranch> {
 }
 
 function lastingOf(home: string, wanted: WantedBranch): Lasting {
-  const { database, password, role, initSql, allowedDestinations } = wanted;
+  const { database, password = false, role, initSql, allowedDestinations = [] } = wanted;
   const choice = role === undefined ? (wanted.withholdsPassword ? 'withheld' : undefined) : 'named';
   if (database !== undefined) assertIdentifier('database', database);
   if (password === false && role !== undefined)
@@ -104,7 +125,7 @@ function lastingOf(home: string, wanted: WantedBranch): Lasting {
     ...(database !== undefined && { database }),
     ...(password !== false && { password: { ...sealPassword(home, password, role), choice } }),
     ...(allowedDestinations.length > 0 && { allowedDestinations: checkedDestinations(allowedDestinations) }),
-    ...(initSql !== null && { initSqlDigest: digestOf(initSql) }),
+    ...(initSql !== undefined && { initSqlDigest: digestOf(initSql) }),
   };
 }
 
@@ -141,7 +162,7 @@ async function createWith(
     const isOfNow = wanted.from.name === MAIN && wanted.from.moment === null;
     const notices = [isOfNow ? dataAgeNotice(home) : [], copyNotice(root, parseLsn(branch.lsn))];
     // After an init volume, the branch itself no longer knows.
-    const hasInitVolume = wanted.initSql !== null || wanted.upgrade !== undefined;
+    const hasInitVolume = wanted.initSql !== undefined || wanted.upgrade !== undefined;
     const notice = [...(await Promise.all(notices)).flat(), ...(hasInitVolume ? sourceNotice : [])];
     const access = accessAt(root, addressHere(root)!);
     return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
@@ -166,7 +187,7 @@ async function startOrDelete(
   { name, settings, timeoutMs, warn, cancellation }: WantedBranch,
 ): Promise<void> {
   try {
-    await startOrUndo({ root, timeoutMs, wait: true, settings }, cancellation);
+    await startOrUndo({ root, timeoutMs, settings, cancellation });
   } catch (err) {
     // A session may have started it first.
     if (isDbError(err, 'CLUSTER_RUNNING')) return;
@@ -223,7 +244,9 @@ function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, last
     throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but was made from ${origin}`, {
       hint: `If that parent is right, name it with --parent. Otherwise replace the branch's data with: aurora branch restore ${name} ${shellWord(wanted.from.name)}`,
     });
-  const lacking = wanted.allowedDestinations.filter((one) => !branch.allowedDestinations?.includes(one));
+  const lacking = (wanted.allowedDestinations ?? []).filter(
+    (one) => !branch.allowedDestinations?.includes(one),
+  );
   if (lacking.length > 0)
     throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with these destinations`, {
       hint: `Add them with: aurora branch allow ${name} ${lacking.map(shellWord).join(' ')}`,
@@ -283,21 +306,15 @@ async function untilStarted(root: string, wanted: WantedBranch): Promise<void> {
     });
     return status !== null && status.state !== 'starting';
   };
-  if (await waitUntil(wanted, isUp)) return;
-  throw new DbError('CLUSTER_TIMEOUT', 'server did not start in time', {
-    hint: `It continues to start. Check it with: aurora status -D ${shellWord(root)}`,
-  });
+  if (!(await waitUntil(wanted, isUp))) throw notInTime({ root });
 }
 
 /** False: the time is over. Throws INTERRUPTED. */
-async function waitUntil(
-  { timeoutMs, cancellation }: WantedBranch,
-  isDone: () => boolean | Promise<boolean>,
-): Promise<boolean> {
-  for (const deadline = performance.now() + timeoutMs; !(await isDone()); await sleep(POLL_MS)) {
-    if (cancellation !== 'process' && cancellation.aborted)
-      throw new DbError('INTERRUPTED', 'interrupted by the caller');
-    if (performance.now() > deadline) return false;
-  }
-  return true;
+function waitUntil(operation: Operation, isDone: () => boolean | Promise<boolean>): Promise<boolean> {
+  const ask = async (): Promise<boolean> => {
+    if (await isDone()) return true;
+    assertNotCancelled(signalOf(operation));
+    return false;
+  };
+  return pollUntil(ask, operation.timeoutMs, POLL_MS);
 }

@@ -12,8 +12,10 @@ import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
 import { inSession } from '../../computes/own-session.js';
-import { Interrupt, startOrUndo, type Cancellation } from '../../daemons/interrupt.js';
+import { startOrUndo } from '../../daemons/undo-start.js';
 import { defaultServer } from '../../default-server.js';
+import { Interrupt } from '../../operation/interrupt.js';
+import type { Operation } from '../../operation/operation.js';
 import { branchRules, hasMask } from '../../records/branch-rules.js';
 import { Cluster } from '../../records/cluster.js';
 import { assertUnassigned } from '../../records/cluster-ports.js';
@@ -45,20 +47,18 @@ export interface VolumeUpgrade {
   run(init: CreatedBranch, signal: AbortSignal): Promise<void>;
 }
 
-export interface SetUpOptions extends CreateBranchOptions {
+export interface SetUpOptions extends CreateBranchOptions, Pick<Operation, 'timeoutMs' | 'cancellation'> {
   /** Does nothing if the parent has that version. Absent: the branch has the parent's. */
   readonly upgrade?: VolumeUpgrade | undefined;
-  /** The script to run; null: none. */
-  readonly initSql: string | null;
+  /** The script to run. */
+  readonly initSql?: string | undefined;
   /** Stops a set-up that has init SQL, which then throws the signal's reason. */
-  readonly initSqlSignal: AbortSignal | undefined;
+  readonly initSqlSignal?: AbortSignal | undefined;
   /** The passwords of the branch's former states, by which the source is known for its own history. */
   readonly formerPasswords?: readonly OwnPassword[];
   /** The source is the branch itself, or one of its former states. */
   readonly isOwnHistory?: boolean;
-  /** For each start and stop of its server. */
-  readonly timeoutMs: number;
-  readonly cancellation: Cancellation | undefined;
+
   /** For the command line of the server that runs on return. */
   readonly settings?: Record<string, string>;
 }
@@ -70,7 +70,7 @@ export interface SetUpOptions extends CreateBranchOptions {
 export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBranch> {
   const home = homeOf(options.root);
   const { initSql, upgrade } = options;
-  const hasInitVolume = initSql !== null || upgrade !== undefined;
+  const hasInitVolume = initSql !== undefined || upgrade !== undefined;
   const interrupt = new Interrupt(undefined, options.cancellation);
   const locks: (() => void)[] = [];
   let first: CreatedBranch | null = null;
@@ -91,7 +91,7 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
         ),
       ));
     interrupt.check();
-    if (initSql !== null) options.initSqlSignal?.throwIfAborted();
+    if (initSql !== undefined) options.initSqlSignal?.throwIfAborted();
     throw wasThere === false ? disturbed(options.name, 'the branch was deleted') : err;
   } finally {
     for (const release of locks) release();
@@ -120,10 +120,10 @@ async function withPassword(
       await setOwnPassword(wire, home, chosen.password ?? branch.password!);
       return chosen;
     });
-  if (isAwaited) await startOrUndo({ root, timeoutMs, wait: true, settings }, signal);
+  if (isAwaited) await startOrUndo({ root, timeoutMs, settings, cancellation: signal });
   const chosen = await (isAwaited
     ? setPassword(defaultServer(root)!)
-    : withPrivateServer(root, { timeoutMs, signal }, setPassword));
+    : withPrivateServer({ root, timeoutMs, signal }, setPassword));
   await whileChanging(clusterLayout(home), async () => {
     interrupt.check();
     assertUndisturbed(home, made);
@@ -145,10 +145,10 @@ async function withInitVolume(
   const signal = AbortSignal.any([interrupt.signal, ...(initSqlSignal ? [initSqlSignal] : [])]);
   if (options.upgrade) await upgradeIn(home, init, options.upgrade, signal);
   const { isMasked } = branchRules(init.root);
-  const { end, chosen } = await withPrivateServer(init.root, { timeoutMs, signal }, async (server) => {
+  const { end, chosen } = await withPrivateServer({ root: init.root, timeoutMs, signal }, async (server) => {
     // In this order the script can create the password's role, and give passwords to other roles.
     if (password) await inSession(server, null, (wire) => removeInheritedPasswords(server, wire, [password]));
-    if (initSql !== null) {
+    if (initSql !== undefined) {
       await inSession(server, null, (wire) => revokeReplication(wire, progress));
       await runInitSql(server, database, initSql);
       if (hasMask(init.branch)) await refreshMaterializedViews(server, progress);
@@ -174,7 +174,7 @@ async function withInitVolume(
       ...options,
       name: withSuffix(name, `_new_${init.branch.volumeId.slice(0, 8)}`),
       from: { name, moment: null },
-      leaveUnfinished: async (root) => (initSql === null ? undefined : storeInitSql(root, initSql)),
+      leaveUnfinished: async (root) => (initSql === undefined ? undefined : storeInitSql(root, initSql)),
     });
     if (parseLsn(made.branch.lsn) < end)
       throw new DbError('QUORUM_LOST', 'the storage nodes that answer lack the end of its set-up', {

@@ -236,9 +236,7 @@ export async function removeBranch(home: string, branch: Branch): Promise<void> 
     await changeBranches(home, (registry) =>
       registry.change([{ volumeId: branch.volumeId, state: 'deleting' }]),
     );
-  await withNodes(home, 'branch delete', async (nodes) => {
-    await discardBranch(home, branch, nodes);
-  });
+  await withNodes(home, 'branch delete', (nodes) => discardBranch(home, branch, nodes));
   const parent = BranchRegistry.use(home, (registry) => abandoned(registry, branch.parentId));
   if (parent) await removeBranch(home, parent);
 }

@@ -5,6 +5,7 @@
 import { DbError } from '../../../base/errors.js';
 import type { Configuration } from '../../../engine/quorum/index.js';
 import { whileAwake } from '../../computes/sleep.js';
+import { operationOf, type OperationRequest } from '../../operation/operation.js';
 import { Cluster } from '../../records/cluster.js';
 import { branchDirectory } from '../../directory/layout.js';
 import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../members/change.js';
@@ -27,7 +28,7 @@ export function withBranches<O extends ChangeOptions, R>(
     served.volumeId === stored.volumeId ? null : branchDirectory(layout, stored.volumeId),
   );
   // The change needs a writer in the first volume, which has no server after a restore.
-  return idle === null ? whileAwake(options.root, run) : withWriter(idle, options.timeoutMs, run);
+  return idle === null ? whileAwake(options.root, run) : withWriter({ ...options, root: idle }, run);
 }
 
 /**
@@ -60,7 +61,7 @@ async function syncBranchVoters(options: ChangeOptions, without?: string): Promi
     );
     const change = { ...options, root, progress: undefined };
     // The computes in the cluster's own directory write in the main branch.
-    await withWriter(name === MAIN ? home : root, options.timeoutMs, async () => {
+    await withWriter({ ...options, root: name === MAIN ? home : root }, async () => {
       for (const { id, host, port, zone } of joining)
         await addStorageNode({ ...change, id, zone, at: { host, port } });
       for (const { id } of leaving) await removeStorageNode({ ...change, id, deleteData: false });
@@ -82,7 +83,8 @@ function differenceIn(root: string, wanted: Members): Difference {
 const isAlike = ({ joining, leaving }: Difference): boolean => joining.length + leaving.length === 0;
 
 /** As whileElected, but it does not fence a primary on another host. */
-async function withWriter<T>(root: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+async function withWriter<T>(request: OperationRequest, work: () => Promise<T>): Promise<T> {
+  const { root, timeoutMs } = operationOf(request);
   const runsElsewhere = await Cluster.use(root, (cluster) =>
     withComputes(cluster, async (_, all) =>
       all.some(({ role, isHere, isRunning }) => role === 'primary' && !isHere && isRunning),

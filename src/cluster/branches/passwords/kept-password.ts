@@ -5,6 +5,7 @@
 import pg from 'pg';
 import { inSession } from '../../computes/own-session.js';
 import { sql } from '../../computes/wire-sql.js';
+import type { Operation } from '../../operation/operation.js';
 import { changeBranches } from '../registry/hosts.js';
 import { sealPassword } from './own-password.js';
 import { withPrivateServer } from '../private-server.js';
@@ -16,15 +17,14 @@ import { passwordClause } from './set-password.js';
  * never shows a new password while the former one still works. Throws as withPrivateServer, SQL_FAILED.
  */
 export async function replacePasswords(
-  home: string,
+  { root: home, timeoutMs }: Operation,
   volumeId: string,
   former: OwnPassword,
-  timeoutMs: number,
 ): Promise<void> {
   const root = BranchRegistry.use(home, (registry) => registry.directory({ volumeId }));
   const password = { ...sealPassword(home, true, former.role), choice: former.choice };
   const roles = [former, ...(former.others ?? [])].map(({ role }) => pg.escapeLiteral(role));
-  await withPrivateServer(root, { timeoutMs }, (server) =>
+  await withPrivateServer({ root, timeoutMs }, (server) =>
     inSession(server, null, async (wire) => {
       const clause = await passwordClause(wire, home, password);
       // The branch's users may have dropped some.

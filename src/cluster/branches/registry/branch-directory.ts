@@ -196,7 +196,7 @@ export async function applyDestinations(root: string): Promise<void> {
 /** Stops a branch's computes, if any run. Its directory may be unfinished. */
 export async function stopComputes(root: string, mode: 'fast' | 'immediate' = 'fast'): Promise<void> {
   try {
-    await stopCluster({ root, mode, timeoutMs: STOP_MS, wait: true });
+    await stopCluster({ root, mode, timeoutMs: STOP_MS });
   } catch (err) {
     if (err instanceof DbError && ['CLUSTER_NOT_RUNNING', 'CLUSTER_MISSING'].includes(err.code)) return;
     throw err;

@@ -11,20 +11,26 @@ import { shellWord } from '../../../base/shell-word.js';
 import { syncMembers } from '../../status/sync-members.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
 import { pendingRestore } from './restore-share.js';
-import { newToken, seal, tokenText, type HostPart, type Invitation } from './token.js';
+import { HOST_PARTS, newToken, seal, tokenText, type HostPart, type Invitation } from './token.js';
 
 const AUTHORITY_FILES = ['ca.crt', 'ca.key'];
 
-export interface InviteOptions {
-  readonly root: string;
-  readonly parts: readonly HostPart[];
-  readonly name: string | null;
-  readonly ttlMs: number;
+const DEFAULT_TTL_MS = 3_600_000;
+
+export interface TokenOptions {
+  /** What the new host will run. Default: a storage node and a compute. */
+  readonly parts?: readonly HostPart[];
+  /** The name of its compute. Default: derived from its address. */
+  readonly name?: string | null;
+  /** How long the token is valid. Default: one hour. */
+  readonly ttlMs?: number;
 }
+
+type InviteOptions = TokenOptions & { readonly root: string };
 
 /** Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, INSPECT_NO_NODE. */
 export async function createToken(options: InviteOptions): Promise<string> {
-  const { root, ttlMs } = options;
+  const { root, ttlMs = DEFAULT_TTL_MS } = options;
   const invitation = await makeInvitation(options);
   const { volumeId } = invitation.volume;
   const token = newToken();
@@ -56,7 +62,11 @@ export async function createToken(options: InviteOptions): Promise<string> {
 }
 
 /** Collects what a new host needs, with the members as the nodes know them. Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, RESTORE_TOO_FEW. */
-export function makeInvitation({ root, parts, name }: Omit<InviteOptions, 'ttlMs'>): Promise<Invitation> {
+export function makeInvitation({
+  root,
+  parts = HOST_PARTS,
+  name = null,
+}: InviteOptions): Promise<Invitation> {
   return Cluster.use(root, async ({ layout, manifest }) => {
     const record = manifest.stored;
     const volume = manifest.describe(record);

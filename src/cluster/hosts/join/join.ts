@@ -7,13 +7,14 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findPostgres } from '../../../postgres/install.js';
-import { DbError, isDbError } from '../../../base/errors.js';
+import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { majorOf } from '../../../engine/majors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { replaceFile } from '../../../base/replace-file.js';
 import { addReplica } from '../../computes/computes.js';
 import { startCluster } from '../../daemons/start.js';
 import { makeComputeDirectories } from '../../files/compute-directories.js';
+import { operationOf } from '../../operation/operation.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../../directory/layout.js';
 import { Manifest, type VolumeInfo } from '../../records/manifest.js';
@@ -24,15 +25,15 @@ import { withBindir } from '../../records/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
 import { withComputes } from '../../status/all-computes.js';
 import { CertificateAuthority } from '../../tls/certificates.js';
+import { recordOwnHost } from '../record/host-list.js';
 import { clockWarning, fetchInvitation } from './fetch-invitation.js';
 import { ownShare, restoreShare, startShare, type OwnShare, type ShareOptions } from './restore-share.js';
 import { parseToken, unseal, type Invitation } from './token.js';
 
 export interface JoinOptions extends ShareOptions {
-  readonly root: string;
   readonly token: string;
-  readonly listen: string | undefined;
-  readonly advertise: string | undefined;
+  readonly listen?: string | undefined;
+  readonly advertise?: string | undefined;
   /** The port of this host's PostgreSQL. */
   readonly port: number;
   readonly cacheBytes?: number | undefined;
@@ -74,11 +75,14 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
     const { volumeId } = invitation.volume;
     share &&= { ...share, restore: await restoreShare(layout, { volumeId, network }, share, options) };
   });
-  if (share) await startShare(layout.root, share, options);
+  if (share) await startShare(share, options);
   await syncBranches(layout.root);
   const { parts } = invitation;
   const compute = parts.includes('compute') ? await startReplica(options, invitation, network, share) : null;
   const storageNode = share?.member.id ?? (parts.includes('storage') ? await addOwnNode(options) : null);
+  await recordOwnHost(root, { hasJoined: true }).catch((err: unknown) =>
+    progress(`warning: this host is not in the cluster's list of hosts yet: ${errorMessage(err)}`),
+  );
   return { root: layout.root, compute, storageNode };
 }
 
@@ -152,30 +156,13 @@ export const IN_THE_WAY: ReadonlySet<string> = new Set([
 const PAUSE_MS = 1000;
 
 /** Adds this host's storage node. It waits for other hosts, because members change one at a time. */
-async function addOwnNode({
-  root,
-  zone,
-  walDir,
-  timeoutMs,
-  progress,
-  cancellation,
-}: JoinOptions): Promise<string> {
+async function addOwnNode(options: JoinOptions): Promise<string> {
+  const { zone, walDir, timeoutMs, progress } = options;
   const deadline = Date.now() + timeoutMs;
   for (let isRetry = false; ; isRetry = true) {
     try {
       const remainingMs = Math.max(1000, deadline - Date.now());
-      return (
-        await addMember({
-          root,
-          id: 'auto',
-          zone,
-          walDir,
-          timeoutMs: remainingMs,
-          force: false,
-          cancellation,
-          progress,
-        })
-      ).id;
+      return (await addMember({ ...operationOf(options), zone, walDir, timeoutMs: remainingMs })).id;
     } catch (err) {
       if (!isDbError(err) || !IN_THE_WAY.has(err.code) || Date.now() > deadline) throw err;
       if (!isRetry) progress('another host is joining: waiting for it to finish');
@@ -198,7 +185,7 @@ async function startReplica(
     throw new DbError('CLUSTER_COMPUTE_EXISTS', `compute "${name}" already exists, on another host`, {
       hint: 'Give the compute a name with: aurora token create --name NAME',
     });
-  const replica = { root, name, port, failover: true, priority: 50, settings: {}, start: true, timeoutMs };
+  const replica = { root, name, port, timeoutMs };
   if (share) {
     // There may be no primary for hours. The replica waits for it by itself.
     await addReplica({ ...replica, start: false });

@@ -23,27 +23,25 @@ import { BackupLink } from '../../../storage/import/link-pages.js';
 import { restoreNodes } from '../../../storage/import/restore-node.js';
 import { fillNodes, type FillOptions } from '../../create/fill-nodes.js';
 import { spaceWarning } from '../../create/from-backup/space.js';
-import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { startStorageNode } from '../../daemons/start.js';
-import { Cluster } from '../../records/cluster.js';
 import { storageDir, type ClusterLayout } from '../../directory/layout.js';
 import { checkWalDirectory, moveWal } from '../../files/move-wal.js';
 import type { Network } from '../../network.js';
+import { withCluster } from '../../operation/context.js';
+import { Interrupt } from '../../operation/interrupt.js';
+import type { Operation } from '../../operation/operation.js';
 import { portIsFree } from '../../ports.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
 import { awaitedHosts, awaitedText } from '../../daemons/awaited-hosts.js';
 import { changePlacement } from '../../placement/change-placement.js';
 import type { Invitation } from './token.js';
 
-export interface ShareOptions extends Pick<FillOptions, 'onImport'> {
+export interface ShareOptions extends Operation, Pick<FillOptions, 'onImport'> {
   /** Opens encrypted backups. */
   readonly passphrase?: string | null | undefined;
   readonly zone?: string | undefined;
   /** The storage node keeps its WAL in a subdirectory of this one. */
   readonly walDir?: string | undefined;
-  readonly timeoutMs: number;
-  readonly cancellation?: Cancellation;
-  readonly progress: (line: string) => void;
 }
 
 /** The member that a joining host is to restore. */
@@ -73,7 +71,11 @@ export async function pendingRestore(nodes: NodeClients): Promise<PendingRestore
 }
 
 /** Finds the awaited member that has this host's address. Null: the host joins as usual. Throws RESTORE_WRONG_HOST. */
-export function ownShare(invitation: Invitation, network: Network, options: ShareOptions): OwnShare | null {
+export function ownShare(
+  invitation: Invitation,
+  network: Network,
+  options: Pick<ShareOptions, 'zone' | 'progress'>,
+): OwnShare | null {
   if (!invitation.restore) return null;
   const restore = parsePendingRestore(invitation.restore);
   const awaited = awaitedHosts(restore, parseConfiguration(invitation.configuration));
@@ -141,7 +143,7 @@ export async function restoreShare(
       { volumeId, nodes: [{ dir: unclaimed, nodeId: member.id }], placement },
       { progress, onImport, signal: interrupt.signal },
     );
-    const claimed = await claim(layout.root, member.id, interrupt, options);
+    const claimed = await claim(options, member.id, interrupt);
     await fs.rename(unclaimed, node.dir);
     await syncPath(path.dirname(node.dir));
     return claimed;
@@ -158,10 +160,9 @@ export async function restoreShare(
 
 /** Hours of work depend on it, so it waits for the first node. */
 async function claim(
-  root: string,
+  { root, timeoutMs, progress }: Operation,
   nodeId: string,
   interrupt: Interrupt,
-  { timeoutMs, progress }: ShareOptions,
 ): Promise<PendingRestore> {
   const request = { nodeId, claim: randomUUID() };
   const deadlineMs = performance.now() + timeoutMs;
@@ -188,18 +189,15 @@ async function claim(
 }
 
 /** Starts the node that restoreShare() has made, and says how the restore continues. */
-export async function startShare(
-  root: string,
-  { member, restore }: OwnShare,
-  options: ShareOptions,
-): Promise<void> {
-  const { walDir, timeoutMs, progress } = options;
-  const configuration = await Cluster.use(root, async ({ layout, manifest }) => {
+export async function startShare({ member, restore }: OwnShare, options: ShareOptions): Promise<void> {
+  const { root, walDir, progress } = options;
+  const configuration = await withCluster(options, async (context) => {
+    const { manifest } = context;
     const node = manifest.storageNodes.find(({ id }) => id === member.id)!;
     const { volumeId } = manifest.cluster.firstVolume;
     if (walDir !== undefined) await moveWal({ dir: node.dir, nodeId: node.id, volumeId }, walDir);
     progress(`starting storage node ${node.id}`);
-    await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
+    await startStorageNode(context, node);
     return manifest.cluster.firstVolume.configuration;
   });
   const awaited = awaitedHosts(restore, configuration);

@@ -3,11 +3,12 @@ import { DbError, isDbError } from '../../../base/errors.js';
 import { endpointOf } from '../../../storage/config.js';
 import { syncBranches } from '../../branches/registry/hosts.js';
 import { BranchRegistry } from '../../branches/registry/registry.js';
+import { networkOf } from '../../network.js';
 import { Cluster } from '../../records/cluster.js';
-import { knownHosts, type RecordedHost } from '../../records/known-hosts.js';
+import { addressOfHost, knownHosts, type RecordedHost } from '../../records/known-hosts.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { withComputes } from '../../status/all-computes.js';
-import { ownHost, syncHosts } from '../record/host-list.js';
+import { changeHost, ownHost, syncHosts } from '../record/host-list.js';
 
 export interface ListedHost {
   /** As its --advertise. */
@@ -73,4 +74,13 @@ export async function listHosts(home: string, warn?: (line: string) => void): Pr
       branches: branches.flatMap(({ name, hosts }) => (hosts?.[address] ? name : [])),
     };
   });
+}
+
+/** Lets a host of `aurora serve` join. False: it is a member. Throws USAGE_ADDRESS, CLUSTER_NO_NETWORK, DOCUMENT_*. */
+export async function inviteHost(home: string, advertise: string): Promise<boolean> {
+  const address = addressOfHost(networkOf('*', advertise)!);
+  if ((await listHosts(home)).some((host) => host.address === address && host.state === 'member'))
+    return false;
+  await changeHost(home, address, (before) => (before?.state === 'member' ? before : { state: 'invited' }));
+  return true;
 }

@@ -2,7 +2,7 @@
  * `aurora host remove`: takes a host out of the cluster, whether it runs or is lost. Each step first looks at what is
  * left, so the command can be repeated after an interruption.
  */
-import { DbError, isDbError } from '../../../base/errors.js';
+import { DbError, ignoring } from '../../../base/errors.js';
 import { withHost } from '../../branches/branch-hosts.js';
 import { rootOfBranch } from '../../branches/registry/branch-directory.js';
 import { changeBranches } from '../../branches/registry/hosts.js';
@@ -10,6 +10,7 @@ import { BranchRegistry, type BranchOnHost } from '../../branches/registry/regis
 import { removeMember } from '../../change-members.js';
 import { removeReplica, stopComputeNamed } from '../../computes/computes.js';
 import { promote } from '../../computes/promote.js';
+import type { Operation } from '../../operation/operation.js';
 import { Cluster } from '../../records/cluster.js';
 import { withComputes } from '../../status/all-computes.js';
 import type { ChangeOptions } from '../../members/change.js';
@@ -19,10 +20,9 @@ import { listHosts, type ListedHost } from './list.js';
 /** For a switchover or a stop. The command's own limit is for the drain of a node. */
 const COMPUTE_MS = 60_000;
 
-export interface RemoveHostOptions extends Omit<ChangeOptions, 'others'> {
+export interface RemoveHostOptions extends Operation, Pick<ChangeOptions, 'force'> {
   /** Its address, or the name of its compute. */
   readonly host: string;
-  readonly progress: (line: string) => void;
 }
 
 /** Returns the host as it was. `root` is the cluster's directory. Throws USAGE_NO_HOST, MEMBER_*, CLUSTER_*, DOCUMENT_*. */
@@ -47,13 +47,11 @@ export async function removeHost(options: RemoveHostOptions): Promise<ListedHost
   );
 
   await handOver(home, leaving.computes, progress);
-  for (const id of leaving.storageNodes) await removeMember({ ...options, id, deleteData: false });
+  for (const id of leaving.storageNodes) await removeMember({ ...options, id });
   for (const name of leaving.computes) {
     progress(`removing compute "${name}"`);
     await stopIfRunning(home, name);
-    await removeReplica({ root: home, name, mode: 'fast', timeoutMs: COMPUTE_MS }).catch(
-      unless('CLUSTER_NO_COMPUTE'),
-    );
+    await removeReplica({ root: home, name, timeoutMs: COMPUTE_MS }).catch(ignoring('CLUSTER_NO_COMPUTE'));
   }
   await changeHost(home, address, (before) => ({ state: 'removed', peer: before?.peer }));
   for (const { name, volumeId, there } of branches) {
@@ -91,13 +89,13 @@ async function handOver(
       return others.find(({ isRunning }) => isRunning);
     }),
   );
-  if (successor) await promote({ root, name: successor.name, force: false, timeoutMs: COMPUTE_MS, progress });
+  if (successor) await promote({ root, name: successor.name, timeoutMs: COMPUTE_MS, progress });
 }
 
 /** The host may be lost, or may be stopping the compute itself. */
 function stopIfRunning(root: string, name: string): Promise<void> {
-  return stopComputeNamed({ root, name, mode: 'fast', timeoutMs: COMPUTE_MS }).catch(
-    unless('CLUSTER_NOT_RUNNING', 'CLUSTER_NO_COMPUTE', 'NODE_NO_COMPUTE'),
+  return stopComputeNamed({ root, name, timeoutMs: COMPUTE_MS }).catch(
+    ignoring('CLUSTER_NOT_RUNNING', 'CLUSTER_NO_COMPUTE', 'NODE_NO_COMPUTE'),
   );
 }
 
@@ -120,10 +118,4 @@ async function passOn(
     registry.change([{ volumeId, hosts: others ?? { [heir.address]: { ...there, computes } } }]);
   });
   return isPassed;
-}
-
-function unless(...codes: string[]): (err: unknown) => void {
-  return (err) => {
-    if (!isDbError(err) || !codes.includes(err.code)) throw err;
-  };
 }

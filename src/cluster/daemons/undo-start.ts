@@ -1,8 +1,6 @@
-/**
- * Cancelling an operation halfway, by ^C and similar signals or by an AbortSignal. The operation undoes its
- * changes and throws INTERRUPTED; a command then exits with the signal's status.
- */
-import { DbError } from '../../base/errors.js';
+/** Undoes a start that is cancelled, by stopping the daemons that it has started. */
+import { Interrupt } from '../operation/interrupt.js';
+import type { OperationRequest } from '../operation/operation.js';
 import { endDaemon } from './daemon-process.js';
 import { clusterLayout } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
@@ -10,61 +8,13 @@ import { startCluster, type Started, type StartOptions } from './start.js';
 import { computeDaemonName, storageDaemonName, runningPid } from '../directory/running.js';
 import { Cluster } from '../records/cluster.js';
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const ROUND_MS = 50;
 const COMPUTE_STOP_MS = 3000;
 const END_TIMEOUT_MS = 10_000;
 
-/** What cancels an operation: an AbortSignal, or the signals of this process. */
-export type Cancellation = AbortSignal | 'process';
-
-export class Interrupt {
-  /** What interrupted the operation first; null while nothing has. */
-  caught: NodeJS.Signals | 'the caller' | null = null;
-  private readonly stopping = new AbortController();
-  private readonly onSignal = (cause: NodeJS.Signals | 'the caller'): void => {
-    if (this.caught !== null) return;
-    this.record(cause);
-    this.onFirst();
-  };
-  private readonly onAbort = (): void => this.onSignal('the caller');
-
-  /** `onFirst` is not called for an AbortSignal that has already fired. */
-  constructor(
-    private readonly onFirst: () => void = () => undefined,
-    private readonly source: Cancellation = 'process',
-  ) {
-    if (source === 'process') for (const signal of SIGNALS) process.on(signal, this.onSignal);
-    else if (source.aborted) this.record('the caller');
-    else source.addEventListener('abort', this.onAbort);
-  }
-
-  /** Fires at the interruption, with INTERRUPTED as its reason. */
-  get signal(): AbortSignal {
-    return this.stopping.signal;
-  }
-
-  /** Throws INTERRUPTED once a signal was caught. */
-  check(hint?: string): void {
-    if (this.caught !== null)
-      throw new DbError('INTERRUPTED', `interrupted by ${this.caught}`, { ...(hint && { hint }) });
-  }
-
-  /** Restores the default handling of signals, which terminates the process. */
-  release(): void {
-    if (this.source === 'process') for (const signal of SIGNALS) process.off(signal, this.onSignal);
-    else this.source.removeEventListener('abort', this.onAbort);
-  }
-
-  private record(cause: NodeJS.Signals | 'the caller'): void {
-    this.caught = cause;
-    this.stopping.abort(new DbError('INTERRUPTED', `interrupted by ${cause}`));
-  }
-}
-
 /** Runs startCluster, and undoes it if it is cancelled. Throws INTERRUPTED, and what startCluster throws. */
-export function startOrUndo(options: StartOptions, cancellation?: Cancellation): Promise<Started> {
-  return endingNewDaemons(options.root, (hooks) => startCluster({ ...options, hooks }), cancellation);
+export function startOrUndo(options: StartOptions): Promise<Started> {
+  return endingNewDaemons(options, (hooks) => startCluster({ ...options, hooks }));
 }
 
 /**
@@ -73,9 +23,8 @@ export function startOrUndo(options: StartOptions, cancellation?: Cancellation):
  * changes. Throws INTERRUPTED, and what `start` throws.
  */
 export async function endingNewDaemons<T>(
-  root: string,
+  { root, cancellation }: OperationRequest,
   start: (hooks: StartHooks) => Promise<T>,
-  cancellation?: Cancellation,
 ): Promise<T> {
   const interrupt = new Interrupt(undefined, cancellation);
   let settled = false;
