@@ -84,9 +84,9 @@ export async function resolveSource(
 }
 
 async function replicationWantsPassword(connection: string): Promise<boolean> {
-  for await (const { client, why } of eachServer({ connection })) {
+  for await (const { client, wantsPassword } of eachServer({ connection })) {
     client?.destroy();
-    if (client || why.includes('no password supplied')) return !client;
+    if (client || wantsPassword) return !client;
   }
   return false;
 }

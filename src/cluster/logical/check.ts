@@ -20,6 +20,7 @@ import { readSchema } from '../../compute/logical/moment.js';
 import { createGuard, GUARD_LIMIT, UNGUARDED } from '../../compute/logical/source/publication.js';
 import { matches } from '../../compute/logical/source/services.js';
 import { identifier, isFrom, textArray, type Session } from '../../compute/logical/sessions/session.js';
+import { isForWantOfPassword } from '../../pgwire/client/connect.js';
 import type { PgInstall } from '../../postgres/install.js';
 import { inventoryOf, LIBC_LOCALE } from '../../postgres/inventory.js';
 import { mayWaitForFollower } from '../../compute/replication/source.js';
@@ -87,7 +88,7 @@ export function wantsPassword(connection: string): Promise<boolean> {
     .during((connections) => connections.source())
     .then(
       () => false,
-      (err: unknown) => errorMessage(err).includes('no password supplied'), // the check reports any other error
+      isForWantOfPassword, // the check reports any other error
     );
 }
 

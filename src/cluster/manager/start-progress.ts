@@ -62,10 +62,9 @@ async function watch(
     if (signal.aborted) return;
     for (const { name: who, problem, isWaiting } of starting(report, name)) {
       if (!isWaiting) continue;
-      const line = `compute "${who}" ${problem}`;
       // Counts in it may change: one line for each thing that it waits for.
-      const what = line.split(':')[0]!;
-      if (!said.has(what)) progress(line);
+      const what = `${who} ${problem.replaceAll(/\d+/g, '#')}`;
+      if (!said.has(what)) progress(`compute "${who}" ${problem}`);
       said.add(what);
     }
     if (lag === null) continue;

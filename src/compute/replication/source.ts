@@ -15,7 +15,7 @@ import { replaceFile } from '../../base/replace-file.js';
 import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
 import { syncPath } from '../../base/sync-path.js';
 import { addressText } from '../../net/routes.js';
-import { connect } from '../../pgwire/client/connect.js';
+import { connect, isForWantOfPassword } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
 import { sourceFileIn } from '../dirs.js';
 import { sessionOptions } from '../../postgres/session-settings.js';
@@ -113,6 +113,7 @@ export interface Reached {
   readonly why: string;
   /** What would make it a source; null for a primary. */
   readonly hint: string | null;
+  readonly wantsPassword?: boolean;
 }
 
 /** A primary that has admitted us. */
@@ -170,10 +171,9 @@ async function reach(
   } catch (err) {
     if (!isDbError(err)) throw err;
     const state = stateAfter(err);
-    const hint = err.message.includes('no password supplied')
-      ? PASSWORD_HINT
-      : (REFUSAL_HINTS[sqlstateOf(err.cause) ?? ''] ?? HINTS[state]);
-    return { name, state, client: null, why: err.message.split('\n')[0]!, hint };
+    const wantsPassword = isForWantOfPassword(err);
+    const hint = wantsPassword ? PASSWORD_HINT : (REFUSAL_HINTS[sqlstateOf(err.cause) ?? ''] ?? HINTS[state]);
+    return { name, state, client: null, why: err.message.split('\n')[0]!, hint, wantsPassword };
   }
 }
 

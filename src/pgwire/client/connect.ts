@@ -57,6 +57,11 @@ const CANNOT_CONNECT_NOW = '57P03';
 /** The user or client address is refused: the other choice of TLS may be accepted. */
 const INVALID_AUTHORIZATION = '28000';
 
+/** Whether a connection has failed for want of a password, however often its error was wrapped since. */
+export function isForWantOfPassword(err: unknown): boolean {
+  return err instanceof NoPassword || (err instanceof Error && isForWantOfPassword(err.cause));
+}
+
 /** One walk over all servers with one password. */
 class Round {
   readonly failures: string[] = [];
