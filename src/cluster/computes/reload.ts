@@ -2,9 +2,8 @@
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { shellWord } from '../../base/shell-word.js';
 import type { Say } from '../operation/operation.js';
-import { Cluster } from '../records/cluster.js';
 import { wakeComputes } from './sleep.js';
-import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
+import { withComputesIn, type AnyCompute, type Computes } from '../status/all-computes.js';
 
 const RELOAD_MS = 30_000;
 
@@ -18,19 +17,17 @@ interface Reloaded {
  * replicas. Throws NET_CONTROL, COMPUTE_*.
  */
 export async function reloadComputes(root: string, warn: Say): Promise<void> {
-  await Cluster.use(root, async (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const primary = all.find(({ role }) => role === 'primary');
-      const hasWoken = primary !== undefined && (await wakeComputes(cluster, computes, [primary]));
-      if (!primary || !(hasWoken || all.some(({ isRunning }) => isRunning)))
-        throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${cluster.layout.root}" is not running`, {
-          hint: `Start it with: aurora start -D ${shellWord(cluster.layout.root)}`,
-        });
-      // A stopped replica reads the files at its start; a stopped primary is an error.
-      const { lsn } = await reload(computes, primary, null);
-      await reloadReplicasOf(computes, all, lsn, warn);
-    }),
-  );
+  await withComputesIn(root, async (computes, all, cluster) => {
+    const primary = all.find(({ role }) => role === 'primary');
+    const hasWoken = primary !== undefined && (await wakeComputes(cluster, computes, [primary]));
+    if (!primary || !(hasWoken || all.some(({ isRunning }) => isRunning)))
+      throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${cluster.layout.root}" is not running`, {
+        hint: `Start it with: aurora start -D ${shellWord(cluster.layout.root)}`,
+      });
+    // A stopped replica reads the files at its start; a stopped primary is an error.
+    const { lsn } = await reload(computes, primary, null);
+    await reloadReplicasOf(computes, all, lsn, warn);
+  });
 }
 
 /**
@@ -42,9 +39,7 @@ export async function reloadReplicas(
   from: string,
   warn: (line: string) => void,
 ): Promise<void> {
-  await Cluster.use(root, (cluster) =>
-    withComputes(cluster, (computes, all) => reloadReplicasOf(computes, all, from, warn)),
-  );
+  await withComputesIn(root, (computes, all) => reloadReplicasOf(computes, all, from, warn));
 }
 
 async function reloadReplicasOf(

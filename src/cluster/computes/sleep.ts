@@ -17,7 +17,7 @@ import { computeDaemonName, configFile } from '../directory/running.js';
 import {
   assertHere,
   computeNamed,
-  withComputes,
+  withComputesIn,
   type AnyCompute,
   type Computes,
 } from '../status/all-computes.js';
@@ -50,23 +50,21 @@ export async function asleepSince(place: Place, name: string): Promise<string | 
  * switchover. Returns the compute. Throws CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
  */
 export function setSuspendAfter(root: string, name: string, ms: number | null): Promise<AnyCompute> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const compute = computeNamed(all, name);
-      assertHere(compute, 'Set');
-      const timeOf = (one: AnyCompute): number | undefined =>
-        cluster.manifest.computeOptions(one.name).suspendAfterMs;
-      const replicas = all.filter(
-        (other) =>
-          compute.role === 'primary' &&
-          other.role === 'replica' &&
-          other.isHere &&
-          timeOf(other) === timeOf(compute),
-      );
-      for (const one of [...replicas, compute]) await setIdleTime(cluster, computes, one, ms);
-      return compute;
-    }),
-  );
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const compute = computeNamed(all, name);
+    assertHere(compute, 'Set');
+    const timeOf = (one: AnyCompute): number | undefined =>
+      cluster.manifest.computeOptions(one.name).suspendAfterMs;
+    const replicas = all.filter(
+      (other) =>
+        compute.role === 'primary' &&
+        other.role === 'replica' &&
+        other.isHere &&
+        timeOf(other) === timeOf(compute),
+    );
+    for (const one of [...replicas, compute]) await setIdleTime(cluster, computes, one, ms);
+    return compute;
+  });
 }
 
 async function setIdleTime(
@@ -89,23 +87,21 @@ async function setIdleTime(
  * CLUSTER_NOT_RUNNING, USAGE_ROLE, COMPUTE_BUSY, CLUSTER_TIMEOUT.
  */
 export function suspendCompute(root: string, name: string, timeoutMs: number): Promise<string> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const compute = computeNamed(all, name);
-      if (await computes.sleepsElsewhere(compute)) return compute.name;
-      if (!compute.isRunning)
-        throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`, {
-          hint: `Start it with: aurora compute start ${compute.name}`,
-        });
-      const daemon = await order<{ pid: number }>(computes, compute, '/suspend', timeoutMs);
-      if (daemon === null || !compute.isHere) return compute.name;
-      if ((await gone(daemon.pid, WAKE_MS)) && (await hasSettled(cluster.manifest.volume, compute.name)))
-        return compute.name;
-      throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" is not asleep yet`, {
-        hint: 'It continues to shut down. Check it with: aurora status',
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const compute = computeNamed(all, name);
+    if (await computes.sleepsElsewhere(compute)) return compute.name;
+    if (!compute.isRunning)
+      throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`, {
+        hint: `Start it with: aurora compute start ${compute.name}`,
       });
-    }),
-  );
+    const daemon = await order<{ pid: number }>(computes, compute, '/suspend', timeoutMs);
+    if (daemon === null || !compute.isHere) return compute.name;
+    if ((await gone(daemon.pid, WAKE_MS)) && (await hasSettled(cluster.manifest.volume, compute.name)))
+      return compute.name;
+    throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" is not asleep yet`, {
+      hint: 'It continues to shut down. Check it with: aurora status',
+    });
+  });
 }
 
 /**
@@ -201,17 +197,15 @@ export async function whileAwake<T>(root: string, work: () => Promise<T>): Promi
 
 /** Wakes the primary if it is asleep. Returns whether it might fall asleep later. */
 function wakePrimary(root: string): Promise<boolean> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const primary = all.filter(({ role }) => role === 'primary');
-      await wakeComputes(cluster, computes, primary);
-      const { manifest } = cluster;
-      return primary.some(
-        ({ name, isHere }) =>
-          !isHere ||
-          hasActivator(manifest.volume, name) ||
-          manifest.computeOptions(name).suspendAfterMs !== undefined,
-      );
-    }),
-  );
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const primary = all.filter(({ role }) => role === 'primary');
+    await wakeComputes(cluster, computes, primary);
+    const { manifest } = cluster;
+    return primary.some(
+      ({ name, isHere }) =>
+        !isHere ||
+        hasActivator(manifest.volume, name) ||
+        manifest.computeOptions(name).suspendAfterMs !== undefined,
+    );
+  });
 }

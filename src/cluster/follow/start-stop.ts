@@ -21,7 +21,7 @@ import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { withStorage } from '../replace/change-main.js';
-import { withComputes } from '../status/all-computes.js';
+import { withComputesIn } from '../status/all-computes.js';
 import { volumeMode } from '../status/mode.js';
 import { withWriter } from '../status/writer.js';
 import { awaitWriter, dropAdvice, notFollowing, releaseSlot, restartFollower } from './follower.js';
@@ -117,17 +117,15 @@ export function stopFollowing({ root, timeoutMs }: Operation): Promise<{ source:
       });
     }
     await writeSource(layout.follow, null);
-    await Cluster.use(root, (cluster) =>
-      withComputes(cluster, async (computes, all) => {
-        for (const compute of all.filter(({ isRunning }) => isRunning))
-          await computes.ask(compute, 'POST', '/source/forget', timeoutMs).catch(async (err: unknown) => {
-            // A follower that continues would create the slot again. With the source, the command can be repeated.
-            if (compute.role !== 'primary' && isDbError(err)) return;
-            await writeSource(layout.follow, source);
-            throw err;
-          });
-      }),
-    );
+    await withComputesIn(root, async (computes, all) => {
+      for (const compute of all.filter(({ isRunning }) => isRunning))
+        await computes.ask(compute, 'POST', '/source/forget', timeoutMs).catch(async (err: unknown) => {
+          // A follower that continues would create the slot again. With the source, the command can be repeated.
+          if (compute.role !== 'primary' && isDbError(err)) return;
+          await writeSource(layout.follow, source);
+          throw err;
+        });
+    });
     const left = await releaseSlot(source);
     if (left) throw left;
     return { source: sourceName(source), slot: source.slot };

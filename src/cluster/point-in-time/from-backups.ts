@@ -5,7 +5,7 @@ import type { ComputeConfig, FromBackups } from '../../compute/config.js';
 import { momentText } from '../../compute/run/moment.js';
 import { assertNotRefused } from '../../compute/replication/refusal.js';
 import { readIfThere } from '../../base/absent-files.js';
-import { DbError, isDbError, reworded } from '../../base/errors.js';
+import { isDbError, reworded, type DbError } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import { IN_BACKUPS, type Moment } from '../../engine/moment.js';

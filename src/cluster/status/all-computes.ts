@@ -11,7 +11,7 @@ import { pollUntil } from '../../base/time/waiting.js';
 import { ASLEEP, ping } from '../../pgwire/ping.js';
 import { answerOf } from '../../net/control-socket.js';
 import { controlRequest } from '../daemons/control-client.js';
-import type { Cluster } from '../records/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 
@@ -174,6 +174,16 @@ export async function withComputes<T>(
     const computes = new Computes(cluster, nodes);
     return await work(computes, await computes.list());
   });
+}
+
+/** As withComputes(), for a cluster that is not open yet. */
+export function withComputesIn<T>(
+  root: string,
+  work: (computes: Computes, all: readonly AnyCompute[], cluster: Cluster) => Promise<T>,
+): Promise<T> {
+  return Cluster.use(root, (cluster) =>
+    withComputes(cluster, (computes, all) => work(computes, all, cluster)),
+  );
 }
 
 /** Throws CLUSTER_ELSEWHERE for a compute of another host, which only that host can start or remove. */

@@ -1,8 +1,7 @@
 /** Finds the compute that writes a volume, on whichever host. */
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../base/errors.js';
-import { Cluster } from '../records/cluster.js';
-import { withComputes, type AnyCompute } from './all-computes.js';
+import { withComputesIn, type AnyCompute } from './all-computes.js';
 import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
 
 /** The compute that is the primary, or the follower. */
@@ -15,14 +14,12 @@ export interface Writer {
 
 /** Runs `work` with the running writer; null if there is none. */
 export function withWriter<T>(root: string, work: (writer: Writer | null) => T | Promise<T>): Promise<T> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const compute = all.find(({ role, isRunning }) => role === 'primary' && isRunning);
-      if (!compute) return work(null);
-      const status = await computes
-        .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
-        .catch((err: unknown) => (isDbError(err) ? null : Promise.reject(err as Error)));
-      return work({ compute, status, order: (path, ms) => computes.ask(compute, 'POST', path, ms) });
-    }),
-  );
+  return withComputesIn(root, async (computes, all) => {
+    const compute = all.find(({ role, isRunning }) => role === 'primary' && isRunning);
+    if (!compute) return work(null);
+    const status = await computes
+      .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
+      .catch((err: unknown) => (isDbError(err) ? null : Promise.reject(err as Error)));
+    return work({ compute, status, order: (path, ms) => computes.ask(compute, 'POST', path, ms) });
+  });
 }

@@ -2,9 +2,8 @@
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError } from '../../base/errors.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
-import { Cluster } from '../records/cluster.js';
 import { pointInTimeComputes } from '../records/point-in-time-records.js';
-import { computeNamed, withComputes } from '../status/all-computes.js';
+import { computeNamed, withComputesIn } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
 import { recordTrace } from './record.js';
 
@@ -15,17 +14,15 @@ export function traceCompute(
   options: TraceOptions,
   work: (ended: AbortSignal) => Promise<unknown>,
 ): Promise<TraceData> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const past = pointInTimeComputes(cluster.layout).some((one) => one.name === name);
-      const compute = past ? { name, isHere: true, isRunning: true } : computeNamed(all, name);
-      const status =
-        compute.isRunning && (await computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS));
-      if (!status || status.state === 'asleep')
-        throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running, or is asleep`, {
-          hint: `Start or wake it: aurora compute start ${compute.name}`,
-        });
-      return recordTrace((path, timeoutMs) => computes.ask(compute, 'POST', path, timeoutMs), options, work);
-    }),
-  );
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const past = pointInTimeComputes(cluster.layout).some((one) => one.name === name);
+    const compute = past ? { name, isHere: true, isRunning: true } : computeNamed(all, name);
+    const status =
+      compute.isRunning && (await computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS));
+    if (!status || status.state === 'asleep')
+      throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running, or is asleep`, {
+        hint: `Start or wake it: aurora compute start ${compute.name}`,
+      });
+    return recordTrace((path, timeoutMs) => computes.ask(compute, 'POST', path, timeoutMs), options, work);
+  });
 }

@@ -1,8 +1,7 @@
 /** Asks the hosts of main's computes whether they could run it on another major version. */
 import type { Inventory } from '../../postgres/inventory.js';
 import { isDbError } from '../../base/errors.js';
-import { Cluster } from '../records/cluster.js';
-import { withComputes } from '../status/all-computes.js';
+import { withComputesIn } from '../status/all-computes.js';
 import { refusedSettings } from './compute-settings.js';
 
 /** The other host runs initdb meanwhile. */
@@ -28,32 +27,30 @@ export function askOtherHosts(
     ['major', String(postgresMajor)],
     ...icuLocales.map((one): [string, string] => ['locale', one]),
   ]);
-  return Cluster.use(home, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const inventories = new Map<string, Inventory>();
-      const obstacles: string[] = [];
-      const ask = computes.unremoved(all).map(async (compute) => {
-        const { name, host, role, isHere, isRunning } = compute;
-        if (isHere) return;
-        // Only its own host can start a compute again.
-        if (role === 'primary' && (isRunning || (await computes.sleepsElsewhere(compute))))
-          obstacles.push(
-            `the primary, "${name}", is on ${host}: run this command there, or promote a compute of this host`,
-          );
-        if (!isRunning)
-          return warn(`warning: compute "${name}" does not run, so the programs on ${host} were not checked`);
-        try {
-          const answer = await computes.ask<Answer>(compute, 'GET', `/inventory?${query}`, ANSWER_MS);
-          inventories.set(`on ${host}`, answer);
-          if (answer.refusal) obstacles.push(refusedSettings(answer.version, name, answer.refusal));
-        } catch (err) {
-          if (!isDbError(err)) throw err;
-          const advice = err.code === 'CLUSTER_NO_POSTGRES' ? ': install it there' : '';
-          obstacles.push(`compute "${name}" on ${host}: ${err.message}${advice}`);
-        }
-      });
-      await Promise.all(ask);
-      return { inventories, obstacles: obstacles.sort() };
-    }),
-  );
+  return withComputesIn(home, async (computes, all) => {
+    const inventories = new Map<string, Inventory>();
+    const obstacles: string[] = [];
+    const ask = computes.unremoved(all).map(async (compute) => {
+      const { name, host, role, isHere, isRunning } = compute;
+      if (isHere) return;
+      // Only its own host can start a compute again.
+      if (role === 'primary' && (isRunning || (await computes.sleepsElsewhere(compute))))
+        obstacles.push(
+          `the primary, "${name}", is on ${host}: run this command there, or promote a compute of this host`,
+        );
+      if (!isRunning)
+        return warn(`warning: compute "${name}" does not run, so the programs on ${host} were not checked`);
+      try {
+        const answer = await computes.ask<Answer>(compute, 'GET', `/inventory?${query}`, ANSWER_MS);
+        inventories.set(`on ${host}`, answer);
+        if (answer.refusal) obstacles.push(refusedSettings(answer.version, name, answer.refusal));
+      } catch (err) {
+        if (!isDbError(err)) throw err;
+        const advice = err.code === 'CLUSTER_NO_POSTGRES' ? ': install it there' : '';
+        obstacles.push(`compute "${name}" on ${host}: ${err.message}${advice}`);
+      }
+    });
+    await Promise.all(ask);
+    return { inventories, obstacles: obstacles.sort() };
+  });
 }

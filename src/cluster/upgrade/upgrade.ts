@@ -19,7 +19,7 @@ import { stopInOrder } from '../daemons/stop.js';
 import { withCluster, type Context } from '../operation/context.js';
 import { Interrupt } from '../operation/interrupt.js';
 import type { Operation } from '../operation/operation.js';
-import { Cluster } from '../records/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
 import { changeMain, withStorage } from '../replace/change-main.js';

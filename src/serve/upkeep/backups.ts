@@ -2,10 +2,9 @@
 import { openStore, storePlace } from '../../archive/stores/open.js';
 import { volumesIn } from '../../archive/volumes.js';
 import { shellWord } from '../../base/shell-word.js';
-import { withComputes } from '../../cluster/status/all-computes.js';
-import { Cluster } from '../../cluster/records/cluster.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { DbError, isDbError, withHint } from '../../base/errors.js';
+import { withComputesIn } from '../../cluster/status/all-computes.js';
 import { type Say } from '../output.js';
 import type { BackupWish } from '../settings.js';
 
@@ -41,7 +40,5 @@ export async function applyBackups(root: string, wish: BackupWish, say: Say): Pr
 }
 
 function hasPrimary(root: string): Promise<boolean> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (_, all) => all.some(({ role, isHere }) => role === 'primary' && isHere)),
-  );
+  return withComputesIn(root, async (_, all) => all.some(({ role, isHere }) => role === 'primary' && isHere));
 }

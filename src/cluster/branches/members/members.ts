@@ -9,8 +9,8 @@ import { operationOf, type OperationRequest } from '../../operation/operation.js
 import { Cluster } from '../../records/cluster.js';
 import { branchDirectory } from '../../directory/layout.js';
 import { addStorageNode, removeStorageNode, type ChangeOptions } from '../../members/change.js';
-import { withComputes } from '../../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
+import { withComputesIn } from '../../status/all-computes.js';
 import { syncMembers } from '../../status/sync-members.js';
 import { HistoryLoss } from './history-loss.js';
 import { syncBranches } from '../registry/hosts.js';
@@ -85,10 +85,8 @@ const isAlike = ({ joining, leaving }: Difference): boolean => joining.length + 
 /** As whileElected, but it does not fence a primary on another host. */
 async function withWriter<T>(request: OperationRequest, work: () => Promise<T>): Promise<T> {
   const { root, timeoutMs } = operationOf(request);
-  const runsElsewhere = await Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (_, all) =>
-      all.some(({ role, isHere, isRunning }) => role === 'primary' && !isHere && isRunning),
-    ),
+  const runsElsewhere = await withComputesIn(root, async (_, all) =>
+    all.some(({ role, isHere, isRunning }) => role === 'primary' && !isHere && isRunning),
   );
   return runsElsewhere ? whileAwake(root, work) : whileElected(root, timeoutMs, work);
 }

@@ -15,7 +15,6 @@ import { addReplica } from '../../computes/computes.js';
 import { startCluster } from '../../daemons/start.js';
 import { makeComputeDirectories } from '../../files/compute-directories.js';
 import { operationOf } from '../../operation/operation.js';
-import { Cluster } from '../../records/cluster.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../../directory/layout.js';
 import { Manifest, type VolumeInfo } from '../../records/manifest.js';
 import { assertEmpty, makeDirectories, NewClusterDirectory, removeEmpty } from '../../files/new-directory.js';
@@ -23,7 +22,7 @@ import { syncBranches } from '../../branches/registry/hosts.js';
 import { addMember } from '../../change-members.js';
 import { withBindir } from '../../records/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
-import { withComputes } from '../../status/all-computes.js';
+import { withComputesIn } from '../../status/all-computes.js';
 import { CertificateAuthority } from '../../tls/certificates.js';
 import { recordOwnHost } from '../record/host-list.js';
 import { clockWarning, fetchInvitation } from './fetch-invitation.js';
@@ -177,9 +176,7 @@ async function startReplica(
   network: Network,
   share: OwnShare | null,
 ): Promise<{ name: string; port: number }> {
-  const taken = await Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (_, all) => all.map(({ name }) => name)),
-  );
+  const taken = await withComputesIn(root, async (_, all) => all.map(({ name }) => name));
   const name = wanted ?? nameOfHost(network);
   if (taken.includes(name))
     throw new DbError('CLUSTER_COMPUTE_EXISTS', `compute "${name}" already exists, on another host`, {

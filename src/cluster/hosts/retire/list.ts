@@ -4,10 +4,9 @@ import { endpointOf } from '../../../storage/config.js';
 import { syncBranches } from '../../branches/registry/hosts.js';
 import { BranchRegistry } from '../../branches/registry/registry.js';
 import { networkOf } from '../../network.js';
-import { Cluster } from '../../records/cluster.js';
 import { addressOfHost, knownHosts, type RecordedHost } from '../../records/known-hosts.js';
 import { clusterLayout } from '../../directory/layout.js';
-import { withComputes } from '../../status/all-computes.js';
+import { withComputesIn } from '../../status/all-computes.js';
 import { changeHost, ownHost, syncHosts } from '../record/host-list.js';
 
 export interface ListedHost {
@@ -43,12 +42,10 @@ export async function listHosts(home: string, warn?: (line: string) => void): Pr
   const own = ownHost(home)!;
   const recorded = new Map(knownHosts(clusterLayout(home)).map((host) => [host.address, host]));
   recorded.set(own.address, { state: 'member', ...recorded.get(own.address), ...own });
-  const { members, computes } = await Cluster.use(home, (cluster) =>
-    withComputes(cluster, async (known, all) => ({
-      members: cluster.manifest.stored.configuration.members,
-      computes: known.unremoved(all),
-    })),
-  );
+  const { members, computes } = await withComputesIn(home, async (known, all, cluster) => ({
+    members: cluster.manifest.stored.configuration.members,
+    computes: known.unremoved(all),
+  }));
   const addressOf = (list: 'nodes' | 'computes', name: string, host: string): string => {
     const there = [...recorded.values()].filter(
       ({ address }) => (endpointOf(address)?.host ?? address) === host,

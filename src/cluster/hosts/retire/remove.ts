@@ -11,9 +11,8 @@ import { removeMember } from '../../change-members.js';
 import { removeReplica, stopComputeNamed } from '../../computes/computes.js';
 import { promote } from '../../computes/promote.js';
 import type { Operation } from '../../operation/operation.js';
-import { Cluster } from '../../records/cluster.js';
-import { withComputes } from '../../status/all-computes.js';
 import type { ChangeOptions } from '../../members/change.js';
+import { withComputesIn } from '../../status/all-computes.js';
 import { changeHost } from '../record/host-list.js';
 import { listHosts, type ListedHost } from './list.js';
 
@@ -80,15 +79,13 @@ async function handOver(
   leaving: readonly string[],
   progress: (line: string) => void,
 ): Promise<void> {
-  const successor = await Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      if (!all.some(({ name, role }) => role === 'primary' && leaving.includes(name))) return undefined;
-      const others = [...all, ...computes.lost(all)].filter(({ name }) => !leaving.includes(name));
-      if (computes.isPrimaryAsleep)
-        for (const other of others) if (await computes.sleepsElsewhere(other)) return other;
-      return others.find(({ isRunning }) => isRunning);
-    }),
-  );
+  const successor = await withComputesIn(root, async (computes, all) => {
+    if (!all.some(({ name, role }) => role === 'primary' && leaving.includes(name))) return undefined;
+    const others = [...all, ...computes.lost(all)].filter(({ name }) => !leaving.includes(name));
+    if (computes.isPrimaryAsleep)
+      for (const other of others) if (await computes.sleepsElsewhere(other)) return other;
+    return others.find(({ isRunning }) => isRunning);
+  });
   if (successor) await promote({ root, name: successor.name, timeoutMs: COMPUTE_MS, progress });
 }
 
