@@ -11,7 +11,7 @@ import { replaceFileNow } from '../../base/replace-file.js';
 import { gone } from '../../base/daemon/pid-file.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
-import { Cluster } from '../records/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import type { VolumeInfo } from '../records/manifest.js';
 import { computeDaemonName, configFile } from '../directory/running.js';
 import {

@@ -17,7 +17,7 @@ import { loadFileSecret } from '../../net/security/secret.js';
 import { startCluster } from '../daemons/start.js';
 import { withCluster } from '../operation/context.js';
 import { operationOf, type Operation } from '../operation/operation.js';
-import { Cluster } from '../records/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { withStorage } from '../replace/change-main.js';

@@ -1,7 +1,12 @@
-/** The operations of a ClusterManager on hosts. To add one, a member creates a token, and the new host joins with it. */
+/**
+ * The operations of a ClusterManager on hosts, and on the TLS certificates by which they know each other. To add a host, a
+ * member creates a token, and the new host joins with it.
+ */
+import type { TlsFiles } from '../../net/security/tls.js';
 import type { TokenOptions } from '../hosts/join/invite.js';
 import type { Joined, JoinOptions } from '../hosts/join/join.js';
 import type { ListedHost } from '../hosts/retire/list.js';
+import type { MemberCertificate } from '../tls/certificates.js';
 import { begin, type OperationOptions, type OptionsOf, type Scope } from './operation.js';
 import type { MemberOptions } from './storage.js';
 
@@ -42,5 +47,32 @@ export class Hosts {
 
   private async home(): Promise<string> {
     return (await import('../branches/registry/branch-directory.js')).homeOf(this.scope.root);
+  }
+}
+
+/** All of these can throw CLUSTER_NO_TLS. */
+export class Certificates {
+  constructor(private readonly scope: Scope) {}
+
+  /** Lists this host's certificates, including that of the certificate authority. */
+  async list(): Promise<MemberCertificate[]> {
+    return (await import('../tls/tool.js')).listCertificates(this.scope.root);
+  }
+
+  /**
+   * Gives each member on this host a new key and certificate, and lists them. `onlyDue`: only those in the last third
+   * of their lifetime. Throws CLUSTER_NO_CA.
+   */
+  async renew({ onlyDue = false } = {}): Promise<MemberCertificate[]> {
+    return (await import('../tls/tool.js')).renewCertificates(this.scope.root, onlyDue);
+  }
+
+  /**
+   * Writes the files for a member on another machine into `directory`. `member` is node:ID, compute:NAME or
+   * tool. A storage node needs the `hosts` at which others reach it. Throws USAGE_TLS, CLUSTER_NO_CA.
+   */
+  async issue(member: string, directory: string, hosts: readonly string[] = []): Promise<TlsFiles> {
+    const { identityArgument, issueCertificate } = await import('../tls/tool.js');
+    return issueCertificate(this.scope.root, identityArgument(member), hosts, directory);
   }
 }

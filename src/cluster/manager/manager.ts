@@ -27,11 +27,10 @@ import type { ClusterReport } from '../status/status.js';
 import type { Upgraded, UpgradeOptions } from '../upgrade/upgrade.js';
 import { Backups } from './backups.js';
 import { Branches, type BranchOptions } from './branches.js';
-import { Certificates } from './certificates.js';
 import { Computes } from './computes.js';
 import { Databases } from './databases.js';
 import { Follow } from './follow.js';
-import { Hosts } from './hosts.js';
+import { Certificates, Hosts } from './hosts.js';
 import { Logs } from './logs.js';
 import {
   announceBranch,
