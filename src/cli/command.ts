@@ -253,7 +253,6 @@ export abstract class AuroraCommand extends Command {
     printHintOf(this.program, err, (hint) => this.forBranch(hint));
     if (/^(create|drop)db$/.test(this.id ?? '')) this.hintAtHome(this.argv);
     if (usage) printAs(this.program, 'hint', `Try "${this.program} --help" for more information.`);
-
     this.exit(SIGNAL_STATUS[interruptingSignal(err) ?? ''] ?? this.failureStatus);
   }
 }

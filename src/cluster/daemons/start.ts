@@ -114,7 +114,6 @@ export async function startCluster(options: StartOptions): Promise<Started> {
       assertHomeRuns(layout);
       return start();
     }
-
     const startBranches = (wait: boolean): Promise<boolean> =>
       autostartBranches(manifest, { wait, progress, signal: hooks?.signal }, (root, settings) =>
         startCluster({ root, settings, timeoutMs, enough, wait }),

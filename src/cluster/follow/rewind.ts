@@ -55,7 +55,6 @@ export async function rewindMain(
   const keptAs = freeName(home);
   const from = { name: MAIN, moment: { kind: 'lsn', lsn: at } } as const;
   const temporary = `rewinding-${keptAs}`;
-
   await replaceVolume(context, { identity: MAIN, temporary, isLocked: true }, async (journal) => {
     const wanted = { root: home, name: temporary, from, progress };
     const { branch: next, root } = await makeBranch(home, wanted);

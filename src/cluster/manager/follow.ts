@@ -96,7 +96,6 @@ export class Follow {
   async checkPromotion(options: PromotionCheckOptions = {}): Promise<PromotionCheck> {
     const operation = await this.begin(options);
     const logical = await logicalOperations(operation.root);
-
     if (logical) return logical.rehearseLogical(operation);
     if (options.allowsMissing) throw onlyLogical();
     return (await import('../follow/mode-change.js')).rehearsePromotion(operation);

@@ -35,7 +35,6 @@ export interface RestoreOptions extends OperationRequest {
   readonly preserveAs?: string;
   /** If the source of the copy was stopped cleanly at that moment, main gets its unlogged rows. */
   readonly keepsUnlogged?: boolean;
-
   /**
    * Cancels the restore, and leaves the cluster as it was. It is ignored once the server is being stopped.
    */

@@ -97,7 +97,6 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
           name,
           from: { name: MAIN, moment: null },
           expiresAt: new Date(Date.now() + LIFETIME_MS),
-
           upgrade,
           timeoutMs,
           cancellation,
@@ -189,7 +188,6 @@ async function exchange(
   context: Upgrade,
   journal: Journal,
   { reason, cautions }: Change,
-
   prepare: () => Promise<Branch>,
 ): Promise<Upgraded> {
   const { root: home, layout, manifest, timeoutMs, stop, progress } = context;

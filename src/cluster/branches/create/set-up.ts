@@ -58,7 +58,6 @@ export interface SetUpOptions extends CreateBranchOptions, Pick<Operation, 'time
   readonly formerPasswords?: readonly OwnPassword[];
   /** The source is the branch itself, or one of its former states. */
   readonly isOwnHistory?: boolean;
-
   /** For the command line of the server that runs on return. */
   readonly settings?: Record<string, string>;
 }
