@@ -11,13 +11,13 @@ import { replaceFileNow } from '../../base/replace-file.js';
 import { gone } from '../../base/daemon/pid-file.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
-import { Cluster } from '../records/cluster.js';
+import type { Cluster } from '../records/cluster.js';
 import type { VolumeInfo } from '../records/manifest.js';
 import { computeDaemonName, configFile } from '../directory/running.js';
 import {
   assertHere,
   computeNamed,
-  withComputes,
+  withComputesIn,
   type AnyCompute,
   type Computes,
 } from '../status/all-computes.js';
@@ -30,7 +30,6 @@ const BUSY_PAUSE_MS = 500;
 const KEEP_AWAKE_MS = 2000;
 
 type Place = Pick<VolumeInfo, 'socketDir'>;
-type Opened = Pick<Cluster, 'layout' | 'manifest'>;
 
 const hasActivator = ({ socketDir }: Place, name: string): boolean =>
   existsSync(activatorSocketPath(socketDir, name));
@@ -51,27 +50,25 @@ export async function asleepSince(place: Place, name: string): Promise<string | 
  * switchover. Returns the compute. Throws CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
  */
 export function setSuspendAfter(root: string, name: string, ms: number | null): Promise<AnyCompute> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const compute = computeNamed(all, name);
-      assertHere(compute, 'Set');
-      const timeOf = (one: AnyCompute): number | undefined =>
-        cluster.manifest.computeOptions(one.name).suspendAfterMs;
-      const replicas = all.filter(
-        (other) =>
-          compute.role === 'primary' &&
-          other.role === 'replica' &&
-          other.isHere &&
-          timeOf(other) === timeOf(compute),
-      );
-      for (const one of [...replicas, compute]) await setIdleTime(cluster, computes, one, ms);
-      return compute;
-    }),
-  );
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const compute = computeNamed(all, name);
+    assertHere(compute, 'Set');
+    const timeOf = (one: AnyCompute): number | undefined =>
+      cluster.manifest.computeOptions(one.name).suspendAfterMs;
+    const replicas = all.filter(
+      (other) =>
+        compute.role === 'primary' &&
+        other.role === 'replica' &&
+        other.isHere &&
+        timeOf(other) === timeOf(compute),
+    );
+    for (const one of [...replicas, compute]) await setIdleTime(cluster, computes, one, ms);
+    return compute;
+  });
 }
 
 async function setIdleTime(
-  { layout, manifest }: Opened,
+  { layout, manifest }: Cluster,
   computes: Computes,
   compute: AnyCompute,
   ms: number | null,
@@ -90,23 +87,21 @@ async function setIdleTime(
  * CLUSTER_NOT_RUNNING, USAGE_ROLE, COMPUTE_BUSY, CLUSTER_TIMEOUT.
  */
 export function suspendCompute(root: string, name: string, timeoutMs: number): Promise<string> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const compute = computeNamed(all, name);
-      if (await computes.sleepsElsewhere(compute)) return compute.name;
-      if (!compute.isRunning)
-        throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`, {
-          hint: `Start it with: aurora compute start ${compute.name}`,
-        });
-      const daemon = await order<{ pid: number }>(computes, compute, '/suspend', timeoutMs);
-      if (daemon === null || !compute.isHere) return compute.name;
-      if ((await gone(daemon.pid, WAKE_MS)) && (await hasSettled(cluster.manifest.volume, compute.name)))
-        return compute.name;
-      throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" is not asleep yet`, {
-        hint: 'It continues to shut down. Check it with: aurora status',
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const compute = computeNamed(all, name);
+    if (await computes.sleepsElsewhere(compute)) return compute.name;
+    if (!compute.isRunning)
+      throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`, {
+        hint: `Start it with: aurora compute start ${compute.name}`,
       });
-    }),
-  );
+    const daemon = await order<{ pid: number }>(computes, compute, '/suspend', timeoutMs);
+    if (daemon === null || !compute.isHere) return compute.name;
+    if ((await gone(daemon.pid, WAKE_MS)) && (await hasSettled(cluster.manifest.volume, compute.name)))
+      return compute.name;
+    throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" is not asleep yet`, {
+      hint: 'It continues to shut down. Check it with: aurora status',
+    });
+  });
 }
 
 /**
@@ -169,7 +164,7 @@ export async function wakeHere(place: Place, name: string, timeoutMs = WAKE_MS):
  * Wakes any of these computes that are asleep, on any host. Returns false if none was. Throws COMPUTE_WAKE.
  */
 export async function wakeComputes(
-  { manifest }: Opened,
+  { manifest }: Cluster,
   computes: Computes,
   wanted: readonly AnyCompute[],
 ): Promise<boolean> {
@@ -202,17 +197,15 @@ export async function whileAwake<T>(root: string, work: () => Promise<T>): Promi
 
 /** Wakes the primary if it is asleep. Returns whether it might fall asleep later. */
 function wakePrimary(root: string): Promise<boolean> {
-  return Cluster.use(root, (cluster) =>
-    withComputes(cluster, async (computes, all) => {
-      const primary = all.filter(({ role }) => role === 'primary');
-      await wakeComputes(cluster, computes, primary);
-      const { manifest } = cluster;
-      return primary.some(
-        ({ name, isHere }) =>
-          !isHere ||
-          hasActivator(manifest.volume, name) ||
-          manifest.computeOptions(name).suspendAfterMs !== undefined,
-      );
-    }),
-  );
+  return withComputesIn(root, async (computes, all, cluster) => {
+    const primary = all.filter(({ role }) => role === 'primary');
+    await wakeComputes(cluster, computes, primary);
+    const { manifest } = cluster;
+    return primary.some(
+      ({ name, isHere }) =>
+        !isHere ||
+        hasActivator(manifest.volume, name) ||
+        manifest.computeOptions(name).suspendAfterMs !== undefined,
+    );
+  });
 }

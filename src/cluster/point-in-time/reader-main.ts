@@ -24,7 +24,7 @@ import { STORAGE_DEFAULTS, storageConfig, type StorageConfigInput } from '../../
 import { loadPageSource } from '../../storage/fetch/source-file.js';
 import { openSource } from '../../storage/fetch/source-store.js';
 import { StorageNode } from '../../storage/node/node.js';
-import { restoreCluster, type RestoredCluster } from '../create/restore.js';
+import { restoreCluster, type RestoredCluster } from '../create/from-backup/restore.js';
 import { storageConfig as nodeConfig } from '../daemons/start.js';
 import { forgetReader, readerDirectory } from '../records/backup-readers.js';
 import { Cluster } from '../records/cluster.js';
@@ -178,7 +178,7 @@ function startNode(
     manifest.setNodePort(manifest.storageNodes[0]!.id, await freePort());
     const { volume, configuration, storageNodes } = manifest;
     const config = storageConfig({
-      ...(nodeConfig(layout, manifest, volume, storageNodes[0]!, null) as unknown as StorageConfigInput),
+      ...(nodeConfig({ layout, manifest }, storageNodes[0]!, null) as unknown as StorageConfigInput),
       pool: { bytes: 0 },
       fabric: { provider: null },
       vacuum: { enabled: false },

@@ -11,7 +11,7 @@ import { pollUntil } from '../../base/time/waiting.js';
 import { ASLEEP, ping } from '../../pgwire/ping.js';
 import { answerOf } from '../../net/control-socket.js';
 import { controlRequest } from '../daemons/control-client.js';
-import type { Cluster } from '../records/cluster.js';
+import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 
@@ -39,7 +39,7 @@ export class Computes {
   mayHavePrimaryElsewhere = false;
 
   constructor(
-    private readonly cluster: Pick<Cluster, 'layout' | 'manifest'>,
+    private readonly cluster: Cluster,
     private readonly nodes: NodeClients,
   ) {}
 
@@ -167,13 +167,23 @@ export class Computes {
 
 /** Runs `work` with the computes of a cluster. */
 export async function withComputes<T>(
-  cluster: Pick<Cluster, 'layout' | 'manifest'>,
+  cluster: Cluster,
   work: (computes: Computes, all: readonly AnyCompute[]) => Promise<T>,
 ): Promise<T> {
   return withNodes(cluster.layout.root, 'computes', async (nodes) => {
     const computes = new Computes(cluster, nodes);
     return await work(computes, await computes.list());
   });
+}
+
+/** As withComputes(), for a cluster that is not open yet. */
+export function withComputesIn<T>(
+  root: string,
+  work: (computes: Computes, all: readonly AnyCompute[], cluster: Cluster) => Promise<T>,
+): Promise<T> {
+  return Cluster.use(root, (cluster) =>
+    withComputes(cluster, (computes, all) => work(computes, all, cluster)),
+  );
 }
 
 /** Throws CLUSTER_ELSEWHERE for a compute of another host, which only that host can start or remove. */
