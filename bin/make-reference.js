@@ -21,33 +21,61 @@ function readable(name, value) {
   return fitting ? ` (${value / fitting[1]} ${fitting[0]})` : '';
 }
 
-function defaultText(property, value) {
-  if (value === undefined) return property.questionToken ? '' : '**required**';
-  return code(JSON.stringify(value)) + readable(property.name.text, value);
+function row(name, type, defaultText, declaration) {
+  if (docOf(declaration) === '')
+    throw new Error(`${declaration.getSourceFile().fileName}: ${name} has no doc comment`);
+  return [code(name), code(type), defaultText, prose(docOf(declaration))];
 }
 
-/** Rows for the properties of a type; those of a group of settings have its name before theirs. */
-function settingRows(type, defaults, group = '') {
-  return propertiesOf(type).flatMap((property) => {
-    const name = group + property.name.text;
-    const value = defaults[property.name.text];
-    const isGroup = value !== null && typeof value === 'object' && propertiesOf(property.type).length > 0;
-    if (isGroup) return settingRows(property.type, value, `${name}.`);
-    // Objects with methods, and functions, are for programs and not for a file.
-    if (property.getFullText().includes('@internal')) return [];
-    if (propertiesOf(property.type).some((member) => member.parameters)) return [];
-    const text = typeText(property.type);
-    if (text.includes('=>')) return [];
-    if (docOf(property) === '')
-      throw new Error(`${property.getSourceFile().fileName}: ${name} has no doc comment`);
-    return [[code(name), code(text), defaultText(property, value), prose(docOf(property))]];
+const calls = (node, name) => node?.expression?.text === name;
+const initializerOf = (name) => declared(name.text, name.getSourceFile())?.initializer;
+
+/** The type of the values that a rule accepts (src/base/rules.ts). */
+function ruleType(rule) {
+  if (rule.typeArguments) return typeText(rule.typeArguments[0]);
+  if (calls(rule, 'orNull')) return `${ruleType(rule.arguments[0])} | null`;
+  if (calls(rule, 'oneOf'))
+    return valueOf(rule.arguments[0])
+      .map((word) => `'${word}'`)
+      .join(' | ');
+  const { type, initializer } = declared((rule.expression ?? rule).text, rule.getSourceFile());
+  return type ? typeText(type.typeArguments[0]) : ruleType(initializer);
+}
+
+/** Rows for a schema (src/base/daemon/settings.ts); those of a group have its name before theirs. */
+function settingRows(schema, group = '') {
+  return schema.properties.flatMap((property) => {
+    const [name, entry] = [group + property.name.text, property.initializer];
+    if (entry.properties) return settingRows(entry, `${name}.`);
+    if (!calls(entry, 'setting')) return [row(name, ruleType(entry), '**required**', property)];
+    const [rule, byDefault] = entry.arguments;
+    const named = byDefault.escapedText && initializerOf(byDefault);
+    if (calls(named, 'defaultsOf')) return settingRows(initializerOf(named.arguments[0]), `${name}.`);
+    const options = byDefault.properties && rule.typeArguments ? propertiesOf(rule.typeArguments[0]) : [];
+    if (options.length > 0)
+      return options
+        .filter(isForFiles)
+        .map((it) => row(`${name}.${it.name.text}`, typeText(it.type), '', it));
+    const value = valueOf(byDefault);
+    const shown =
+      value === undefined ? '' : code(JSON.stringify(value)) + readable(property.name.text, value);
+    return [row(name, ruleType(rule).replace(' | undefined', ''), shown, property)];
   });
 }
 
-function settings(file, type, defaults) {
-  const constant = (name) => valueOf(declared(name, treeOf(file)).initializer);
-  const rows = settingRows(declared(type, treeOf(file)), defaults(constant));
-  return table(['Name', 'Type', 'Default', 'What it is'], rows);
+/** Objects with methods, and functions, are for programs and not for a file. */
+function isForFiles(option) {
+  if (option.getFullText().includes('@internal')) return false;
+  return (
+    !propertiesOf(option.type).some((member) => member.parameters) && !typeText(option.type).includes('=>')
+  );
+}
+
+function settings(file) {
+  return table(
+    ['Name', 'Type', 'Default', 'What it is'],
+    settingRows(declared('SETTINGS', treeOf(file)).initializer),
+  );
 }
 
 /** Throws when the table of variables is not that of the sources. */
@@ -109,13 +137,13 @@ AURORA_STORAGE_SETTINGS='{"retention": {"timeMs": 3600000}}' aurora start
 
 Names that end in \`Ms\` are milliseconds.
 
-${settings('src/storage/config.ts', 'StorageConfig', (constant) => constant('STORAGE_DEFAULTS'))}
+${settings('src/storage/config.ts')}
 
 ## Settings of the compute daemon
 
 As above, with \`AURORA_COMPUTE_SETTINGS\`. PostgreSQL's own settings are changed with \`aurora config set\`.
 
-${settings('src/compute/config.ts', 'ComputeConfig', (constant) => ({ ...constant('DEFAULTS'), failover: constant('DEFAULT_FAILOVER') }))}
+${settings('src/compute/config.ts')}
 
 ## Environment variables
 

@@ -67,6 +67,8 @@ export function valueOf(node) {
   if (ts.isArrayLiteralExpression(node)) return node.elements.map(valueOf);
   if (ts.isObjectLiteralExpression(node)) return Object.assign({}, ...node.properties.map(propertyValue));
   if (ts.isAsExpression(node) || ts.isSatisfiesExpression(node)) return valueOf(node.expression);
+  if (ts.isPropertyAccessExpression(node)) return valueOf(node.expression)[node.name.text];
+  if (node.text === 'undefined') return undefined;
   if (ts.isIdentifier(node)) return valueOf(declared(node.text, node.getSourceFile()).initializer);
   if (ts.isBinaryExpression(node) && node.operatorToken.kind === ts.SyntaxKind.AsteriskToken)
     return valueOf(node.left) * valueOf(node.right);

@@ -1,12 +1,12 @@
 /** The file of `aurora lab run --hosts`: which machine has which role, and how each is reached. */
 import path from 'node:path';
 import { DbError, errorMessage } from '../../src/base/errors.js';
+import { isObject, whole } from '../../src/base/rules.js';
 import { readUserText } from '../../src/base/user-file.js';
 import type { HostRole } from '../results/machine.js';
-import { isObject } from '../servers/options.js';
 
 const HOSTS_MAX = 64;
-const TIMEOUT = { min: 5, usual: 60, max: 3600 };
+const TIMEOUT = whole(5, 3600);
 const NAME = /^\w[\w.@:-]{0,252}$/;
 const TEXTS = ['ssh', 'address', 'scratch', 'node', 'postgres'] as const;
 const OF_ONE_HOST = ['ssh', 'address'];
@@ -66,15 +66,10 @@ function parseHosts(value: unknown, directory: string): HostsFile {
     const roles = (['compute', 'storage', 'clients'] as const).filter((role) => byRole[role].includes(name));
     return { name, roles, ...defaults, ...its, environment: { ...defaults.environment, ...its.environment } };
   });
-  const { sshConfig, timeoutSeconds = TIMEOUT.usual } = given;
+  const { sshConfig, timeoutSeconds = 60 } = given;
   if (sshConfig !== undefined && !isText(sshConfig))
     throw new Error('"sshConfig" must be the path of a file');
-  if (
-    !Number.isInteger(timeoutSeconds) ||
-    Number(timeoutSeconds) < TIMEOUT.min ||
-    Number(timeoutSeconds) > TIMEOUT.max
-  )
-    throw new Error(`"timeoutSeconds" must be a whole number from ${TIMEOUT.min} to ${TIMEOUT.max}`);
+  if (!TIMEOUT.accepts(timeoutSeconds)) throw new Error(`"timeoutSeconds" must be ${TIMEOUT.wanted}`);
   return {
     roles: { compute, storage, clients: clients! },
     hosts,

@@ -1,11 +1,12 @@
 /** results.json: every single measurement of a run, with all that is needed to read it without this program. */
 import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
+import { isObject } from '../../src/base/rules.js';
 import { DbError, errorMessage, errnoWords } from '../../src/base/errors.js';
 import type { Setup } from '../servers/bench.js';
 import type { Axis, Chart, Experiment, Plan, Round } from '../../src/experiment/index.js';
 import type { Provenance } from './machine.js';
-import { isChartKind, isList, isObject, isText, valueFlaw, type Fields } from './shapes.js';
+import { isChartKind, isList, isText, valueFlaw, type Fields } from './shapes.js';
 
 /** Format 1 is a subset of it, without distributions, timelines, stacked bars and baselines. */
 export const FORMAT = 2;

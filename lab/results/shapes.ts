@@ -1,9 +1,8 @@
 /** The shapes that charts and measured values must have, whether an experiment or a results.json gives them. */
+import { isObject } from '../../src/base/rules.js';
 import type { Chart, Distribution, Round, Timeline } from '../../src/experiment/index.js';
 
 export type Fields = Readonly<Record<string, unknown>>;
-export const isObject = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 export const isText = (value: unknown): value is string => typeof value === 'string';
 export const isList = (value: unknown, of: (item: unknown) => boolean): boolean =>
   Array.isArray(value) && Array.from(value).every(of);

@@ -1,9 +1,10 @@
 /** Checks an experiment, which may be a user's, and what it has measured. */
+import { isObject } from '../../src/base/rules.js';
 import { DbError } from '../../src/base/errors.js';
 import type { Chart, Experiment, Point, Round } from '../../src/experiment/index.js';
 import { outcomeOf } from '../report/picture.js';
 import type { Measured } from '../results/results.js';
-import { chartFlaw, isObject, isText, kindOf, valueFlaw } from '../results/shapes.js';
+import { chartFlaw, isText, kindOf, valueFlaw } from '../results/shapes.js';
 
 /** The name of a point in messages. */
 export const pointName = ({ series, x }: Pick<Point, 'series' | 'x'>): string => `${series}, ${x}`;

@@ -1,6 +1,7 @@
 /** Turns the options of `bench.cluster()` into plain data: checked, and with the settings of each daemon. */
+import { isObject } from '../../src/base/rules.js';
 import type { ClusterOptions, DaemonSettings } from '../../src/experiment/index.js';
-import { badSetting, checkClusterOptions, checkDaemonSettings, isObject, nodeIds } from './options.js';
+import { badSetting, checkClusterOptions, checkDaemonSettings, nodeIds } from './options.js';
 import { withModules, type ModuleFinder } from './user-modules.js';
 
 export interface ClusterPlan extends Pick<ClusterOptions, 'copies' | 'writeQuorum' | 'zones' | 'settings'> {

@@ -3,6 +3,7 @@ import { unknownComputeSettings } from '../../src/compute/config.js';
 import { FIXED_VALUES } from '../../src/compute/postgres/settings.js';
 import { withoutEffect } from '../../src/compute/settings/without-effect.js';
 import { DbError, errorMessage } from '../../src/base/errors.js';
+import { isObject } from '../../src/base/rules.js';
 import { COMPUTE_SWITCHES, STORAGE_SWITCHES } from '../../src/engine/lab/switches.js';
 import { COPIES_MAX, COPIES_MIN } from '../../src/engine/placement/placement.js';
 import type {
@@ -13,7 +14,7 @@ import type {
   Settings,
   Stalls,
 } from '../../src/experiment/index.js';
-import { unknownSettings } from '../../src/base/daemon/environment.js';
+import { unknownSettings } from '../../src/base/daemon/settings.js';
 import { unknownStorageSettings } from '../../src/storage/config.js';
 
 const SERVERS_MAX = 64;
@@ -24,10 +25,6 @@ const DAEMONS = {
 
 export function badSetting(message: string, hint?: string): DbError {
   return new DbError('LAB_SETTINGS', message, { reaction: 'usage', ...(hint !== undefined && { hint }) });
-}
-
-export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Throws LAB_SETTINGS unless `options` is an object with no other names than `known`. */

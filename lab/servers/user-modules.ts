@@ -3,9 +3,10 @@ import { readFileSync, realpathSync, statSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { isObject } from '../../src/base/rules.js';
 import { unlessAbsentNow } from '../../src/base/absent-files.js';
 import type { DaemonSettings } from '../../src/experiment/index.js';
-import { badSetting, isObject } from './options.js';
+import { badSetting } from './options.js';
 
 const RELATIVE_PATH = /(['"`])(\.\.?\/[^'"`\n\0]+)\1/g;
 const PACKAGE_NAME = /\b(?:from|import|require)\s*\(?\s*['"]((?:@[\w.-]+\/)?\w[\w.-]*)(?:\/[^'"]*)?['"]/g;

@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { inspect } from 'node:util';
 import { DbError } from '../../src/base/errors.js';
+import { BOOLEAN, number, oneOf, text, whole, type Rule } from '../../src/base/rules.js';
 import type {
   Fault,
   FillOptions,
@@ -42,29 +43,16 @@ const SEED_MAX = 2 ** 31 - 2;
 const DAY_SECONDS = 86_400;
 const GRACE_SECONDS = 120;
 
-interface Rule {
-  readonly wanted: string;
-  accepts(value: unknown): boolean;
-  readonly isRequired?: boolean;
-}
-type Rules = Readonly<Record<string, Rule>>;
+type Option = Rule & { readonly isRequired?: boolean };
+type Rules = Readonly<Record<string, Option>>;
 
-const whole = (least: number, most: number): Rule => ({
-  wanted: `a whole number from ${least} to ${most}`,
-  accepts: (value) => Number.isInteger(value) && Number(value) >= least && Number(value) <= most,
-});
-const oneOf = (...values: unknown[]): Rule => ({
-  wanted: `one of ${values.join(', ')}`,
-  accepts: (value) => values.includes(value),
-});
-const required = (rule: Rule): Rule => ({ ...rule, isRequired: true });
-const BOOLEAN = oneOf(true, false);
+const required = (rule: Rule): Option => ({ ...rule, isRequired: true });
 const SEED = whole(0, SEED_MAX);
 const RATE_MAX = 10_000_000;
 
 const WORKLOAD: Rule = {
-  wanted: `a function, or ${oneOf(...WORKLOADS).wanted}`,
-  accepts: (value) => typeof value === 'function' || oneOf(...WORKLOADS).accepts(value),
+  wanted: `a function, or ${oneOf(WORKLOADS).wanted}`,
+  accepts: (value) => typeof value === 'function' || oneOf(WORKLOADS).accepts(value),
 };
 
 const FAULTS: Rule = {
@@ -80,9 +68,7 @@ const FAULTS: Rule = {
     ),
 };
 
-const TPCC_TYPE = oneOf(
-  ...(['newOrder', 'payment', 'orderStatus', 'delivery', 'stockLevel'] satisfies TpccTransaction[]),
-);
+const TPCC_TYPE = oneOf<TpccTransaction>(['newOrder', 'payment', 'orderStatus', 'delivery', 'stockLevel']);
 const WEIGHT = whole(0, 1000);
 const MIX: Rule = {
   wanted: `weights that are not all 0, each ${WEIGHT.wanted} and named ${TPCC_TYPE.wanted}`,
@@ -95,10 +81,7 @@ const ANY_LOAD: Rules = {
   workload: WORKLOAD,
   clients: required(whole(1, 10_000)),
   seconds: whole(1, DAY_SECONDS),
-  rate: {
-    wanted: `a number above 0 and up to ${RATE_MAX}`,
-    accepts: (value) => typeof value === 'number' && value > 0 && value <= RATE_MAX,
-  },
+  rate: number(`a number above 0 and up to ${RATE_MAX}`, (rate) => rate > 0 && rate <= RATE_MAX),
   seed: SEED,
   graceSeconds: whole(1, DAY_SECONDS),
   warmupSeconds: whole(0, DAY_SECONDS),
@@ -108,29 +91,26 @@ const ANY_LOAD: Rules = {
 const LOADS: Readonly<Record<Driver, Rules>> = {
   pgbench: {
     ...ANY_LOAD,
-    kind: oneOf('write', 'read'),
-    script: {
-      wanted: 'the text of a pgbench script',
-      accepts: (value) => typeof value === 'string' && value.trim() !== '',
-    },
+    kind: oneOf(['write', 'read']),
+    script: text('the text of a pgbench script', (script) => script.trim() !== ''),
     threads: whole(1, 256),
   },
   sysbench: {
     ...ANY_LOAD,
     rate: whole(1, RATE_MAX),
-    keys: oneOf('uniform', 'gaussian', 'pareto', 'special'),
+    keys: oneOf(['uniform', 'gaussian', 'pareto', 'special']),
   },
   tpcc: {
     ...ANY_LOAD,
     thinkTimes: BOOLEAN,
-    isolation: oneOf('read committed', 'repeatable read', 'serializable'),
+    isolation: oneOf(['read committed', 'repeatable read', 'serializable']),
     mix: MIX,
     check: BOOLEAN,
   },
   function: ANY_LOAD,
 };
 
-const TABLES = required(oneOf('pgbench', 'sysbench', 'tpcc'));
+const TABLES = required(oneOf(['pgbench', 'sysbench', 'tpcc']));
 
 const FILLS: Readonly<Record<Fill['workload'], Rules>> = {
   pgbench: { workload: TABLES, everyRound: BOOLEAN, scale: required(whole(1, 1_000_000)) },
@@ -160,7 +140,7 @@ export function workloadError(
 
 const shown = (value: unknown): string => inspect(value, { depth: 0, maxStringLength: 60 });
 
-function checkOption(call: string, name: string, value: unknown, rule: Rule): void {
+function checkOption(call: string, name: string, value: unknown, rule: Option): void {
   if (value === undefined ? rule.isRequired : !rule.accepts(value))
     throw workloadError(`${call}: "${name}" must be ${rule.wanted}, not ${shown(value)}`);
 }

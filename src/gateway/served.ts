@@ -2,7 +2,7 @@
  * What `aurora serve` asks of its own gateway besides the flags. A gateway with a domain must have no default branch
  * (branch-choice.ts), so these are not offered to others.
  */
-import { environmentSettings } from '../base/daemon/environment.js';
+import { environmentSettings } from '../base/daemon/settings.js';
 import type { GatewayOptions } from './gateway.js';
 
 const VARIABLE = 'AURORA_GATEWAY_SERVED';

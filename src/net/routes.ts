@@ -1,4 +1,5 @@
 /** Addresses of storage nodes for one process, overriding those in the volume's configuration. */
+import { isObject, NOT_EMPTY, rule, type Rule } from '../base/rules.js';
 import type { Endpoint } from './storage-client.js';
 
 /**
@@ -24,10 +25,12 @@ export function routed<T extends Endpoint & { readonly id: string }>(
   });
 }
 
-/** Whether a value from a settings file has the form of Routes. */
-export function isRoutes(value: unknown, isPort: (port: unknown) => boolean): value is Routes {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
-  return Object.values(value as Record<string, Partial<Endpoint> | null>).every(
-    (to) => typeof to?.host === 'string' && to.host !== '' && isPort(to.port),
+/** The rule for Routes in a settings file. */
+export function routesWith(port: Rule<number>): Rule<Routes> {
+  const isAddress = (to: unknown): boolean =>
+    isObject(to) && NOT_EMPTY.accepts(to['host']) && port.accepts(to['port']);
+  return rule(
+    'an object of { host, port } by node id',
+    (routes) => isObject(routes) && Object.values(routes).every(isAddress),
   );
 }

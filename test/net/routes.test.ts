@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { isRoutes, routed } from '../../src/net/routes.js';
+import { routed, routesWith } from '../../src/net/routes.js';
 import { storageConfig } from '../../src/storage/config.js';
 import { isDbError } from '../../src/base/errors.js';
+import { whole } from '../../src/base/rules.js';
 
 describe('routes', () => {
   const members = [
@@ -18,9 +19,9 @@ describe('routes', () => {
   });
 
   it('are addresses by id', () => {
-    const isPort = (value: unknown): boolean => typeof value === 'number';
-    assert.ok(isRoutes({}, isPort));
-    assert.ok(isRoutes({ 1: { host: 'a', port: 1 } }, isPort));
+    const routes = routesWith(whole(1));
+    assert.ok(routes.accepts({}));
+    assert.ok(routes.accepts({ 1: { host: 'a', port: 1 } }));
     for (const wrong of [
       null,
       [],
@@ -29,7 +30,7 @@ describe('routes', () => {
       { 1: { host: '', port: 1 } },
       { 1: { host: 'a', port: '1' } },
     ])
-      assert.equal(isRoutes(wrong, isPort), false, JSON.stringify(wrong));
+      assert.equal(routes.accepts(wrong), false, JSON.stringify(wrong));
   });
 
   it('off the loopback interface need TLS, as every address does', () => {

@@ -1,46 +1,4 @@
-/** The daemons' environment: settings from variables, and the variables that must not reach PostgreSQL. */
-import { DbError, errorMessage } from '../errors.js';
-
-/**
- * A daemon's settings that an environment variable holds as a JSON object; {} without it. Throws
- * USAGE_CONFIG.
- */
-export function environmentSettings(variable: string): Record<string, unknown> {
-  const text = process.env[variable];
-  if (text === undefined || text === '') return {};
-  try {
-    return JSON.parse(text) as Record<string, unknown>;
-  } catch (cause) {
-    throw new DbError(
-      'USAGE_CONFIG',
-      `environment variable ${variable} is not JSON: ${errorMessage(cause)}`,
-      { cause },
-    );
-  }
-}
-
-type Settings = Readonly<Record<string, unknown>>;
-
-const isGroup = (value: unknown): value is Settings =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
-
-/** Lays `over` on `base`. In each of `groups`, the settings that `over` does not name stay. */
-export function overlaid(base: object, over: Settings, groups: readonly string[]): Settings {
-  const merged = groups.flatMap((name) => {
-    const [before, given] = [(base as Settings)[name], over[name]];
-    return isGroup(before) && isGroup(given) ? [[name, { ...before, ...given }] as const] : [];
-  });
-  return { ...base, ...over, ...Object.fromEntries(merged) };
-}
-
-/** Lists the names in `given` that `known` lacks, at the top and in `groups`, as in "retention.timeMS". */
-export function unknownSettings(given: object, known: Settings, groups: readonly string[]): string[] {
-  return Object.entries(given).flatMap(([name, value]) => {
-    if (!Object.hasOwn(known, name)) return name;
-    if (!groups.includes(name) || !isGroup(value)) return [];
-    return unknownSettings(value, known[name] as Settings, []).map((inner) => `${name}.${inner}`);
-  });
-}
+/** The variables that must not reach daemons and PostgreSQL. */
 
 // A daemon and its PostgreSQL inherit the environment of the starting process, except the variables meant for
 // PostgreSQL's clients. libpq, which is in every walreceiver, and node-postgres follow those (PGSSLMODE,

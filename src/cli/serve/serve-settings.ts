@@ -3,7 +3,7 @@ import path from 'node:path';
 import { Flags, type Interfaces } from '@oclif/core';
 import { networkOf } from '../../cluster/network.js';
 import { DbError } from '../../base/errors.js';
-import { environmentSettings } from '../../base/daemon/environment.js';
+import { environmentSettings } from '../../base/daemon/settings.js';
 import { isLoopback } from '../../net/security/tls.js';
 import {
   DEFAULT_PEER_PORT,

@@ -8,7 +8,7 @@ import { lastInstall } from '../../compute/run/tried-postgres.js';
 import { checkServerSettings } from '../../compute/settings/check.js';
 import { refusalOf } from '../../compute/settings/refusal.js';
 import { DbError, isDbError, reworded } from '../../base/errors.js';
-import { environmentSettings } from '../../base/daemon/environment.js';
+import { environmentSettings } from '../../base/daemon/settings.js';
 import { isRestartOn } from '../../base/daemon/restart-policy.js';
 import { poolOverrides } from '../../storage/config.js';
 import { Cluster } from '../records/cluster.js';

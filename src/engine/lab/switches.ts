@@ -6,129 +6,87 @@
  * A switch that endangers data, or only makes everything slow, works only in laboratory volumes
  * (isLabVolume).
  */
+import {
+  checkedStrictly,
+  defaultsOf,
+  setting,
+  type Schema,
+  type Values,
+} from '../../base/daemon/settings.js';
 import { DbError } from '../../base/errors.js';
+import { BOOLEAN, isObject, number, oneOf, orNull, rule, text } from '../../base/rules.js';
 
-export interface StorageSwitches {
+/** Longer than the delay of any usable disk or network. */
+const DELAY_US_MAX = 1_000_000;
+const DELAY = number(
+  `a number of microseconds from 0 to ${DELAY_US_MAX}`,
+  (us) => us >= 0 && us <= DELAY_US_MAX,
+);
+const DELAYS = rule<number | Readonly<Record<string, number>>>(
+  `${DELAY.wanted}, or an object of such numbers by node`,
+  (given) => (isObject(given) ? Object.values(given) : [given]).every((us) => DELAY.accepts(us)),
+);
+
+const OF_STORAGE = {
   /**
    * Simulated duration of a sync of the WAL, in microseconds: nothing is synced, and a power cut loses
    * acknowledged commits. null: a real sync. In the laboratory only.
    */
-  syncUs: number | null;
+  syncUs: setting(orNull(DELAY), null),
   /**
    * WAL files are filled with zeros when they are created, so that each write overwrites existing bytes and a
    * sync has no new file length to record.
    */
-  logInPlace: boolean;
-  /**
-   * A module that exports a `ReplayPolicy` as `policy`, to replace `pages.coalesce`. In the laboratory only.
-   */
-  replayPolicy: string | null;
-}
+  logInPlace: setting(BOOLEAN, false),
+  /** A module that exports a `ReplayPolicy` as `policy`, to replace `pages.coalesce`. In the laboratory only. */
+  replayPolicy: setting(orNull(text('the path of a module', () => true)), null),
+};
 
-export interface ComputeSwitches {
+const OF_COMPUTE = {
   /** Whether a page read that takes longer than most is also sent to a second storage node. */
-  hedgedReads: boolean;
+  hedgedReads: setting(BOOLEAN, true),
   /**
    * Whether reads in a spread cluster prefer one holder of each group, so that the nodes' caches add up. Otherwise
    * all holders share them.
    */
-  preferredHolders: boolean;
+  preferredHolders: setting(BOOLEAN, true),
   /** Whether PostgreSQL reads pages from the pool itself. Otherwise each comes from a storage node. */
-  pagePool: boolean;
+  pagePool: setting(BOOLEAN, true),
   /** Whether branches, replicas and point-in-time computes read unchanged blocks from the files of other computes on this host. */
-  borrowing: boolean;
+  borrowing: setting(BOOLEAN, true),
   /**
    * Whether pools that nodes serve as remote memory are read: `auto`, `off`, or `always`, even if the pool is on this
    * host.
    */
-  remoteMemory: 'auto' | 'off' | 'always';
-  /**
-   * Extra round-trip time to a storage node, in microseconds: for all nodes, or by a node's id. In the
-   * laboratory only.
-   */
-  roundTripUs: number | Readonly<Record<string, number>>;
-}
+  remoteMemory: setting(oneOf(['auto', 'off', 'always']), 'auto'),
+  /** Extra round-trip time to a storage node, in microseconds: for all nodes, or by a node's id. In the laboratory only. */
+  roundTripUs: setting(DELAYS, 0),
+};
 
-/** The production defaults. */
-export const STORAGE_SWITCHES = {
-  syncUs: null,
-  logInPlace: false,
-  replayPolicy: null,
-} as const satisfies StorageSwitches;
-
-/** The production defaults. */
-export const COMPUTE_SWITCHES = {
-  hedgedReads: true,
-  preferredHolders: true,
-  pagePool: true,
-  borrowing: true,
-  remoteMemory: 'auto',
-  roundTripUs: 0,
-} as const satisfies ComputeSwitches;
-
-/** Longer than the delay of any usable disk or network. */
-const DELAY_US_MAX = 1_000_000;
+export type StorageSwitches = Values<typeof OF_STORAGE>;
+export type ComputeSwitches = Values<typeof OF_COMPUTE>;
+export const STORAGE_SWITCHES: StorageSwitches = defaultsOf(OF_STORAGE);
+export const COMPUTE_SWITCHES: ComputeSwitches = defaultsOf(OF_COMPUTE);
 
 /** Fills in the defaults, and checks the rest. Throws USAGE_CONFIG, LAB_ONLY. */
 export function storageSwitches(given: unknown, volumeId: string): StorageSwitches {
-  const switches = filled<StorageSwitches>(given, STORAGE_SWITCHES, volumeId, ['syncUs', 'replayPolicy']);
-  const { syncUs, logInPlace, replayPolicy } = switches;
-  check(syncUs === null || isDelay(syncUs), 'syncUs', `null or ${DELAY}`);
-  check(typeof logInPlace === 'boolean', 'logInPlace', 'true or false');
-  check(
-    replayPolicy === null || typeof replayPolicy === 'string',
-    'replayPolicy',
-    'null or the path of a module',
-  );
-  return switches;
+  return allowed(OF_STORAGE, given, volumeId, ['syncUs', 'replayPolicy']);
 }
 
 /** Like storageSwitches(). */
 export function computeSwitches(given: unknown, volumeId: string): ComputeSwitches {
-  const switches = filled<ComputeSwitches>(given, COMPUTE_SWITCHES, volumeId, ['roundTripUs']);
-  const { hedgedReads, preferredHolders, pagePool, roundTripUs } = switches;
-  check(typeof hedgedReads === 'boolean', 'hedgedReads', 'true or false');
-  check(typeof preferredHolders === 'boolean', 'preferredHolders', 'true or false');
-  check(typeof pagePool === 'boolean', 'pagePool', 'true or false');
-  check(typeof switches.borrowing === 'boolean', 'borrowing', 'true or false');
-  check(
-    ['auto', 'off', 'always'].includes(switches.remoteMemory),
-    'remoteMemory',
-    '"auto", "off" or "always"',
-  );
-  const byNode = isObject(roundTripUs) ? Object.values(roundTripUs) : [roundTripUs];
-  check(byNode.every(isDelay), 'roundTripUs', `${DELAY}, or an object of such numbers by node`);
-  return switches;
+  return allowed(OF_COMPUTE, given, volumeId, ['roundTripUs']);
 }
 
-const DELAY = `a number of microseconds from 0 to ${DELAY_US_MAX}`;
-
-function isDelay(value: unknown): boolean {
-  return typeof value === 'number' && value >= 0 && value <= DELAY_US_MAX;
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-function filled<T extends object>(
+function allowed<S extends Schema>(
+  schema: S,
   given: unknown,
-  production: T,
   volumeId: string,
-  labOnly: readonly (keyof T & string)[],
-): T {
-  if (given === undefined) return production;
-  if (!isObject(given)) throw new DbError('USAGE_CONFIG', '"switches" must be an object');
-  const unknown = Object.keys(given).find((name) => !Object.hasOwn(production, name));
-  if (unknown !== undefined)
-    throw new DbError('USAGE_CONFIG', `there is no "switches.${unknown}"`, {
-      hint: `There are: ${Object.keys(production).join(', ')}.`,
-    });
-  const switches: T = { ...production, ...given };
-  const refused = isLabVolume(volumeId)
-    ? undefined
-    : labOnly.find((name) => switches[name] !== production[name]);
-  if (refused !== undefined)
+  labOnly: readonly (keyof S & string)[],
+): Values<S> {
+  const [switches, production] = [checkedStrictly(schema, 'switches', given), defaultsOf(schema)];
+  const refused = labOnly.find((name) => switches[name] !== production[name]);
+  if (refused !== undefined && !isLabVolume(volumeId))
     throw new DbError(
       'LAB_ONLY',
       `"switches.${refused}" is not allowed for volume ${volumeId}, which may hold data that matters`,
@@ -138,10 +96,6 @@ function filled<T extends object>(
       },
     );
   return switches;
-}
-
-function check(condition: boolean, name: string, expected: string): void {
-  if (!condition) throw new DbError('USAGE_CONFIG', `"switches.${name}" must be ${expected}`);
 }
 
 /**

@@ -87,7 +87,10 @@ export interface PageStoreOptions {
    * to four times that where there would otherwise be too many files.
    */
   readonly memtableBytes?: number;
-  /** The process's limit on open files. RocksDB keeps all of its files open. Default: no limit. */
+  /**
+   * The process's limit on open files, which a node reads from the system. A large store makes larger files to stay
+   * well below it. Default: no limit. @internal
+   */
   readonly maxOpenFiles?: number;
   /** Built pages kept in this process: those that the pool does not take. Default 4096 (32 MiB). */
   readonly pageCachePages?: number;
