@@ -42,9 +42,9 @@ export function relaySocketDir(socketDir: string): string {
   return path.join(socketDir, 'relay');
 }
 
-/** The socket of a compute's activator, which answers while there is no daemon. */
+/** The socket of a compute's activator, which answers while there is no daemon. A longer name would not fit MAX_SOCKET_DIR. */
 export function activatorSocketPath(socketDir: string, computeName: string): string {
-  return path.join(socketDir, `.s.door-${computeName}`);
+  return path.join(socketDir, `.s.activ-${computeName}`);
 }
 
 /** The certificate and key that a compute's PostgreSQL has last loaded; absent while it offers no TLS. */

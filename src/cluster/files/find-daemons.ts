@@ -29,7 +29,7 @@ export interface FoundDaemon {
 
 const COMMAND_LINE = /\/(?:daemon\.js\0\w+|main\.[jt]s)\0(\/[^\0]*)\/run\/([^/\0]+)\.json\0$/;
 const KINDS: Readonly<Record<string, FoundDaemon['kind']>> = {
-  'aurora-door': 'activator',
+  'aurora-activator': 'activator',
   'aurora-successor': 'watchdog',
 };
 /** A daemon opens its directory before any other file. */

@@ -276,7 +276,7 @@ export function pageinEnvironment(settings: PageinEnvironment): Record<string, s
     AURORA_PAGEIN_TIMEOUT_MS: String(settings.timeoutMs),
     ...(settings.walGate === undefined ? {} : { AURORA_PAGEIN_WALGATE: settings.walGate }),
     ...(settings.sweeps === undefined ? {} : { AURORA_PAGEIN_SWEEPS: settings.sweeps }),
-    ...(settings.activatorSocket === undefined ? {} : { AURORA_PAGEIN_DOOR: settings.activatorSocket }),
+    ...(settings.activatorSocket === undefined ? {} : { AURORA_PAGEIN_ACTIVATOR: settings.activatorSocket }),
     ...(settings.gatewayKey === undefined ? {} : { AURORA_PAGEIN_GATEWAY_KEY: settings.gatewayKey }),
     ...(settings.certificate === undefined ? {} : { AURORA_PAGEIN_CERTIFICATE: settings.certificate }),
     ...(settings.superuser === undefined ? {} : { AURORA_PAGEIN_SUPERUSER: settings.superuser }),

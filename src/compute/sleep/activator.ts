@@ -148,17 +148,17 @@ export class Activator {
     const daemon = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
     const { cwd, env } = this.home?.forSuccessor ?? {};
     const child = spawn(activatorProgram(library), daemon, {
-      argv0: 'aurora-door',
+      argv0: 'aurora-activator',
       detached: true,
       stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
       cwd,
       env: {
         ...process.env,
         ...env,
-        AURORA_DOOR_SOCKET: activatorSocketPath(socketDir, name),
-        AURORA_DOOR_CONTROL: controlSocketPath(socketDir, name),
-        AURORA_DOOR_METRICS_HOST: metricsHost,
-        AURORA_DOOR_METRICS_PORT: metricsPort?.toString(),
+        AURORA_ACTIVATOR_SOCKET: activatorSocketPath(socketDir, name),
+        AURORA_ACTIVATOR_CONTROL: controlSocketPath(socketDir, name),
+        AURORA_ACTIVATOR_METRICS_HOST: metricsHost,
+        AURORA_ACTIVATOR_METRICS_PORT: metricsPort?.toString(),
         [WOKEN_VARIABLE]: JSON.stringify(wakeState),
       },
     });

@@ -106,7 +106,8 @@ static void stop(int number)
 
 static void listen_for_metrics(void)
 {
-    const char *host = getenv("AURORA_DOOR_METRICS_HOST"), *port = getenv("AURORA_DOOR_METRICS_PORT");
+    const char *host = getenv("AURORA_ACTIVATOR_METRICS_HOST"),
+               *port = getenv("AURORA_ACTIVATOR_METRICS_PORT");
     struct addrinfo *found;
     if (!host || !port) return;
     if (getaddrinfo(host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) == 0) {
@@ -399,12 +400,12 @@ static void turn(void)
 
 static bool prepare(void)
 {
-    own_path = getenv("AURORA_DOOR_SOCKET");
-    control_path = getenv("AURORA_DOOR_CONTROL");
+    own_path = getenv("AURORA_ACTIVATOR_SOCKET");
+    control_path = getenv("AURORA_ACTIVATOR_CONTROL");
     if (!own_path || !control_path || fcntl(LINK_FD, F_SETFD, FD_CLOEXEC) < 0) return false;
     daemon_.link = LINK_FD;
     daemon_.pid = getppid();
-    prctl(PR_SET_NAME, "aurora-door");
+    prctl(PR_SET_NAME, "aurora-activator");
     place_hold();
     for (int i = 0; i < CALLERS_MAX; i++) callers[i].fd = -1;
 

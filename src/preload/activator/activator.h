@@ -11,8 +11,7 @@
  * arguments. The daemons that it starts inherit its environment, and its working directory (place.h).
  *
  * An activator outlives an upgrade and then starts a daemon of the new release. So this protocol, the one in
- * sleep/passing.h and the names of the environment variables must stay compatible. The process name, the
- * variables and the socket still say "door", the activator's earlier name.
+ * sleep/passing.h and the names of the environment variables must stay compatible.
  *
  * The daemon (sleep/activator.ts) sends these messages, each terminated by a NUL:
  *

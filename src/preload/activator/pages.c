@@ -142,7 +142,8 @@ void log_line(const char *level, const char *message)
     /* Open the log by name each time, because it may have been rotated. */
     const char *file = place_is_lost() ? NULL : getenv("AURORA_LOG_FILE");
     int fd = file ? open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
-    dprintf(fd < 0 ? 1 : fd, "{\"level\":\"%s\",\"time\":%s,\"component\":\"door\",\"pid\":%d,\"msg\":%s}\n",
-            level, moment(now), getpid(), quoted(message));
+    dprintf(fd < 0 ? 1 : fd,
+            "{\"level\":\"%s\",\"time\":%s,\"component\":\"activator\",\"pid\":%d,\"msg\":%s}\n", level,
+            moment(now), getpid(), quoted(message));
     if (fd >= 0) close(fd);
 }

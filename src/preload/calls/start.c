@@ -118,9 +118,9 @@ __attribute__((constructor)) static void start(void)
         complain("%s: cannot be used: %s", gate, strerror(errno));
         _exit(1);
     }
-    const char *activator = getenv("AURORA_PAGEIN_DOOR");
+    const char *activator = getenv("AURORA_PAGEIN_ACTIVATOR");
     if (activator && keeper && !postmaster_configure(activator, (pid_t) atol(keeper))) {
-        complain("AURORA_PAGEIN_DOOR is too long");
+        complain("AURORA_PAGEIN_ACTIVATOR is too long");
         _exit(1);
     }
 }
