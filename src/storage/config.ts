@@ -219,7 +219,7 @@ const SETTINGS = {
   redoVerify: setting(BOOLEAN, false),
   /** LSNs of records to skip if they cannot be replayed. Their changes are lost. */
   leaveOut: setting(
-    unchecked<string[]>((all) => listOf(all).map((at) => formatLsn(parseLsn(at)))),
+    unchecked<string[]>((all) => (all ?? []).map((at) => formatLsn(parseLsn(at)))),
     [],
   ),
   scrub: {
