@@ -1,10 +1,55 @@
-/**
- * The parts of /metrics that all daemons share: Prometheus' text format as strict readers want it, and the
- * TLS metrics.
- */
-import { Gauge, type Registry } from 'prom-client';
+/** The parts of /metrics that all daemons share: tables of metrics, the text format, and the TLS metrics. */
+import { Counter, Gauge, type Registry } from 'prom-client';
 import { isDbError } from '../base/errors.js';
 import type { TlsCredentials } from './security/tls.js';
+
+/** A number; null for no sample; or, for a metric with a label, a number for each value of the label. */
+type Samples = number | null | Readonly<Record<string, number>>;
+
+export interface Metric<Source, Value extends Samples = Samples> {
+  readonly type: 'counter' | 'gauge';
+  readonly name: string;
+  readonly help: string;
+  /** Called at each scrape. */
+  readonly value: (source: Source) => Value;
+  readonly label: string | undefined;
+}
+
+export interface Table<Source> {
+  readonly prefix: string;
+  readonly metrics: readonly Metric<Source>[];
+}
+
+const ofType =
+  (type: Metric<unknown>['type']) =>
+  <Source, Value extends Samples>(
+    name: string,
+    help: string,
+    value: (source: Source) => Value,
+    label?: string,
+  ): Metric<Source, Value> => ({ type, name, help, value, label });
+export const counter = ofType('counter');
+export const gauge = ofType('gauge');
+
+/** `source` is called at each scrape. */
+export function addMetrics<Source>(
+  registry: Registry,
+  { prefix, metrics }: Table<Source>,
+  source: () => Source,
+): void {
+  for (const { type, name, help, value, label } of metrics) {
+    const labelNames = label === undefined ? [] : [label];
+    const options = { name: prefix + name, help, labelNames, registers: [registry], collect };
+    const metric = type === 'counter' ? new Counter(options) : new Gauge(options);
+    function collect(): void {
+      const samples = value(source());
+      metric.reset();
+      if (samples === null) metric.remove();
+      else if (typeof samples === 'number') metric.inc(samples);
+      else for (const [key, sample] of Object.entries(samples)) metric.inc({ [label!]: key }, sample);
+    }
+  }
+}
 
 /**
  * prom-client writes a value that is not a number as "Nan" (the mean lag of the event loop has none when two
@@ -41,14 +86,10 @@ export function addClientTlsMetric(registry: Registry, prefix: string, notAfter:
 }
 
 function addExpiry(registry: Registry, name: string, what: string, notAfter: () => Date | null): void {
-  new Gauge({
-    name: `${name}_not_after_timestamp_seconds`,
-    help: `Expiry time of ${what}`,
-    registers: [registry],
-    collect() {
-      const end = notAfter();
-      if (end) this.set(end.getTime() / 1000);
-      else this.remove();
-    },
-  });
+  const seconds = (): number | null => {
+    const end = notAfter();
+    return end && end.getTime() / 1000;
+  };
+  const metrics = [gauge('_not_after_timestamp_seconds', `Expiry time of ${what}`, seconds)];
+  addMetrics(registry, { prefix: name, metrics }, () => null);
 }

@@ -1,9 +1,10 @@
 /** The backup metrics of a storage node: numbers to alert on, and no sample for a value that it does not know. */
 import assert from 'node:assert/strict';
 import { Registry } from 'prom-client';
+import { addMetrics } from '../../src/net/metrics.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { BackupStatus } from '../../src/net/node-status.js';
-import { addMetrics, BACKUP_METRICS } from '../../src/storage/node/status/metrics.js';
+import { BACKUP_METRICS } from '../../src/storage/node/status/metrics.js';
 import { lintMetrics, metric } from '../helpers/prometheus.js';
 
 const WRITING: BackupStatus = {
@@ -20,7 +21,7 @@ const WRITING: BackupStatus = {
 
 async function read(status: BackupStatus | null, failures = 0): Promise<(name: string) => number> {
   const registry = new Registry();
-  addMetrics(registry, BACKUP_METRICS, { backup: { status, failures }, commitLsn: () => lsn(7000) });
+  addMetrics(registry, BACKUP_METRICS, () => ({ backup: { status, failures }, commitLsn: () => lsn(7000) }));
   const text = await registry.metrics();
   assert.deepEqual(lintMetrics(text), []);
   return (name) => metric(text, `aurora_backup_${name}`);

@@ -1,10 +1,11 @@
 /** The metrics of a storage node about groups of pages. */
 import assert from 'node:assert/strict';
 import { Registry } from 'prom-client';
+import { addMetrics } from '../../src/net/metrics.js';
 import type { HolderStatus } from '../../src/engine/placement/coverage.js';
 import { maskOf } from '../../src/engine/placement/group-mask.js';
 import { firstPlacement, namedGroups, type Placement } from '../../src/engine/placement/placement.js';
-import { addMetrics, PLACEMENT_METRICS } from '../../src/storage/node/status/metrics.js';
+import { PLACEMENT_METRICS } from '../../src/storage/node/status/metrics.js';
 import { lintMetrics, metric } from '../helpers/prometheus.js';
 
 const IDS = ['1', '2', '3', '4'];
@@ -23,11 +24,11 @@ function statusOf(id: string): HolderStatus {
 /** The metrics of node 1. */
 async function read(placement: Placement | null, silent: readonly string[] = []): Promise<number[]> {
   const registry = new Registry();
-  addMetrics(registry, PLACEMENT_METRICS, {
+  addMetrics(registry, PLACEMENT_METRICS, () => ({
     placement: () => placement,
     status: () => ({ ...statusOf('1'), id: '1', moves: undefined }),
     peers: () => IDS.slice(1).map((id) => ({ id, status: silent.includes(id) ? null : statusOf(id) })),
-  });
+  }));
   const text = await registry.metrics();
   assert.deepEqual(lintMetrics(text), []);
   const names = [

@@ -1,5 +1,5 @@
 /** The Prometheus metrics of a storage node for one volume, as tables of name, help text and value. */
-import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client';
+import { collectDefaultMetrics, Registry } from 'prom-client';
 import type { Lsn } from '../../../engine/lsn.js';
 import {
   coverageOf,
@@ -11,7 +11,7 @@ import { allGroups } from '../../../engine/placement/group-mask.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import type { Striping } from '../../../engine/placement/striping.js';
 import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
-import { addTlsMetrics } from '../../../net/metrics.js';
+import { addMetrics, addTlsMetrics, counter, gauge, type Metric, type Table } from '../../../net/metrics.js';
 import { nodeProblems, PROBLEM_KINDS } from '../../../net/node-problems.js';
 import type { BackupStatus, NodeStatus, RestoringStatus } from '../../../net/node-status.js';
 import type { TlsCredentials } from '../../../net/security/tls.js';
@@ -40,34 +40,6 @@ interface Measured {
   readonly node: MeasuredNode;
   readonly volume: Volume;
 }
-
-/** A number; null for no sample; or, for a metric with a label, a number for each value of the label. */
-type Samples = number | null | Readonly<Record<string, number>>;
-
-interface Metric<Source, Value extends Samples = Samples> {
-  readonly type: 'counter' | 'gauge';
-  readonly name: string;
-  readonly help: string;
-  /** Called at each scrape. */
-  readonly value: (source: Source) => Value;
-  readonly label: string | undefined;
-}
-
-interface Table<Source> {
-  readonly prefix: string;
-  readonly metrics: readonly Metric<Source>[];
-}
-
-const ofType =
-  (type: Metric<unknown>['type']) =>
-  <Source, Value extends Samples>(
-    name: string,
-    help: string,
-    value: (source: Source) => Value,
-    label?: string,
-  ): Metric<Source, Value> => ({ type, name, help, value, label });
-const counter = ofType('counter');
-const gauge = ofType('gauge');
 
 /** These are in NodeStatus.metrics too, under their keys here. */
 // prettier-ignore
@@ -204,9 +176,9 @@ export const BACKUP_METRICS: Table<MeasuredBackups> = { prefix: 'aurora_backup_'
 ] };
 
 // prettier-ignore
-const RESTORE_METRICS: Table<() => RestoringStatus | undefined> = { prefix: 'aurora_storage_restore_', metrics: [
-  gauge('pages_left', 'Pages of an instant restore that this node has yet to fetch or pass over', (of) => (of()?.pagesTotal ?? 0) - (of()?.pagesDone ?? 0)),
-  gauge('waits', 'Whether the fill of an instant restore cannot continue', (of) => Number(Boolean(of()?.problem))),
+const RESTORE_METRICS: Table<RestoringStatus | undefined> = { prefix: 'aurora_storage_restore_', metrics: [
+  gauge('pages_left', 'Pages of an instant restore that this node has yet to fetch or pass over', (of) => (of?.pagesTotal ?? 0) - (of?.pagesDone ?? 0)),
+  gauge('waits', 'Whether the fill of an instant restore cannot continue', (of) => Number(Boolean(of?.problem))),
 ] };
 
 interface MeasuredPlacement {
@@ -235,13 +207,16 @@ export function metricsRegistry(measured: Measured): Registry {
   const registry = new Registry();
   registry.setDefaultLabels({ node: volume.config.nodeId, volume: volume.id });
   collectDefaultMetrics({ register: registry });
-  addMetrics(registry, STORAGE_METRICS, measured);
-  addMetrics(registry, GOSSIP_METRICS, volume.gossip);
-  addMetrics(registry, GC_METRICS, volume.history.gc);
-  addMetrics(registry, DISK_METRICS, volume.history.gc);
-  addMetrics(registry, BACKUP_METRICS, { backup: volume.backup, commitLsn: () => commitLsnOf(volume) });
+  addMetrics(registry, STORAGE_METRICS, () => measured);
+  addMetrics(registry, GOSSIP_METRICS, () => volume.gossip);
+  addMetrics(registry, GC_METRICS, () => volume.history.gc);
+  addMetrics(registry, DISK_METRICS, () => volume.history.gc);
+  addMetrics(registry, BACKUP_METRICS, () => ({
+    backup: volume.backup,
+    commitLsn: () => commitLsnOf(volume),
+  }));
   addMetrics(registry, RESTORE_METRICS, () => volume.status().restoring);
-  addMetrics(registry, PLACEMENT_METRICS, {
+  addMetrics(registry, PLACEMENT_METRICS, () => ({
     placement: () => node.placement.current,
     status: () => volume.status(),
     peers: () =>
@@ -249,7 +224,7 @@ export function metricsRegistry(measured: Measured): Registry {
         id,
         status: client?.isOpen && !isSuspected ? status : null,
       })),
-  });
+  }));
   addTlsMetrics(registry, STORAGE_METRICS.prefix, node.tls);
   return registry;
 }
@@ -257,25 +232,6 @@ export function metricsRegistry(measured: Measured): Registry {
 /** Returns NodeStatus.metrics. */
 export function statusMetrics(measured: Measured): Record<string, number> {
   return Object.fromEntries(Object.entries(IN_STATUS).map(([key, { value }]) => [key, value(measured)]));
-}
-
-export function addMetrics<Source>(
-  registry: Registry,
-  { prefix, metrics }: Table<Source>,
-  source: Source,
-): void {
-  for (const { type, name, help, value, label } of metrics) {
-    const labelNames = label === undefined ? [] : [label];
-    const options = { name: prefix + name, help, labelNames, registers: [registry], collect };
-    const metric = type === 'counter' ? new Counter(options) : new Gauge(options);
-    function collect(): void {
-      const samples = value(source);
-      metric.reset();
-      if (samples === null) metric.remove();
-      else if (typeof samples === 'number') metric.inc(samples);
-      else for (const [key, sample] of Object.entries(samples)) metric.inc({ [label!]: key }, sample);
-    }
-  }
 }
 
 function commitLsnOf(volume: Volume): Lsn {
