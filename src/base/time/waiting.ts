@@ -64,6 +64,29 @@ export async function within<T>(
   }
 }
 
+/** Asks now, and at each of the `events`. Returns false if `timeoutMs` pass, or `stop` fires, without a yes. */
+export async function untilTrue<E extends string>(
+  isDone: () => boolean,
+  emitter: Record<'on' | 'off', (event: NoInfer<E>, listener: () => void) => unknown>,
+  events: readonly E[],
+  timeoutMs: number,
+  stop?: AbortSignal,
+): Promise<boolean> {
+  if (isDone()) return true;
+  if (stop?.aborted) return false;
+  let check = (): void => undefined;
+  return within(
+    Math.max(timeoutMs, 0),
+    stop ? [stop] : [],
+    (over) =>
+      new Promise<boolean>((resolve) => {
+        check = () => void (isDone() && resolve(true));
+        for (const event of events) emitter.on(event, check);
+        over.addEventListener('abort', () => resolve(false));
+      }),
+  ).finally(() => events.forEach((event) => emitter.off(event, check)));
+}
+
 /** The result of `work`, or `instead` if that takes longer than `ms`. The work continues by itself. */
 export async function orAfter<T, U>(work: Promise<T>, ms: number, instead: U): Promise<T | U> {
   let timer: NodeJS.Timeout | undefined;

@@ -5,6 +5,7 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
+import { untilTrue } from '../../base/time/waiting.js';
 import {
   mayEnterIdleMode,
   mergeReports,
@@ -128,20 +129,8 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   }
 
   /** Waits until answers of nodes make `is` true, or until the timeout. Returns whether it is true. */
-  async heard(is: () => boolean, timeoutMs: number): Promise<boolean> {
-    if (is()) return true;
-    return new Promise<boolean>((resolve) => {
-      const done = (so: boolean): void => {
-        clearTimeout(timer);
-        this.off('update', check);
-        resolve(so);
-      };
-      const check = (): void => {
-        if (is()) done(true);
-      };
-      const timer = setTimeout(done, timeoutMs, false);
-      this.on('update', check);
-    });
+  heard(is: () => boolean, timeoutMs: number): Promise<boolean> {
+    return untilTrue(is, this, ['update'], timeoutMs);
   }
 
   close(): void {

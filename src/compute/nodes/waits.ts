@@ -2,10 +2,9 @@
  * How a starting compute waits for storage nodes: for the first connections, and until pages can be read as
  * of an LSN.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { notWaitedFor, untilTrue } from '../../base/time/waiting.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { untilStopped } from '../../base/time/waiting.js';
 import { cover, type Coverage } from './coverage.js';
 import type { StorageLinks } from './links.js';
 import { isVoter } from './voters.js';
@@ -76,35 +75,20 @@ export async function anyConnected(
   timeoutMs: number,
   stop: AbortSignal | undefined,
 ): Promise<void> {
-  let check = (): void => undefined;
-  const wait = async (isEnough: () => boolean, timeoutMs: number): Promise<void> => {
-    const over = new AbortController();
-    const enough = new Promise<void>((resolve) => {
-      check = () => isEnough() && resolve();
-      check();
-    });
-    try {
-      await untilStopped(Promise.race([enough, sleep(timeoutMs, undefined, { signal: over.signal })]), stop);
-    } finally {
-      over.abort();
-    }
+  const wait = async (isEnough: () => boolean, ms: number): Promise<void> => {
+    await untilTrue(isEnough, links, ['up', 'unusable'], ms, stop);
+    if (stop?.aborted) throw notWaitedFor(stop);
   };
-  const onEvent = (): void => check();
-  links.on('up', onEvent).on('unusable', onEvent);
-  try {
-    const all = links.endpoints.length;
-    await wait(() => links.connected().length > 0 || links.unusable.size === all, timeoutMs);
-    if (links.connected().length === 0)
-      throw (
-        [...links.unusable.values()][0] ??
-        new DbError('NODE_NONE_READABLE', 'no storage node can be reached', {
-          hint: 'Check the storage nodes with: aurora status',
-        })
-      );
-    const isAwaited = (id: string): boolean =>
-      isVoter(links, id) && !links.client(id) && !links.unusable.has(id);
-    await wait(() => !links.endpoints.some(({ id }) => isAwaited(id)), OTHERS_MS);
-  } finally {
-    links.off('up', onEvent).off('unusable', onEvent);
-  }
+  const all = links.endpoints.length;
+  await wait(() => links.connected().length > 0 || links.unusable.size === all, timeoutMs);
+  if (links.connected().length === 0)
+    throw (
+      [...links.unusable.values()][0] ??
+      new DbError('NODE_NONE_READABLE', 'no storage node can be reached', {
+        hint: 'Check the storage nodes with: aurora status',
+      })
+    );
+  const isAwaited = (id: string): boolean =>
+    isVoter(links, id) && !links.client(id) && !links.unusable.has(id);
+  await wait(() => !links.endpoints.some(({ id }) => isAwaited(id)), OTHERS_MS);
 }

@@ -13,7 +13,7 @@ import { writerIdOf } from '../../engine/computes/types.js';
 import { majorOf } from '../../engine/majors.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { enoughAnswers } from '../../base/time/waiting.js';
+import { enoughAnswers, untilTrue } from '../../base/time/waiting.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 export interface Election {
@@ -173,35 +173,17 @@ function isOutdated(config: QuorumConfig, links: StorageLinks): boolean {
 
 /** Waits until enough nodes for an election are connected, or the volume's membership has changed. */
 async function enoughNodes(links: StorageLinks, config: QuorumConfig, deadline: number): Promise<void> {
-  const enough = (): boolean =>
-    isOutdated(config, links) || connectedVoters(links, config) >= config.electQuorum;
-  if (enough()) return;
-  await new Promise<void>((resolve, reject) => {
-    const done = (err?: DbError): void => {
-      clearTimeout(timer);
-      links.off('up', onUp);
-      links.off('configuration', onUp);
-      links.off('unusable', onUnusable);
-      if (err) reject(err);
-      else resolve();
-    };
-    const onUp = (): void => {
-      if (enough()) done();
-    };
+  let refusal: DbError | undefined;
+  const isDecided = (): boolean => {
+    if (isOutdated(config, links) || connectedVoters(links, config) >= config.electQuorum) return true;
     // One node that refuses us is no reason to give up as long as the others can elect us.
-    const onUnusable = (): void => {
-      const refused = [...links.unusable].filter(([nodeId]) => config.isVoter(nodeId));
-      if (config.voters.length - refused.length < config.electQuorum) done(refused.at(-1)![1]);
-    };
-    const timer = setTimeout(
-      () => done(quorumLost(links, config, 0)),
-      Math.max(deadline - performance.now(), 0),
-    );
-    links.on('up', onUp);
-    links.on('configuration', onUp);
-    links.on('unusable', onUnusable);
-    onUnusable();
-  });
+    const refused = [...links.unusable].filter(([nodeId]) => config.isVoter(nodeId));
+    if (config.voters.length - refused.length < config.electQuorum) refusal = refused.at(-1)![1];
+    return refusal !== undefined;
+  };
+  if (!(await untilTrue(isDecided, links, ['up', 'configuration', 'unusable'], deadline - performance.now())))
+    throw quorumLost(links, config, 0);
+  if (refusal) throw refusal;
 }
 
 function connectedVoters(links: StorageLinks, config: QuorumConfig): number {
