@@ -18,7 +18,6 @@ export interface PgbenchResult extends Pick<LoadResult, 'tps' | 'latencyMs' | 't
 export interface PgbenchLoad {
   readonly clients: number;
   readonly seconds: number;
-  readonly selectOnly?: boolean;
   /** Transactions a second; default: as many as it can. */
   readonly rate?: number;
   /** A script instead of TPC-B. */
@@ -75,9 +74,8 @@ function summaryOf(out: string): PgbenchResult {
 
 /** Runs a load without a log of its transactions, so it has only means. */
 export async function load(target: Target, options: PgbenchLoad): Promise<PgbenchResult> {
-  const { clients, selectOnly, script = '', signal } = options;
+  const { clients, script = '', signal } = options;
   const args = argumentsOf(options, Math.min(THREADS, clients));
-  if (selectOnly) args.push('-S');
   return summaryOf(await pgbench(target, args, { signal, input: script }));
 }
 

@@ -11,7 +11,7 @@ import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../base/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../base/daemon/daemon-log.js';
 import { writeOwnPid } from '../base/daemon/pid-file.js';
-import { mayBegin } from '../base/daemon/spare.js';
+import { mayBegin, sendToParent } from '../base/daemon/spare.js';
 import { cleanOwnEnvironment } from '../base/daemon/environment.js';
 import { exitWithoutWriting, holdOwnDirectory } from '../base/daemon/held-directory.js';
 import { recordUnwanted } from '../base/daemon/wanted-file.js';
@@ -73,7 +73,7 @@ export async function run(args: readonly string[]): Promise<number> {
     });
     if (config.past?.session) endWithStarter(daemon);
     const onReady = (): void =>
-      void sendToStarter({ type: 'ready', pid: process.pid, past: daemon!.status().past });
+      void sendToParent({ type: 'ready', pid: process.pid, past: daemon!.status().past });
     for (let next = await daemon.serve(onReady); next; next = await daemon.serve(onReady))
       daemon = await start(next);
     checkPlace();
@@ -88,7 +88,7 @@ export async function run(args: readonly string[]): Promise<number> {
     const code = err instanceof DbError ? err.code : 'INTERNAL';
     log.fatal({ code, stack: err instanceof DbError ? undefined : (err as Error).stack }, errorMessage(err));
     if (code === 'EPOCH_FENCED') stayDown();
-    await sendToStarter({
+    await sendToParent({
       type: 'failed',
       code,
       message: errorMessage(err),
@@ -107,11 +107,6 @@ export async function run(args: readonly string[]): Promise<number> {
 function endWithStarter(daemon: Pick<PointInTimeDaemon, 'stop'>): void {
   process.once('disconnect', () => daemon.stop('immediate'));
   if (!process.connected) daemon.stop('immediate');
-}
-
-/** The parent may have exited (start --no-wait). The message is then dropped, which is not an error. */
-async function sendToStarter(message: object): Promise<void> {
-  if (process.connected) await new Promise<void>((resolve) => process.send!(message, () => resolve()));
 }
 
 if (process.argv[1] && import.meta.url === pathToFileURL(process.argv[1]).href)

@@ -106,6 +106,8 @@ const configuration = json<Configuration | null>((value) =>
   value === null ? null : parseConfiguration(value),
 );
 const relFields = { spcOid: u32, dbOid: u32, relNumber: u32, fork: u8 };
+const pageRun = { ...relFields, blkno: u32, count: u32, lsn };
+const slruRun = { slru: str, blkno: u32, count: u32, lsn };
 
 // Handshake: Hello, Challenge, Authenticate, Welcome; see auth.ts.
 export const Hello = message(1, 'Hello', {
@@ -218,11 +220,11 @@ export const GetLogTail = message(50, 'GetLogTail', { epoch: u64 });
 export const LogTail = message(51, 'LogTail', { recordStart: lsn, recordEnd: lsn, logEnd: lsn });
 
 // Pages, and the other parts of a compute's data directory.
-export const GetPages = message(64, 'GetPages', { ...relFields, blkno: u32, count: u32, lsn });
+export const GetPages = message(64, 'GetPages', pageRun);
 export const Pages = message(65, 'Pages', { bytes: rest });
 export const GetSlruPages = message(66, 'GetSlruPages', { slru: str, pageno: u32, count: u32, lsn });
 // For traces.
-export const GetTimedPages = message(90, 'GetTimedPages', { ...relFields, blkno: u32, count: u32, lsn });
+export const GetTimedPages = message(90, 'GetTimedPages', pageRun);
 export const GetTimedSlruPages = message(91, 'GetTimedSlruPages', {
   slru: str,
   pageno: u32,
@@ -297,8 +299,8 @@ export const VersionCountsOf = message(83, 'VersionCounts', {
 // The state as of one LSN, for a node to be rebuilt from; see engine/pages/upkeep/base.ts.
 /** Forks and facts; the answer comes in Parts, see codecs.ts. */
 export const GetBaseRows = message(77, 'GetBaseRows', { lsn });
-export const GetBasePages = message(78, 'GetBasePages', { ...relFields, blkno: u32, count: u32, lsn });
-export const GetBaseSlruPages = message(79, 'GetBaseSlruPages', { slru: str, blkno: u32, count: u32, lsn });
+export const GetBasePages = message(78, 'GetBasePages', pageRun);
+export const GetBaseSlruPages = message(79, 'GetBaseSlruPages', slruRun);
 const baseImage = struct('BaseImage', { blkno: u32, version: lsn, image: bytes });
 export const BasePages = message(80, 'BasePages', { images: list(baseImage) });
 
@@ -355,8 +357,8 @@ export const RenewLease = message(112, 'RenewLease', { name: str, lsn, release: 
 export const LeaseHeld = message(113, 'LeaseHeld', { horizon: lsn, ttlMs: u32 });
 
 // The page scrub, between nodes; see engine/pages/upkeep/scrub.ts.
-export const GetPageDigests = message(152, 'GetPageDigests', { ...relFields, blkno: u32, count: u32, lsn });
-export const GetSlruDigests = message(153, 'GetSlruDigests', { slru: str, blkno: u32, count: u32, lsn });
+export const GetPageDigests = message(152, 'GetPageDigests', pageRun);
+export const GetSlruDigests = message(153, 'GetSlruDigests', slruRun);
 const blockNumber = struct('BlockNumber', { blkno: u32 });
 /** CRC-32C of each page, little-endian, and the blocks that cannot be built. */
 export const PageDigests = message(154, 'PageDigests', { unreadable: list(blockNumber), crcs: rest });
@@ -546,18 +548,9 @@ const knownVersion = struct('KnownVersion', { version: lsn });
  * Like GetBasePages, for a node that shares pages: `known` has its version of each page, 0: none. Answered
  * with BasePages, without the pages that are the same; a known page that was never written has version 0.
  */
-export const GetChangedPages = message(215, 'GetChangedPages', {
-  ...relFields,
-  blkno: u32,
-  count: u32,
-  lsn,
-  known: list(knownVersion),
-});
+export const GetChangedPages = message(215, 'GetChangedPages', { ...pageRun, known: list(knownVersion) });
 export const GetChangedSlruPages = message(216, 'GetChangedSlruPages', {
-  slru: str,
-  blkno: u32,
-  count: u32,
-  lsn,
+  ...slruRun,
   known: list(knownVersion),
 });
 

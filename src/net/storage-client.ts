@@ -230,9 +230,8 @@ export class StorageClient extends RequestClient {
 
   /**
    * The running checkpoint at `lsn`, which must be a record end of the node's WAL; works beyond applied, up
-   * to the WAL's end.
+   * to the WAL's end. Throws VOLUME_OTHER_POSTGRES: no data directory or copy is made without this state.
    */
-  /** Throws VOLUME_OTHER_POSTGRES: no data directory or copy is made without this state. */
   async controlState(request: { lsn: Lsn }, timeoutMs?: number): Promise<ControlState> {
     const { state } = await this.request(m.GetControlState, request, m.ControlStateAt, timeoutMs);
     majorOf(state, `the volume on storage node ${this.nodeId}`);
@@ -518,20 +517,10 @@ export class StorageClient extends RequestClient {
   /** Checksums of the pages of a run as of `at`. Throws PAGE_GONE_BY_GC, NODE_BEHIND. */
   async pageDigests(run: ScrubRun, at: Lsn, timeoutMs?: number): Promise<RunDigest> {
     const { first: blkno, count } = run;
-    const { crcs, unreadable } =
-      run.kind === 'slru'
-        ? await this.request(
-            m.GetSlruDigests,
-            { slru: run.slru, blkno, count, lsn: at },
-            m.PageDigests,
-            timeoutMs,
-          )
-        : await this.request(
-            m.GetPageDigests,
-            { ...run.rel, fork: run.fork, blkno, count, lsn: at },
-            m.PageDigests,
-            timeoutMs,
-          );
+    const blocks = { blkno, count, lsn: at };
+    const { crcs, unreadable } = await (run.kind === 'slru'
+      ? this.request(m.GetSlruDigests, { slru: run.slru, ...blocks }, m.PageDigests, timeoutMs)
+      : this.request(m.GetPageDigests, { ...run.rel, fork: run.fork, ...blocks }, m.PageDigests, timeoutMs));
     if (crcs.length !== 4 * count)
       throw new DbError(
         'NET_PROTOCOL',

@@ -22,7 +22,7 @@ import { replaceFileNow } from '../base/replace-file.js';
 import { daemonLogger, logCrashes, LogOutput } from '../base/daemon/daemon-log.js';
 import { exitWithoutWriting, HeldDirectory, holdOwnDirectory } from '../base/daemon/held-directory.js';
 import { writeOwnPid, PID_FILE_VARIABLE } from '../base/daemon/pid-file.js';
-import { mayBegin } from '../base/daemon/spare.js';
+import { mayBegin, sendToParent } from '../base/daemon/spare.js';
 import { loadStorageConfig, unknownStorageSettings } from './config.js';
 import { LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from './directories.js';
 import { StorageNode } from './node/node.js';
@@ -119,14 +119,6 @@ export async function run(args: readonly string[]): Promise<number> {
     logger.fatal({ err }, `storage node failed: ${errorMessage(err)}`);
     return 70;
   }
-}
-
-/**
- * Resolves when the parent has the message, or at once without a parent: the node starts even if the command
- * has stopped waiting.
- */
-async function sendToParent(message: object): Promise<void> {
-  if (process.connected) await new Promise<void>((resolve) => process.send!(message, () => resolve()));
 }
 
 async function notifyReady(readyFile: string, port: number): Promise<void> {

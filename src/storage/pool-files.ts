@@ -2,6 +2,7 @@
 import fs from 'node:fs';
 import { freemem, totalmem } from 'node:os';
 import path from 'node:path';
+import { unlessAbsentNow } from '../base/absent-files.js';
 import { statDiskNow } from '../net/disk-space.js';
 
 export const SHARED_MEMORY = '/dev/shm';
@@ -127,12 +128,7 @@ function statOf(directory: string): fs.Stats | undefined {
 }
 
 export function openIfExists(file: string): number | null {
-  try {
-    return fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_NOFOLLOW);
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw err;
-  }
+  return unlessAbsentNow(() => fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_NOFOLLOW), null);
 }
 
 export function readAt(fd: number, offset: number, length: number): Buffer {

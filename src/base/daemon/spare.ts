@@ -1,4 +1,4 @@
-/** A daemon's side of being spawned before its start; see cluster/daemons/spare-process.ts. */
+/** A daemon's side of its start: waiting for it, and telling the parent how it went; see cluster/daemons/spare-process.ts. */
 import { isOwnPidRecorded, SPARE_VARIABLE } from './pid-file.js';
 
 /**
@@ -17,4 +17,9 @@ export async function mayBegin(load?: () => Promise<unknown>): Promise<boolean> 
   });
   await load?.();
   return told;
+}
+
+/** The parent may have exited (start --no-wait). The message is then dropped, which is not an error. */
+export async function sendToParent(message: object): Promise<void> {
+  if (process.connected) await new Promise<void>((resolve) => process.send!(message, () => resolve()));
 }

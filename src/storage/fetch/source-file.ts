@@ -4,6 +4,7 @@
  */
 import { readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
+import { jsonOrNull } from '../../base/absent-files.js';
 import type { BaseManifest } from '../../archive/base/page-index.js';
 import type { StorePlace } from '../../archive/stores/open.js';
 import { DbError, errorMessage, isAbsent } from '../../base/errors.js';
@@ -39,7 +40,7 @@ export function loadPageSource(nodeDir: string): PageSourceFile | null {
     if (isAbsent(cause)) return null;
     throw unusablePageSource(nodeDir, errorMessage(cause));
   }
-  const source = parsed(text);
+  const source = jsonOrNull<Partial<PageSourceFile>>(text); // the parser's message may quote a secret
   const { mode, place, volumeId, base, pin } = source ?? {};
   const isValid =
     (mode === 'fill' || mode === 'on-demand') &&
@@ -47,15 +48,6 @@ export function loadPageSource(nodeDir: string): PageSourceFile | null {
     Array.isArray(base?.index);
   if (guard('damaged file of a restore', !isValid)) throw unusablePageSource(nodeDir, 'it is damaged');
   return source as PageSourceFile;
-}
-
-/** The parser's message is dropped, because it may quote a secret. */
-function parsed(text: string): Partial<PageSourceFile> | null {
-  try {
-    return JSON.parse(text) as Partial<PageSourceFile> | null;
-  } catch {
-    return null;
-  }
 }
 
 export function unusablePageSource(nodeDir: string, why: string): DbError {

@@ -9,6 +9,7 @@ import { exec } from 'node:child_process';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import { jsonOrNull } from '../../../base/absent-files.js';
 import { DbError, errnoWords, isAbsent } from '../../../base/errors.js';
 import { agentTrusting, exchange, failureOf, type HttpRequest } from './http.js';
 import { textOf } from './answers.js';
@@ -297,13 +298,7 @@ interface Answer {
 }
 
 function keysIn(json: string, where: string): EndingKeys {
-  let answer: Answer | null = null;
-  try {
-    answer = JSON.parse(json) as Answer | null;
-  } catch {
-    // checked() reports it, without quoting the text
-  }
-  return checked(answer ?? {}, where);
+  return checked(jsonOrNull<Answer>(json) ?? {}, where);
 }
 
 function checked(answer: Answer, where: string): EndingKeys {
