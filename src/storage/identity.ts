@@ -255,10 +255,7 @@ export class Identity {
 
   /** This node's part in the members' document. */
   get document(): RegisterMemory {
-    return {
-      load: () => (this.get.get('document') ? this.read<RegisterRecord | null>('document') : null),
-      save: (record) => this.write('document', record),
-    };
+    return this.memory('document', null);
   }
 
   /**
@@ -281,25 +278,16 @@ export class Identity {
 
   /** The history window that a command has set for all nodes; with version 0, the one that the peers began with. */
   get window(): Memory<HistoryWindow> {
-    return {
-      load: () => (this.get.get('historyWindow') ? this.read<HistoryWindow>('historyWindow') : null),
-      save: (window) => this.write('historyWindow', window),
-    };
+    return this.memory('historyWindow', null);
   }
 
   get shortened(): Memory<Shortened> {
-    return {
-      load: () => (this.get.get('shortened') ? this.read<Shortened>('shortened') : null),
-      save: (shortened) => this.write('shortened', shortened),
-    };
+    return this.memory('shortened', null);
   }
 
   /** It is kept in the home volume only. */
   get restoringPeers(): Memory<readonly RestoringPeer[], never> {
-    return {
-      load: () => (this.get.get('restoringPeers') ? this.read<RestoringPeer[]>('restoringPeers') : []),
-      save: (peers) => this.write('restoringPeers', peers),
-    };
+    return this.memory<readonly RestoringPeer[], never>('restoringPeers', []);
   }
 
   /** The last scrub of this volume's pages. */
@@ -312,14 +300,18 @@ export class Identity {
 
   /** The newest placement that this node knows. It is kept in the home volume only. */
   get placement(): Memory<Placement> {
-    return {
-      load: () => (this.get.get('placement') ? this.read<Placement>('placement') : null),
-      save: (placement) => this.write('placement', placement),
-    };
+    return this.memory('placement', null);
   }
 
   close(): void {
     this.db.close();
+  }
+
+  private memory<T, Absent>(key: string, absent: NoInfer<T> | Absent): Memory<T, Absent> {
+    return {
+      load: () => (this.get.get(key) ? this.read<T>(key) : absent),
+      save: (value) => this.write(key, value),
+    };
   }
 
   private read<T>(key: string): T {
