@@ -110,21 +110,28 @@ export class PipeSink implements Sink {
   private readonly inner: StreamSink;
   private readonly ended: Promise<ShellStatus>;
   private readonly stdin: Writable;
+  private failure: Error | null = null;
 
-  constructor(command: string, io: PsqlIo) {
+  /** `unread`: what write() does once the command has stopped reading. A pager may do that, but COPY would lose rows. */
+  constructor(
+    command: string,
+    io: PsqlIo,
+    private readonly unread: 'discard' | 'throw' = 'discard',
+  ) {
     const child = spawn('/bin/sh', ['-c', shellCommand(command)], {
       argv0: 'sh',
       stdio: childStdio(io, 'pipe'),
       env: io.env,
     });
     this.stdin = child.stdin!;
-    this.stdin.on('error', () => this.stdin.destroy()); // the command stopped reading: the rest goes nowhere, as with a pager
+    this.stdin.on('error', (err) => (this.failure = err));
     this.inner = new StreamSink(this.stdin);
     this.ended = childStatus(child, io);
   }
 
   write(data: string | Buffer): void {
     if (!this.stdin.destroyed) this.inner.write(data);
+    else if (this.unread === 'throw') throw this.failure ?? new Error('Broken pipe');
   }
 
   drained(): Promise<void> {

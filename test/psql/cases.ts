@@ -317,6 +317,10 @@ const copies: Case[] = [
     `create table t_c (a int, b text);\n\\copy t_c from data.txt\n\\copy t_c (a, b) from 'data.csv' with (format csv)\nselect * from t_c order by a;\n\\copy t_c to out.txt\n\\! cat out.txt\n\\copy (select a from t_c where b <> 'x' order by a) to stdout csv header\n\\copy t_c from program 'echo 9 && exit 3' csv\n\\copy t_c to program 'sort -r'\n\\copy t_c from nosuch.txt\n\\copy t_c from folder\n\\copy t_c\n\\copy\n\\copy t_c sideways x\ndrop table t_c;\n`,
   ),
   script(
+    '\\copy to a program that stops reading',
+    `\\copy (select generate_series(1, 500000)) to program 'head -1'\n\\echo after\n`,
+  ),
+  script(
     '\\copy from stdin',
     `create table t_c (a int);\n\\copy t_c from stdin\n1\n2\n\\.\n\\copy t_c from pstdin\n3\n\\.\nselect count(*) from t_c;\n\\copy t_c to pstdout\ndrop table t_c;\n`,
   ),

@@ -179,7 +179,7 @@ async function copyTo(session: Session, args: CopyArguments, sql: string): Promi
   if (args.file === null)
     return sendQuery(session, sql, args.isOwnStream ? { copySink: session.stdout } : {});
   if (args.isProgram) {
-    const sink = new PipeSink(args.file, session.io);
+    const sink = new PipeSink(args.file, session.io, 'throw');
     const ok = await sendQuery(session, sql, { copySink: sink });
     return programEnded(session, args.file, await sink.close()) && ok;
   }
