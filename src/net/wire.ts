@@ -128,7 +128,7 @@ export function list<S extends Shape>(item: Struct<S>): VarField<Of<S>[]> {
   return {
     kind: 'var',
     prefix: 4,
-    toBytes: (items) => Buffer.concat(items.map((value) => item.encode(value))),
+    toBytes: (items) => item.encodeAll(items),
     fromBytes: (b) => {
       const out: Of<S>[] = [];
       let at = 0;
@@ -146,6 +146,8 @@ export interface Struct<S extends Shape> {
   readonly name: string;
   /** Encodes after `headroom` bytes that the caller fills (the frame header). */
   encode(value: Of<S>, headroom?: number): Buffer;
+  /** Encodes the values back to back, and copies the bytes of each only once. */
+  encodeAll(values: readonly Of<S>[]): Buffer;
   /** Decodes the whole of `buf` from `at` on. Throws WIRE_SHORT, WIRE_TRAILING, WIRE_BAD_VALUE. */
   decode(buf: Buffer, at?: number): Of<S>;
   /** Decodes one struct and says where it ended. */
@@ -187,43 +189,50 @@ export function struct<S extends Shape>(name: string, shape: S): Struct<S> {
     return out as Of<S>;
   }
 
-  return {
-    name,
-    encode(value, headroom = 0) {
-      const given = value as Record<string, unknown>;
-      const parts: (Buffer | null)[] = [];
-      let size = headroom;
-      for (let i = 0; i < fields.length; i++) {
-        const key = keys[i]!;
-        const field = fields[i]!;
-        if (field.kind === 'fixed') {
-          size += field.size;
-          parts.push(null);
-        } else {
-          const part = field.toBytes(given[key]);
-          if (field.prefix === 2 && part.length > 0xffff)
-            throw new DbError('WIRE_BAD_VALUE', `${name}.${key}: ${part.length} bytes, at most 65535`);
-          size += field.prefix + part.length;
-          parts.push(part);
-        }
+  /** Returns the size of a value, and appends the bytes of its variable fields to `parts`. */
+  function measure(given: Record<string, unknown>, parts: Buffer[]): number {
+    let size = 0;
+    for (let i = 0; i < fields.length; i++) {
+      const field = fields[i]!;
+      if (field.kind === 'fixed') {
+        size += field.size;
+        continue;
       }
-      const out = Buffer.allocUnsafe(size); // every byte after the headroom is written below
-      let at = headroom;
+      const part = field.toBytes(given[keys[i]!]);
+      if (field.prefix === 2 && part.length > 0xffff)
+        throw new DbError('WIRE_BAD_VALUE', `${name}.${keys[i]}: ${part.length} bytes, at most 65535`);
+      size += field.prefix + part.length;
+      parts.push(part);
+    }
+    return size;
+  }
+
+  function write(values: readonly Record<string, unknown>[], headroom: number): Buffer {
+    const parts: Buffer[] = [];
+    let size = headroom;
+    for (let n = 0; n < values.length; n++) size += measure(values[n]!, parts);
+    const out = Buffer.allocUnsafe(size); // every byte after the headroom is written below
+    for (let n = 0, at = headroom, next = 0; n < values.length; n++)
       for (let i = 0; i < fields.length; i++) {
         const field = fields[i]!;
         if (field.kind === 'fixed') {
-          field.put(out, at, given[keys[i]!]);
+          field.put(out, at, values[n]![keys[i]!]);
           at += field.size;
           continue;
         }
-        const part = parts[i]!;
+        const part = parts[next++]!;
         if (field.prefix === 2) out.writeUInt16LE(part.length, at);
         else if (field.prefix === 4) out.writeUInt32LE(part.length, at);
         at += field.prefix;
         at += part.copy(out, at);
       }
-      return out;
-    },
+    return out;
+  }
+
+  return {
+    name,
+    encode: (value, headroom = 0) => write([value], headroom),
+    encodeAll: (values) => write(values, 0),
     decode(buf, at = 0) {
       const value = read(buf, at);
       if (end !== buf.length)
