@@ -169,13 +169,32 @@ export function formatRecord(rec: WalRecord): string {
   return lineWith(rec, descriptionOf(rec));
 }
 
+/** The beginning of the last line. Bulk WAL repeats it, and its many short pieces take long to join. */
+let head = { rmid: -1, own: 0, total: 0, xid: 0, text: '' };
+
+function headOf(rec: WalRecord): string {
+  const { rmid, xid } = rec;
+  const total = rec.raw.length;
+  const own = total - imageBytes(rec);
+  if (rmid === head.rmid && own === head.own && total === head.total && xid === head.xid) return head.text;
+  const lengths = `${String(own).padStart(6)}/${String(total).padStart(6)},`;
+  // Unlike a template, join() returns one piece.
+  const words = [
+    'rmgr:',
+    rmgrName(rmid).padEnd(11),
+    'len (rec/tot):',
+    lengths,
+    'tx:',
+    String(xid).padStart(10),
+  ];
+  head = { rmid, own, total, xid, text: words.join(' ') };
+  return head.text;
+}
+
 /** Like formatRecord(), with the caller's form of the record's description. */
 export function lineWith(rec: WalRecord, desc: string): string {
-  const own = String(rec.raw.length - imageBytes(rec)).padStart(6);
-  const total = String(rec.raw.length).padStart(6);
   let line =
-    `rmgr: ${rmgrName(rec.rmid).padEnd(11)} len (rec/tot): ${own}/${total}, tx: ${String(rec.xid).padStart(10)}, ` +
-    `lsn: ${paddedLsn(rec.startLsn)}, prev ${paddedLsn(rec.prevLsn)}, ` +
+    `${headOf(rec)}, lsn: ${paddedLsn(rec.startLsn)}, prev ${paddedLsn(rec.prevLsn)}, ` +
     `desc: ${recordTypeName(rec.rmid, rec.info)} ${desc}`;
   for (const block of rec.blocks) line += shortBlockRef(block);
   return line;
