@@ -49,7 +49,7 @@ export function nextStamp(...earlier: readonly (number | undefined)[]): number {
   return Math.max(Date.now(), ...earlier.map((one = 0) => one + 1));
 }
 
-/** Whether a base backup began after a request. */
+/** Whether a base backup has all that was committed at the time of a request. */
 export function answers(
   { request }: { readonly request: number },
   { baseAfterMs }: Pick<BackupSettings, 'baseAfterMs'>,

@@ -162,6 +162,7 @@ describe('when the backup destination loses objects,', function () {
     );
     const short = await writeOldBase(store, {
       ...newest,
+      request: () => newest.request,
       rows: async () => rows,
       parts: async () => parts,
       images: (step) => reader.pages(step),

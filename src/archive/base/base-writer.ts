@@ -30,7 +30,8 @@ export interface BaseSource {
   readonly fileSecret: string | null;
   /** See BaseManifest. */
   readonly copies?: number | undefined;
-  readonly request?: number | undefined;
+  /** Asked when the base backup is complete. */
+  readonly request?: (() => number) | undefined;
   rows(): Promise<readonly BaseRow[]>;
   /** Lists all relation forks and all ranges of SLRU pages that those rows name. */
   parts(): Promise<readonly RebuildStep[]>;
@@ -114,7 +115,7 @@ export class BaseWriter {
       committedAt: source.committedAt,
       startedAt: this.startedAt.toISOString(),
       finishedAt: new Date().toISOString(),
-      request: source.request ?? 0,
+      request: source.request?.() ?? 0,
       control: source.control,
       rows,
       index: this.index.objects,

@@ -345,7 +345,7 @@ export interface BaseManifest {
   readonly committedAt: number;
   readonly startedAt: string;
   readonly finishedAt: string;
-  /** BackupSettings.baseAfterMs when it began. */
+  /** The latest BackupSettings.baseAfterMs whose commits it has. */
   readonly request: number;
   readonly control: ControlState;
   /** Forks and facts (net/codecs.ts). */

@@ -417,6 +417,7 @@ export class BackupRun {
     const { parts, settings } = this;
     await parts.catchUp(parts.committedLsn(), CATCH_UP_MS);
     const { appliedLsn: at, holdings } = parts.pages;
+    const previous = this.destination.newest;
     const { signal } = this.stopping;
     const holders = new HolderPages(at, {
       nodeId: parts.nodeId,
@@ -434,13 +435,14 @@ export class BackupRun {
         committedAt: await parts.committedAt(at),
         fileSecret: settings.key === null ? null : parts.fileSecret().toString('hex'),
         copies: parts.copies(),
-        request: settings.baseAfterMs,
+        // While nothing is committed, another first base backup would only repeat this one.
+        request: () => (!previous && parts.committedLsn() === at ? this.settings : settings).baseAfterMs,
         holders,
         archived: () => this.archived(at),
         committedLsn: parts.committedLsn,
         onStep: () => signal.throwIfAborted(),
       });
-      this.writer = new BaseWriter(this.opened.store, source, this.destination.newest);
+      this.writer = new BaseWriter(this.opened.store, source, previous);
       const groups = holdings.striping ? allGroups(holdings.striping) : [];
       const lacked = groups.filter((group) => holdings.state(group) !== 'held');
       // In idle mode the node would take long to open a branch on its peers.

@@ -32,7 +32,7 @@ export interface NodeStateOptions {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   readonly copies?: number | undefined;
-  readonly request?: number | undefined;
+  readonly request?: BaseSource['request'];
   readonly holders: Pick<HolderPages, 'fetch'>;
   archived(): Promise<void>;
   /** The end of the committed WAL. Default: it does not grow. */
@@ -46,7 +46,7 @@ export class NodeState implements BaseSource {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   readonly copies: number | undefined;
-  readonly request: number | undefined;
+  readonly request: BaseSource['request'];
   readonly archived: () => Promise<void>;
   private owedMs = 0;
   private seenLsn: Lsn | undefined;
