@@ -9,6 +9,8 @@ import type { PlainPostgres } from '../../lab/servers/plain-postgres.js';
 import type { System } from '../runner.js';
 
 const IDLE_MS = 300;
+/** A node's paced work, such as the check of its WAL after each start, goes on for long, and takes a tenth of a processor. */
+const IDLE_SHARE = 0.15;
 const PSQL_FLAGS = ['-X', '-v', 'ON_ERROR_STOP=1'];
 
 export class Site implements System {
@@ -28,7 +30,7 @@ export class Site implements System {
   }
 
   rest(): Promise<void> {
-    return this.cluster ? this.cluster.rest(IDLE_MS) : this.server.rest();
+    return this.cluster ? this.cluster.rest(IDLE_MS, IDLE_SHARE) : this.server.rest();
   }
 
   write(file: string, content: string): Promise<void> {

@@ -159,10 +159,10 @@ export class BuildCluster {
     await until(() => this.hasApplied(), { ...BEHIND, signal: this.signal });
   }
 
-  /** Waits until the nodes have applied all WAL, and have then been idle for `forMs`. */
-  async rest(forMs = 500): Promise<void> {
+  /** Waits until the nodes have applied all WAL, and have then used at most `shareEach` of a processor for `forMs`. */
+  async rest(forMs = 500, shareEach = IDLE_SHARE): Promise<void> {
     const { signal, say } = this;
-    const share = IDLE_SHARE * this.nodePids.length;
+    const share = shareEach * this.nodePids.length;
     await until(
       async () => {
         // This comes first because it costs the nodes nothing, as asking for their status does.
