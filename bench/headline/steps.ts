@@ -183,7 +183,7 @@ export const headlineSteps = (bench: LabBench, size: Size): Step<Measured>[] => 
   operation('wake', wakeMs),
   {
     ...operation('failover', (server) => (server instanceof BuildCluster ? failoverMs(bench, server) : null)),
-    // A primary that has slept has a door, which would restart it before a replica takes over.
+    // A primary that has slept has an activator, which would restart it before a replica takes over.
     async prepare({ server }) {
       if (!(server instanceof BuildCluster)) return;
       await server.stopPrimary();

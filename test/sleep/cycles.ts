@@ -21,7 +21,7 @@ export const EVENTS = [
   'kill the daemon while it stops',
   'kill the daemon while it starts',
   'kill PostgreSQL',
-  'kill the door',
+  'kill the activator',
 ] as const;
 export type Event = (typeof EVENTS)[number];
 
@@ -84,7 +84,7 @@ export class Cycles {
         await this.visit(false);
         await this.suspend();
         break;
-      case 'kill the door':
+      case 'kill the activator':
         await this.killActivator(pid);
         break;
     }
@@ -123,8 +123,8 @@ export class Cycles {
   }
 
   private async killNext(afterMs: number): Promise<void> {
-    const door = this.cluster.computePid();
-    const { pid } = await this.statusWhen('the next daemon answers', (status) => status.pid !== door);
+    const activator = this.cluster.computePid();
+    const { pid } = await this.statusWhen('the next daemon answers', (status) => status.pid !== activator);
     await sleep(afterMs);
     await kill(pid);
   }

@@ -42,8 +42,8 @@ async function soak(branch: TestCluster, index: number): Promise<Cycles> {
   const budget = new Budget();
   for (let i = 1; !budget.isOver && !hasFailed && interrupt.caught === null; i++) {
     const event = DRAWN[random.below(DRAWN.length)]!;
-    const door = branch.computePid();
-    const beforeMs = withEndedChildrenMs(door);
+    const activator = branch.computePid();
+    const beforeMs = withEndedChildrenMs(activator);
     try {
       await cycles.run(event);
       if (i % CHECK_EVERY === 0) await cycles.check();
@@ -52,7 +52,7 @@ async function soak(branch: TestCluster, index: number): Promise<Cycles> {
       console.error(await branch.logs(40));
       throw new Error(`SEED=${SEED}: branch ${index} failed in its cycle ${i}, "${event}"`, { cause });
     }
-    computesMs += Math.max(0, withEndedChildrenMs(door) - beforeMs);
+    computesMs += Math.max(0, withEndedChildrenMs(activator) - beforeMs);
     counts.set(event, counts.get(event)! + 1);
   }
   await cycles.check();
