@@ -1,6 +1,7 @@
 /** A file that is valid JSON may still be damaged. */
 import assert from 'node:assert/strict';
-import { parseStored, TEXT, TEXTS, withFields } from '../../src/base/stored-json.js';
+import { TEXT } from '../../src/base/rules.js';
+import { parseStored, TEXTS, withFields } from '../../src/base/stored-json.js';
 
 describe('a stored JSON file', () => {
   const parse = (text: string): unknown =>

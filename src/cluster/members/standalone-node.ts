@@ -8,7 +8,8 @@ import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage } from '../../base/errors.js';
 import { replaceFileNow } from '../../base/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
+import { TEXT, whole } from '../../base/rules.js';
+import { parseStored, withFields } from '../../base/stored-json.js';
 import { signalTo } from '../../base/daemon/pid-file.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import type { NodeStatus } from '../../net/node-status.js';
@@ -63,7 +64,7 @@ export function isLoneNode(dir: string): boolean {
 /** Throws CLUSTER_NODE when it cannot be read. */
 export function readLoneNode(dir: string): LoneNode {
   try {
-    const schema = withFields({ volumeId: TEXT, nodeId: TEXT, port: { type: 'integer' }, secretFile: TEXT });
+    const schema = withFields({ volumeId: TEXT, nodeId: TEXT, port: whole(0), secretFile: TEXT });
     return parseStored(readFileSync(fileOf(dir), 'utf8'), schema, () => new Error('it is damaged'));
   } catch (cause) {
     throw new DbError('CLUSTER_NODE', `could not read ${fileOf(dir)}: ${errorMessage(cause)}`, { cause });

@@ -5,7 +5,8 @@ import { unlessAbsent } from '../../base/absent-files.js';
 import type { Exclusions } from '../../engine/copies/logical-state.js';
 import { DbError } from '../../base/errors.js';
 import { replaceFile } from '../../base/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
+import { orNull, TEXT } from '../../base/rules.js';
+import { parseStored, withFields } from '../../base/stored-json.js';
 import { syncPath } from '../../base/sync-path.js';
 import { makePrivate } from './source.js';
 
@@ -32,7 +33,7 @@ export async function readLogicalSource(directory: string | null): Promise<Logic
   if (text === null) return null;
   const schema = withFields({
     volumeId: TEXT,
-    connection: { type: ['string', 'null'] },
+    connection: orNull(TEXT),
     database: TEXT,
     slot: TEXT,
   });

@@ -8,7 +8,8 @@ import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { replaceFile } from '../../base/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
+import { orNull, TEXT, whole } from '../../base/rules.js';
+import { parseStored, withFields } from '../../base/stored-json.js';
 import { makePrivate } from './source.js';
 
 export interface Refusal {
@@ -31,7 +32,7 @@ export async function readRefusal(
   const file = path.join(directory, nameOf(volumeId));
   const text = await unlessAbsent(fs.readFile(file, 'utf8'), null);
   if (text === null) return undefined;
-  const schema = { anyOf: [{ type: 'null' }, withFields({ lsn: { type: 'integer' }, message: TEXT })] };
+  const schema = orNull(withFields({ lsn: whole(0), message: TEXT }));
   return parseStored(
     text,
     schema,

@@ -14,6 +14,7 @@ import type { HostPart } from '../../cluster/hosts/join/token.js';
 import { readIfThere } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { replaceFileNow } from '../../base/replace-file.js';
+import { oneOf } from '../../base/rules.js';
 import { parseStored, withFields } from '../../base/stored-json.js';
 import { removeScratch } from '../first-start/scratch-directory.js';
 
@@ -37,7 +38,7 @@ export function readProgress(root: string): Progress | null {
   if (text === null) return null;
   return parseStored(
     text,
-    withFields({ step: { enum: ['building', 'joining', 'member'] } }),
+    withFields({ step: oneOf(['building', 'joining', 'member']) }),
     () => new DbError('CLUSTER_MANIFEST', `could not read ${fileOf(root)}: it is damaged`),
   );
 }
