@@ -1,5 +1,5 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand } from '../src/cli/command.js';
+import { DevCommand } from '../src/cli/dev-command.js';
 import { runWith, say } from '../src/cli/run-dev.js';
 import { readChoices } from '../src/dev/choices.js';
 import { choiceNotes, describe, isTemporary, readyDatabase, type DevDatabase } from '../src/dev/database.js';
@@ -8,7 +8,7 @@ import { chosenVariables } from '../src/dev/environment.js';
 import { findCheckout } from '../src/dev/git.js';
 import { DbError } from '../src/base/errors.js';
 
-export default class Dev extends AuroraCommand {
+export default class Dev extends DevCommand {
   static override usage = ['dev [OPTION]... [-- COMMAND [ARGUMENT]...]'];
   static override summary = 'Run a command with a database of its own for the current Git branch.';
   static override description =
@@ -32,7 +32,6 @@ export default class Dev extends AuroraCommand {
     }),
   };
   static override enableJsonFlag = true;
-  protected override syncsMain = false;
 
   async run(): Promise<DevDatabase> {
     const end = this.argv.includes('--') ? this.argv.indexOf('--') : this.argv.length;

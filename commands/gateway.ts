@@ -161,11 +161,7 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
       helpValue: 'FILE',
       dependsOn: ['tls-ca'],
     }),
-    'tls-key': Flags.string({
-      description: 'file with its private key; may be the same',
-      helpValue: 'FILE',
-      dependsOn: ['tls-ca'],
-    }),
+    'tls-key': volumeFlags['tls-key'],
     ...silentFlag,
   };
 
@@ -195,9 +191,7 @@ With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and Post
             volumeId: flags.volume,
             tls: givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']),
           });
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(timed(line));
-    };
+    const say = (line: string): void => this.printer(flags)(timed(line));
     const { 'ssl-cert': certFile, 'ssl-key': keyFile, 'sql-port': sqlPort } = flags;
     await runGateway({
       access,

@@ -64,7 +64,7 @@ while pages are read, and are off in the new cluster: storage nodes have their o
     const root = this.requireCluster(flags.pgdata);
     const options: AdoptOptions = {
       ...clusterOptions(root, flags, (line) => this.log(line)),
-      warn: (line) => this.printNotice(line),
+      warn: this.printNotice,
       superuser: flags.username,
       pgdata: path.resolve(args.pgdata),
     };

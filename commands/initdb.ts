@@ -28,6 +28,9 @@ const PASS_THROUGH = [
   'wal-segsize',
 ] as const;
 
+const categoryFlag = (category: string) =>
+  Flags.string({ description: `locale of ${category} in new databases`, helpValue: 'LOCALE' });
+
 export default class Initdb extends ClusterCommand {
   static override summary =
     'Create a cluster: storage nodes with a new PostgreSQL database cluster in them, and a primary compute.';
@@ -80,30 +83,12 @@ export default class Initdb extends ClusterCommand {
       helpValue: 'ENCODING',
     }),
     locale: Flags.string({ description: 'set default locale for new databases', helpValue: 'LOCALE' }),
-    'lc-collate': Flags.string({
-      description: 'locale of the collation order in new databases',
-      helpValue: 'LOCALE',
-    }),
-    'lc-ctype': Flags.string({
-      description: 'locale of the character classification in new databases',
-      helpValue: 'LOCALE',
-    }),
-    'lc-messages': Flags.string({
-      description: 'locale of the language of messages in new databases',
-      helpValue: 'LOCALE',
-    }),
-    'lc-monetary': Flags.string({
-      description: 'locale of the formatting of amounts of money in new databases',
-      helpValue: 'LOCALE',
-    }),
-    'lc-numeric': Flags.string({
-      description: 'locale of the formatting of numbers in new databases',
-      helpValue: 'LOCALE',
-    }),
-    'lc-time': Flags.string({
-      description: 'locale of the formatting of dates and times in new databases',
-      helpValue: 'LOCALE',
-    }),
+    'lc-collate': categoryFlag('the collation order'),
+    'lc-ctype': categoryFlag('the character classification'),
+    'lc-messages': categoryFlag('the language of messages'),
+    'lc-monetary': categoryFlag('the formatting of amounts of money'),
+    'lc-numeric': categoryFlag('the formatting of numbers'),
+    'lc-time': categoryFlag('the formatting of dates and times'),
     'no-locale': Flags.boolean({ description: 'equivalent to --locale=C', exclusive: ['locale'] }),
     'locale-provider': Flags.string({
       description: 'default locale provider for new databases',
@@ -146,7 +131,7 @@ export default class Initdb extends ClusterCommand {
     const password = await this.password(flags);
     const options: CreateOptions = {
       ...clusterOptions(root, flags, (line) => this.log(line)),
-      warn: (line) => this.printNotice(line),
+      warn: this.printNotice,
       superuser: flags.username,
       authLocal: flags['auth-local'] ?? flags.auth ?? 'trust',
       authHost: flags['auth-host'] ?? flags.auth ?? 'scram-sha-256',
@@ -176,9 +161,7 @@ export default class Initdb extends ClusterCommand {
   }
 
   private async password(flags: { pwprompt: boolean; pwfile?: string | undefined }): Promise<string | null> {
-    if (flags.pwfile !== undefined) {
-      return passwordIn(flags.pwfile);
-    }
+    if (flags.pwfile !== undefined) return passwordIn(flags.pwfile);
     if (!flags.pwprompt) return null;
     const [first, again] = await promptPasswords(['Enter new superuser password: ', 'Enter it again: ']);
     if (first !== again) throw new DbError('USAGE_PASSWORD', "Passwords didn't match.");

@@ -25,9 +25,7 @@ If the primary is gone or does not respond, or with --force, the replica takes o
     const say = this.printer(flags);
     const { port, tookMs } = await this.cluster(flags.pgdata).computes.promote(args.name, {
       force: flags.force,
-      timeoutMs: flags.timeout * 1000,
-      progress: say,
-      warn: this.printWarning,
+      ...this.reporting(flags),
     });
     say(`compute "${args.name}" is the primary on port ${port} (after ${(tookMs / 1000).toFixed(1)} s)`);
   }

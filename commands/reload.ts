@@ -10,7 +10,7 @@ export default class Reload extends ClusterCommand {
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Reload);
-    await this.cluster(flags.pgdata).computes.reload({ warn: this.printWarning });
+    await this.cluster(flags.pgdata).computes.reload({ warn: this.printNotice });
     this.log('server signaled');
   }
 }

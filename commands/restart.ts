@@ -40,12 +40,10 @@ export default class Restart extends ClusterCommand {
       mode: flags.mode,
       port: flags.port ?? port,
       pgBindir: flags['pg-bindir'],
-      timeoutMs: flags.timeout * 1000,
+      ...this.reporting(flags),
       wait,
       logFile: logFilePath(flags.log),
       settings: flags.options === undefined ? undefined : settings,
-      progress: say,
-      warn: this.printWarning,
       meter: terminalProgress(say),
       onCancelled: () =>
         this.printNotice('finishing the restart without waiting for the server; press ^C again to abort'),

@@ -159,7 +159,7 @@ Unencrypted backups do not contain private keys, such as server.key. Encrypted b
     if (flags.resume) {
       this.warnOfIgnored(raw, Object.keys(newClusterFlags), 'with --resume');
       const resumed = await this.cluster(flags.pgdata).resumeRestore(args.url, {
-        warn: (line) => this.printNotice(line),
+        warn: this.printNotice,
       });
       this.log(`The restore continues from ${resumed.url}, on storage nodes ${resumed.nodes.join(', ')}.`);
       return resumed;
@@ -202,7 +202,7 @@ Unencrypted backups do not contain private keys, such as server.key. Encrypted b
     const options: RestoreOptions = {
       ...clusterOptions(root, { ...flags, ...onHosts }, (line) => this.log(line)),
       otherHosts,
-      warn: (line) => this.printNotice(line),
+      warn: this.printNotice,
       catalog: archive.catalog,
       target,
       base: flags.base,
@@ -225,7 +225,7 @@ Unencrypted backups do not contain private keys, such as server.key. Encrypted b
 
   /** Lists the states that restores have kept, after deleting the one that --give-up names. */
   private async keptStates(cluster: ClusterManager, giveUp: string | undefined): Promise<KeptJson> {
-    if (giveUp !== undefined) await cluster.deleteKeptState(giveUp, { warn: this.printWarning });
+    if (giveUp !== undefined) await cluster.deleteKeptState(giveUp, { warn: this.printNotice });
     const kept = await cluster.keptStates();
     if (kept.length === 0) this.log('No restore has kept a previous state.');
     for (const { name, keptAt } of kept) this.log(`${name}  the state of the cluster until ${keptAt}`);

@@ -63,14 +63,12 @@ export default class Start extends ClusterCommand {
       network: networkOf(flags.listen, flags.advertise),
       keepsAdvertise: flags.advertise === undefined,
       superuser: flags.username,
-      timeoutMs: flags.timeout * 1000,
+      ...this.reporting(flags),
       wait: waits,
       logFile: logFilePath(flags.log),
       settings,
       redoVerify: flags['redo-verify'],
       leaveOut: flags['leave-out'],
-      progress: say,
-      warn: this.printWarning,
       meter: terminalProgress(say),
     });
     if (started.port === null) say('storage nodes started');

@@ -24,14 +24,12 @@ export default class Stop extends ClusterCommand {
     const wait = flags.wait && !flags['dont-wait'];
     await cluster.stop({
       mode: flags.mode,
-      timeoutMs: flags.timeout * 1000,
+      ...this.reporting(flags),
       wait,
-      progress: say,
-      warn: this.printWarning,
     });
     const source = await cluster.follow.source();
     if (source !== null)
-      this.printWarning(
+      this.printNotice(
         `warning: ${source} keeps WAL for this cluster until it is started, or "aurora follow stop" is run`,
       );
     if (wait) return say('server stopped');

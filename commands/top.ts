@@ -1,10 +1,10 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
 import { outputWriter, secondsFlag, untilInterrupted } from '../src/cli/flags/inspect-flags.js';
 import { paintLines } from '../src/terminal/table.js';
 import { TopTool } from '../src/inspect/live/top.js';
 import { TopHistory, topLines } from '../src/inspect/live/top-print.js';
+import { pause } from '../src/base/timers.js';
 
 /** Size of a report without a terminal: no limit of rows, and lines wide enough for a log file. */
 const PLAIN = { columns: 120, rows: Infinity };
@@ -72,9 +72,7 @@ On a terminal the screen is redrawn every --interval seconds until q or ^C. If t
   ): Promise<void> {
     const write = outputWriter(process.stdout);
     await untilInterrupted(async (signal) => {
-      for (let isRead = true; isRead && !signal.aborted;) {
-        await sleep(intervalMs, undefined, { signal }).catch(() => undefined); // interrupted: the loop ends
-        if (signal.aborted) return;
+      for (let isRead = true; isRead && (await pause(intervalMs, signal));) {
         const report = await tool.poll();
         isRead = await write(
           json ? `${JSON.stringify(report)}\n` : `${report.at}\n${paintLines(topLines(report, PLAIN))}\n\n`,

@@ -9,6 +9,7 @@ import { Interrupt } from '../src/cluster/operation/interrupt.js';
 import { Trace } from '../src/engine/trace/trace.js';
 import { LIMIT_DEFAULT, LIMIT_MAX } from '../src/engine/trace/types.js';
 import { traceReport, traceText, traceWarnings, type TraceReport } from '../src/inspect/trace/report.js';
+import { pause } from '../src/base/timers.js';
 
 const SECONDS_MAX = 86_400;
 
@@ -49,9 +50,9 @@ The file opens in Perfetto (ui.perfetto.dev), and is the input of "aurora trace 
     if (flags.output !== undefined) assertWritable(flags.output);
     const { computes } = this.cluster(flags.pgdata);
     const interrupt = new Interrupt();
-    const record = (ended: AbortSignal): Promise<void> => {
+    const record = (ended: AbortSignal): Promise<unknown> => {
       if (process.stderr.isTTY) this.printNotice(`recording for ${flags.seconds} s`);
-      return waitUnless(ms, [ended, interrupt.signal]);
+      return pause(ms, AbortSignal.any([ended, interrupt.signal]));
     };
     const trace = new Trace(
       await computes.trace(flags.compute, options, record).finally(() => interrupt.release()),
@@ -59,20 +60,9 @@ The file opens in Perfetto (ui.perfetto.dev), and is the input of "aurora trace 
     if (flags.output !== undefined) await trace.save(flags.output);
     const report = traceReport(trace, flags.slowest);
     this.log(traceText(report));
-    for (const line of traceWarnings(report)) this.printWarning(`warning: ${line}`);
+    for (const line of traceWarnings(report)) this.printNotice(`warning: ${line}`);
     return report;
   }
-}
-
-function waitUnless(ms: number, signals: readonly AbortSignal[]): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      clearTimeout(timer);
-      resolve();
-    };
-    const timer = setTimeout(end, signals.some(({ aborted }) => aborted) ? 0 : ms);
-    for (const signal of signals) signal.addEventListener('abort', end, { once: true });
-  });
 }
 
 /** A recording cannot be repeated, so this is checked first. Throws TRACE_FILE. */

@@ -56,7 +56,7 @@ A failed upgrade leaves main as it was. If the command is killed, run it again.`
       );
     const say = this.printer(flags);
     const cluster = this.cluster(flags.pgdata);
-    const options = { timeoutMs: flags.timeout * 1000, progress: say, warn: this.printWarning };
+    const options = this.reporting(flags);
     const wishes = {
       onlyChecks: check,
       pgBindir: flags['pg-bindir'],

@@ -23,7 +23,7 @@ export default class BackupList extends ClusterCommand {
 
   async run(): Promise<ListJson> {
     const { args, flags } = await this.parse(BackupList);
-    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata), this.printWarning);
+    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata), this.printNotice);
     const survey = await archive.list();
     this.log(basesText(survey, await archive.archivedAt()));
     const earlier = (await archive.earlierMains()).map(({ url }) => url);

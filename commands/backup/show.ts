@@ -27,7 +27,7 @@ export default class BackupShow extends ClusterCommand {
   async run(): Promise<BaseJson | ShownBackupSettings> {
     const { args, flags } = await this.parse(BackupShow);
     if (args.id === undefined) return this.showSettings(await this.cluster(flags.pgdata).backups.settings());
-    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata), this.printWarning);
+    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata), this.printNotice);
     const base = baseJson(await archive.get(args.id));
     this.log(`base ${base.id}`);
     this.log(`  restores from  ${base.restoresFrom} (${base.lsn})`);

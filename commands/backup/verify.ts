@@ -33,7 +33,7 @@ export default class BackupVerify extends ClusterCommand {
 
   async run(): Promise<{ verified: Verified[]; restored: TriedRestore | null }> {
     const { args, flags } = await this.parse(BackupVerify);
-    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata), this.printWarning);
+    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata), this.printNotice);
     const meter = terminalProgress((line) => this.log(line));
     const verified = await archive.verify({ base: flags.base, all: flags.all, meter });
     for (const { base, volumeId, objects, bytes } of verified) {

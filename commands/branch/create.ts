@@ -3,8 +3,8 @@ import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { branchArg, initSqlFlag, lifetimeFlag } from '../../src/cli/flags/branch-flags.js';
 import { initSqlIn, passwordIn } from '../../src/cli/flags/input-files.js';
 import {
-  newPortFlag,
   pgVersionFlag,
+  portFlag,
   silentFlag,
   suspendAfterFlag,
   timeoutFlag,
@@ -87,7 +87,7 @@ export default class BranchCreate extends BranchCommand {
       allowNo: true,
       default: true,
     }),
-    port: { ...newPortFlag.port, description: 'port for its server (default: any that is free)' },
+    port: portFlag('port for its server (default: any that is free)'),
     psql: Flags.boolean({ description: 'then open a session in it', exclusive: ['json', 'api'] }),
     ...timeoutFlag('seconds to wait for its server'),
     ...silentFlag,
@@ -117,7 +117,7 @@ export default class BranchCreate extends BranchCommand {
       suspendAfterMs: flags['suspend-after']?.ms ?? undefined,
       start: flags.compute || flags.psql === true,
       timeoutMs: flags.timeout * 1000,
-      warn: this.printWarning,
+      warn: this.printNotice,
       onDirectory: (root) => this.hintAt(root),
     });
     const { branch, root, port, isNew, url, jdbcUrl, connection } = made;

@@ -21,7 +21,7 @@ export default class BranchDelete extends BranchCommand {
     const { name } = args;
     const deleted = await service.delete(name, {
       ifExists: flags['if-exists'],
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     if (!flags.silent) this.log(`branch "${name}" ${deleted ? 'deleted' : 'does not exist, skipping'}`);
   }

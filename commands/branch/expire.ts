@@ -14,7 +14,7 @@ export default class BranchExpire extends ClusterCommand {
     const deleted = await this.cluster(flags.pgdata).branches.deleteExpired({
       warn: (line) => {
         process.exitCode = 1;
-        this.printWarning(line);
+        this.printNotice(line);
       },
     });
     for (const name of deleted) this.log(`branch "${name}" deleted`);

@@ -21,7 +21,7 @@ export default class BranchGet extends BranchCommand {
     const branch = await service.get(args.name, {
       database: flags.database,
       role: flags.role,
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     const lines = BRANCH_COLUMNS.map(({ title, cell }) => [title, cell(branch)] as const);
     lines.push(

@@ -14,7 +14,7 @@ export default class BranchList extends BranchCommand {
   async run(): Promise<{ branches: ListedBranch[] }> {
     const { flags } = await this.parse(BranchList);
     const service = await this.branches(flags);
-    const branches = await service.list({ warn: this.printWarning });
+    const branches = await service.list({ warn: this.printNotice });
     this.log(branches.length === 0 ? 'There is no branch but main.' : tableText(BRANCH_COLUMNS, branches));
     return { branches };
   }

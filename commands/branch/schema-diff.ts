@@ -37,7 +37,7 @@ export default class BranchSchemaDiff extends BranchCommand {
     const to = args.to ?? (await this.cluster(flags.pgdata).branchLocation())?.name ?? MAIN;
     const { databases } = await service.diffSchemas(args.from, to, {
       database: flags.database,
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     const patches = databases.map(({ patch }) => patch).join('');
     if (patches === '') this.printNotice('The schemas are the same.');

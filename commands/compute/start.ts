@@ -54,12 +54,7 @@ With --as-of, a new compute shows the databases, whatever their size, as they we
     const own = parseServerOptions(flags.options);
     const { computes } = this.cluster(flags.pgdata);
     const progress = this.printer(flags);
-    const options = {
-      timeoutMs: flags.timeout * 1000,
-      settings: own.settings,
-      progress,
-      warn: this.printWarning,
-    };
+    const options = { ...this.reporting(flags), settings: own.settings };
     const { failover, 'failover-priority': priority, 'cache-size': cacheBytes } = flags;
     const port = flags.port ?? own.port;
     const { 'as-of': asOf, scratch, expires: expiresMs } = flags;

@@ -21,7 +21,7 @@ export default class ComputeStop extends ClusterCommand {
       mode: flags.mode,
       timeoutMs: flags.timeout * 1000,
       progress: (line) => this.log(line),
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     if (!flags.silent) this.log(`compute "${args.name}" stopped`);
   }

@@ -1,10 +1,10 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { attachProject } from '../../src/dev/upkeep.js';
 
-export default class DevAttach extends AuroraCommand {
+export default class DevAttach extends DevCommand {
   static override summary = "Make this repository's databases copies of a branch in an existing cluster.";
   static override description =
     'Each Git branch, including the default one, then gets a copy of that branch with a password of its own. Nothing is written to the parent.';
@@ -20,7 +20,6 @@ export default class DevAttach extends AuroraCommand {
       helpValue: 'DBNAME',
     }),
   };
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(DevAttach);

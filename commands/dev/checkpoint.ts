@@ -1,10 +1,10 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { createCheckpoint, deleteCheckpoint, withStates } from '../../src/dev/undo.js';
 
-export default class DevCheckpoint extends AuroraCommand {
+export default class DevCheckpoint extends DevCommand {
   static override summary = "Give a name to the present state of the current Git branch's database.";
   static override description =
     'It stays until it is deleted, or until its database is pruned. "aurora dev rollback NAME" returns to it.';
@@ -16,7 +16,6 @@ export default class DevCheckpoint extends AuroraCommand {
     name: Args.string({ description: 'name of the checkpoint', required: true, ignoreStdin: true }),
   };
   static override flags = { delete: Flags.boolean({ description: 'delete the checkpoint instead' }) };
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(DevCheckpoint);

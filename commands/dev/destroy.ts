@@ -1,12 +1,12 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { repositoryOf } from '../../src/dev/project.js';
 import { destroyProject, projectToDestroy } from '../../src/dev/upkeep.js';
 import { DbError } from '../../src/base/errors.js';
 
-export default class DevDestroy extends AuroraCommand {
+export default class DevDestroy extends DevCommand {
   static override summary = "Delete a project's cluster, with the databases of all its Git branches.";
   static override description =
     'After "aurora dev attach", it deletes only the branches of the project, and undoes that command.';
@@ -21,7 +21,6 @@ export default class DevDestroy extends AuroraCommand {
     }),
   };
   static override flags = { force: Flags.boolean({ description: 'confirm the deletion' }) };
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(DevDestroy);

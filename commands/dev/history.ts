@@ -1,5 +1,5 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
 import { findCheckout } from '../../src/dev/git.js';
@@ -21,7 +21,7 @@ interface DevHistory {
   readonly states: DevState[];
 }
 
-export default class DevHistoryCommand extends AuroraCommand {
+export default class DevHistoryCommand extends DevCommand {
   static override summary = "List the earlier states of the current Git branch's database.";
   static override description =
     'These are its checkpoints, and the state before each recent command, undo, rollback and reset. "aurora dev rollback" returns to any of them.';
@@ -36,7 +36,6 @@ export default class DevHistoryCommand extends AuroraCommand {
     }),
   };
   static override enableJsonFlag = true;
-  protected override syncsMain = false;
 
   async run(): Promise<DevHistory> {
     const { flags } = await this.parse(DevHistoryCommand);

@@ -1,5 +1,5 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { BRANCH_COLUMNS } from '../../src/cli/flags/branch-flags.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
@@ -27,7 +27,7 @@ interface DevList {
   readonly projects?: DevProject[];
 }
 
-export default class DevListCommand extends AuroraCommand {
+export default class DevListCommand extends DevCommand {
   static override summary = "List the databases of this repository's Git branches, with their sizes.";
   static override examples = ['<%= config.bin %> dev list', '<%= config.bin %> dev list --all'];
   static override flags = {
@@ -36,7 +36,6 @@ export default class DevListCommand extends AuroraCommand {
     }),
   };
   static override enableJsonFlag = true;
-  protected override syncsMain = false;
 
   async run(): Promise<DevList> {
     const { flags } = await this.parse(DevListCommand);

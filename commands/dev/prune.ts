@@ -1,14 +1,13 @@
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { pruneBranches } from '../../src/dev/upkeep.js';
 
-export default class DevPrune extends AuroraCommand {
+export default class DevPrune extends DevCommand {
   static override summary = 'Delete the databases whose Git branches are gone.';
   static override description =
     '"aurora dev list" shows them as "(gone)". Their checkpoints and earlier states go with them. A protected one stays.';
   static override examples = ['<%= config.bin %> dev prune'];
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     await this.parse(DevPrune);

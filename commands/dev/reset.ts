@@ -1,10 +1,10 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { reset, resetToEmpty, withStates } from '../../src/dev/undo.js';
 
-export default class DevReset extends AuroraCommand {
+export default class DevReset extends DevCommand {
   static override summary =
     "Replace the current Git branch's data with a new copy of its parent, or with none.";
   static override description =
@@ -21,7 +21,6 @@ export default class DevReset extends AuroraCommand {
       exclusive: ['from'],
     }),
   };
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     const { flags } = await this.parse(DevReset);

@@ -1,10 +1,10 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { rollBack, withStates } from '../../src/dev/undo.js';
 
-export default class DevRollback extends AuroraCommand {
+export default class DevRollback extends DevCommand {
   static override summary =
     "Return the current Git branch's data to a checkpoint, or to another earlier state.";
   static override description =
@@ -20,7 +20,6 @@ export default class DevRollback extends AuroraCommand {
       ignoreStdin: true,
     }),
   };
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     const { args } = await this.parse(DevRollback);

@@ -1,4 +1,4 @@
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { statusOf, type DevStatus } from '../../src/dev/upkeep.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
@@ -10,12 +10,11 @@ const COLUMNS: readonly Column<DevStatus['databases'][number]>[] = [
   { title: 'port', align: 'right', cell: ({ port }) => String(port ?? '-') },
 ];
 
-export default class DevStatusCommand extends AuroraCommand {
+export default class DevStatusCommand extends DevCommand {
   static override summary = "Show which of this repository's databases run, without starting anything.";
   static override description = 'The exit status is 3 if their cluster is stopped, as with "aurora status".';
   static override examples = ['<%= config.bin %> dev status'];
   static override enableJsonFlag = true;
-  protected override syncsMain = false;
 
   async run(): Promise<DevStatus> {
     await this.parse(DevStatusCommand);

@@ -1,17 +1,16 @@
-import { AuroraCommand } from '../../src/cli/command.js';
+import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { undo, withStates } from '../../src/dev/undo.js';
 import { printable } from '../../src/base/printable.js';
 import { shortAge } from '../../src/terminal/units.js';
 
-export default class DevUndo extends AuroraCommand {
+export default class DevUndo extends DevCommand {
   static override summary =
     "Return the current Git branch's data to the state before the last command that changed it.";
   static override description =
     'Repeat it to go further back. Sessions are ended, and the URL stays the same. The present state is kept for "aurora dev rollback".';
   static override examples = ['<%= config.bin %> dev undo'];
-  protected override syncsMain = false;
 
   async run(): Promise<void> {
     await this.parse(DevUndo);

@@ -18,7 +18,7 @@ export default class FollowDemote extends ClusterCommand {
     const demoted = await this.cluster(flags.pgdata).follow.demote(args.url, {
       ...sourceOptions(args.url),
       timeoutMs: flags.timeout * 1000,
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     const say = this.printer(flags);
     say(`main is read-only; its shutdown checkpoint is at ${demoted.lsn}`);

@@ -45,7 +45,7 @@ With logical replication, run it with --check while the source's applications st
     if (flags.check) {
       const checked = await this.cluster(flags.pgdata).follow.checkPromotion({
         allowsMissing: flags['allow-missing'],
-        warn: this.printWarning,
+        warn: this.printNotice,
         timeoutMs: flags.timeout * 1000,
       });
       for (const line of checked.notice) this.printNotice(line);
@@ -57,7 +57,7 @@ With logical replication, run it with --check while the source's applications st
       allowsMissing: flags['allow-missing'],
       after: flags.after,
       createsSlot: flags['create-slot'],
-      warn: this.printWarning,
+      warn: this.printNotice,
       timeoutMs: flags.timeout * 1000,
     });
     const { lsn, lastCommitAt, notice } = promoted;

@@ -115,7 +115,7 @@ With --logical, it follows one database of PostgreSQL 14 or later by logical rep
       refreshMs: flags.refresh && flags.refresh * 1000,
       timeoutMs: flags.timeout * 1000,
       meter: terminalProgress(say),
-      warn: this.printWarning,
+      warn: this.printNotice,
     };
     if (flags.check) {
       const checked = await this.cluster(root).follow.checkLogical(args.url, options);

@@ -18,7 +18,7 @@ The exit status is 1 if anything differs, is missing, or cannot be compared. Wha
     const { flags } = await this.parse(FollowVerify);
     const verified = await this.cluster(flags.pgdata).follow.verify({
       timeoutMs: flags.timeout * 1000,
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     for (const object of verified.definitions) this.log(`DIFFERS  ${printable(object)}: its definition`);
     for (const { table, rows, sourceRows, isEqual, differsOnlyInGenerated } of verified.tables)

@@ -20,7 +20,7 @@ export default class HostList extends ClusterCommand {
 
   async run(): Promise<{ hosts: ListedHost[] }> {
     const { flags } = await this.parse(HostList);
-    const hosts = await this.cluster(flags.pgdata).hosts.list({ warn: (line) => this.printNotice(line) });
+    const hosts = await this.cluster(flags.pgdata).hosts.list({ warn: this.printNotice });
     this.log(tableText(COLUMNS, hosts));
     return { hosts };
   }

@@ -20,11 +20,7 @@ export default class HostRemove extends ClusterCommand {
 
   async run(): Promise<ListedHost> {
     const { args, flags } = await this.parse(HostRemove);
-    const host = await this.cluster(flags.pgdata).hosts.remove(args.host, {
-      timeoutMs: flags.timeout * 1000,
-      force: flags.force,
-      progress: this.printer(flags),
-    });
+    const host = await this.cluster(flags.pgdata).hosts.remove(args.host, this.changing(flags));
     if (!flags.silent) this.log(`host ${host.address} removed: stop its service, and delete its directory`);
     return host;
   }

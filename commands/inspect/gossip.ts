@@ -1,9 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { outputWriter, untilInterrupted } from '../../src/cli/flags/inspect-flags.js';
 import { GossipTool, gossipJson } from '../../src/inspect/live/gossip.js';
 import { gossipLines, gossipText } from '../../src/inspect/live/gossip-print.js';
+import { pause } from '../../src/base/timers.js';
 
 const REFRESH_MS = 1000;
 
@@ -63,7 +63,7 @@ With --watch the views are redrawn every second until q or ^C. If the output is 
         const at = new Date().toISOString();
         const text = json ? JSON.stringify({ at, ...gossipJson(nodes) }) : `${at}\n${gossipText(nodes)}\n`;
         if (signal.aborted || !(await write(`${text}\n`))) return;
-        await sleep(REFRESH_MS, undefined, { signal }).catch(() => undefined); // interrupted: the loop ends
+        await pause(REFRESH_MS, signal);
       }
     });
   }

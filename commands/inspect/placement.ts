@@ -37,7 +37,7 @@ With RELATION, it also shows where each stripe of that table or index is. Exit s
     const { args, flags } = await this.parse(InspectPlacement);
     const root = this.requireCluster(flags.pgdata);
     const relation = args.relation === undefined ? undefined : await resolved(root, args.relation, flags.db);
-    const progress = terminalProgress((line) => this.printNotice(line));
+    const progress = terminalProgress(this.printNotice);
     let total = 0;
     const onWait = (groupsLeft: number): void => {
       total = Math.max(total, groupsLeft);

@@ -36,7 +36,7 @@ export default class InspectRelation extends AuroraCommand {
     const relation = await resolveRelation(args.relation, server, flags.db, () =>
       promptPassword('Password: '),
     );
-    const progress = terminalProgress((line) => this.printNotice(line));
+    const progress = terminalProgress(this.printNotice);
     const onProgress = (done: number, total: number): void =>
       progress.report({ what: 'counting versions', done, total, unit: 'pages' });
     const report = await relationReport(root, relation, { ...flags, onProgress }).finally(() =>

@@ -129,7 +129,7 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
           matches,
           signal,
           write: outputWriter(process.stdout),
-          printNotice: (line: string): void => this.printNotice(line),
+          printNotice: this.printNotice,
         };
         if (flags.verify) return verify(input, given);
         const stats = flags.stats as 'rmgr' | 'record' | undefined;

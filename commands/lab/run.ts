@@ -75,7 +75,7 @@ The --out directory receives report.html with the charts, each chart as a file, 
     const out = path.resolve(flags.out ?? `lab-${new Date().toISOString().slice(0, 19).replaceAll(':', '')}`);
     const interrupt = new Interrupt();
     const { signal } = interrupt;
-    const watcher = labWatcher((line) => this.printNotice(line));
+    const watcher = labWatcher(this.printNotice);
     try {
       const experiments = file && !isFile ? forHosts(chosen, watcher.say) : chosen;
       dropInheritedSettings(watcher.say);

@@ -26,9 +26,7 @@ In a cluster whose pages are spread, it gets a vote only while there are fewer v
       zone: flags.zone,
       walDir: flags['wal-dir'],
       at: flags.address === undefined ? undefined : addressOf(flags.address),
-      timeoutMs: flags.timeout * 1000,
-      force: flags.force,
-      progress: this.printer(flags),
+      ...this.changing(flags),
     });
     const { id, copies, isPageNode } = result;
     const outcome = isPageNode

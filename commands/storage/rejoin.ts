@@ -16,7 +16,7 @@ export default class StorageRejoin extends ClusterCommand {
       timeoutMs: flags.timeout * 1000,
       warn: (line) => {
         process.exitCode = 1;
-        this.printWarning(line);
+        this.printNotice(line);
       },
     });
     for (const name of rejoined) this.log(`branch "${name}" has its votes again`);

@@ -17,9 +17,7 @@ In a cluster whose pages are spread, the node is first drained while clients wor
     const { args, flags } = await this.parse(StorageRemove);
     const result = await this.cluster(flags.pgdata).storage.remove(args.id, {
       deleteData: flags['delete-data'],
-      timeoutMs: flags.timeout * 1000,
-      force: flags.force,
-      progress: this.printer(flags),
+      ...this.changing(flags),
     });
     const { id, copies, isPageNode } = result;
     if (!flags.silent)

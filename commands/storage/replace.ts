@@ -27,9 +27,7 @@ In a cluster whose pages are spread, the new node gets the old one's vote, and t
       walDir: flags['wal-dir'],
       at: flags.address === undefined ? undefined : addressOf(flags.address),
       deleteData: flags['delete-data'],
-      timeoutMs: flags.timeout * 1000,
-      force: flags.force,
-      progress: this.printer(flags),
+      ...this.changing(flags),
     });
     if (!flags.silent) this.log(`storage node ${args.id} replaced by ${result.id}`);
     return result;

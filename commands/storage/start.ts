@@ -39,11 +39,7 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
       helpValue: 'FILE',
       dependsOn: ['tls-ca'],
     }),
-    'tls-key': Flags.string({
-      description: 'file with its private key; may be the same',
-      helpValue: 'FILE',
-      dependsOn: ['tls-ca'],
-    }),
+    'tls-key': volumeFlags['tls-key'],
     volume: volumeFlags.volume,
     node: Flags.string({
       description: 'name of the node in the volume',

@@ -24,7 +24,7 @@ export default class StorageStop extends ClusterCommand {
     const { args, flags } = await this.parse(StorageStop);
     const dir = this.requireCluster(flags.pgdata);
     const say = this.printer(flags);
-    const options = { timeoutMs: flags.timeout * 1000, progress: say, warn: this.printWarning };
+    const options = this.reporting(flags);
     const standalone = new StandaloneNode(dir);
     const stopped = (await standalone.exists())
       ? await standalone.stop(options)

@@ -25,11 +25,11 @@ The storage nodes run this command themselves when a voter has been dead for the
 
   async run(): Promise<ChangeResult> {
     const { args, flags } = await this.parse(StorageVote);
-    const result = await this.cluster(flags.pgdata).storage.passVote(flags.from, args.id, {
-      timeoutMs: flags.timeout * 1000,
-      force: flags.force,
-      progress: this.printer(flags),
-    });
+    const result = await this.cluster(flags.pgdata).storage.passVote(
+      flags.from,
+      args.id,
+      this.changing(flags),
+    );
     if (!flags.silent) this.log(`storage node ${result.id} has the vote of node ${flags.from}`);
     return result;
   }

@@ -42,7 +42,7 @@ export default class TableRestore extends ClusterCommand {
     const restored = await databases.restoreTable(args.dbname, args.table, asOf, {
       as: flags.as,
       timeoutMs: flags.timeout * 1000,
-      warn: this.printWarning,
+      warn: this.printNotice,
     });
     const { table, rows, past, leftOut, publications } = restored;
     if (past.clockWarning !== undefined) this.printNotice(`warning: ${past.clockWarning}`);

@@ -133,7 +133,7 @@ export abstract class AuroraCommand extends Command {
   protected async finishReplacements(dir: string): Promise<void> {
     if (LEAVES_CHANGE.test(this.id ?? '')) return;
     const cluster = await managerOf(dir);
-    const print = (line: string): void => this.printNotice(line);
+    const print = this.printNotice;
     try {
       if (!REPORTS_CHANGE.test(this.id ?? ''))
         await cluster.finishReplacements({ progress: print, warn: print });
@@ -217,9 +217,16 @@ export abstract class AuroraCommand extends Command {
     await (await managerOf(dir)).exitWithDirectory((line) => this.printNotice(`${this.program}: ${line}`));
   }
 
-  /** Writes a line to standard error, so that standard output has only the result that scripts read. */
-  protected printNotice(line: string): void {
+  /** Writes a line to standard error, even with --silent. Standard output has only the result that scripts read. */
+  protected readonly printNotice = (line: string): void => {
     process.stderr.write(`${this.forBranch(line)}\n`);
+  };
+
+  /** Returns a function that prints a line to standard output, unless --silent was given. */
+  protected printer({ silent }: { silent: boolean }): (line: string) => void {
+    return (line) => {
+      if (!silent) this.log(line);
+    };
   }
 
   /** Warns of each of these flags that is on the command line. `raw` is from parse(). */

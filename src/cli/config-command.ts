@@ -15,7 +15,7 @@ export abstract class ConfigCommand extends AuroraCommand {
   }
 
   protected settingsOptions(flags: ClientFlagValues): SettingsOptions {
-    return { connection: connectionOptions(flags), env: process.env, warn: (line) => this.printNotice(line) };
+    return { connection: connectionOptions(flags), env: process.env, warn: this.printNotice };
   }
 
   /** Prints when a change will take effect, unless it already has. Returns the result for --json. */

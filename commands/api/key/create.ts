@@ -26,9 +26,7 @@ A key without --restricted can do everything that the database superuser can. Gi
   async run(): Promise<NewApiKey> {
     const { args, flags } = await this.parse(ApiKeyCreate);
     const options = { isRestricted: flags.restricted, expiresAt: flags.expires };
-    const created = await createKey(this.requireCluster(flags.pgdata), args.name, options, (line) =>
-      this.printNotice(line),
-    );
+    const created = await createKey(this.requireCluster(flags.pgdata), args.name, options, this.printNotice);
     this.log(created.key);
     return created;
   }

@@ -22,7 +22,7 @@ export default class ApiKeyList extends AuroraCommand {
 
   async run(): Promise<{ keys: ApiKey[] }> {
     const { flags } = await this.parse(ApiKeyList);
-    const keys = await listKeys(this.requireCluster(flags.pgdata), (line) => this.printNotice(line));
+    const keys = await listKeys(this.requireCluster(flags.pgdata), this.printNotice);
     this.log(keys.length === 0 ? 'There is no API key.' : tableText(COLUMNS, keys));
     return { keys };
   }

@@ -53,16 +53,13 @@ export const cacheSizeFlag = Flags.custom<number>({
   },
 });
 
+export const portFlag = (description: string) =>
+  Flags.integer({ char: 'p', description, helpValue: 'PORT', min: 1, max: 65535 });
+
 /** Flags of a new replica. */
 export const replicaFlags = {
   'cache-size': cacheSizeFlag(),
-  port: Flags.integer({
-    char: 'p',
-    description: 'port to listen on (default: any that is free)',
-    helpValue: 'PORT',
-    min: 1,
-    max: 65535,
-  }),
+  port: portFlag('port to listen on (default: any that is free)'),
   'failover-priority': Flags.integer({
     description: 'rank in a failover: the replica with the highest becomes the primary (default: 50)',
     min: 0,
@@ -127,13 +124,7 @@ export const newBindirFlag = {
 };
 
 export const newPortFlag = {
-  port: Flags.integer({
-    char: 'p',
-    description: 'port to listen on from now on',
-    helpValue: 'PORT',
-    min: 1,
-    max: 65535,
-  }),
+  port: portFlag('port to listen on from now on'),
 };
 
 /** -l, as pg_ctl takes it. */

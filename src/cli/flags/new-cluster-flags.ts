@@ -1,6 +1,6 @@
 /** Flags of a new cluster, shared by `aurora initdb`, `aurora import` and `aurora restore`. */
 import path from 'node:path';
-import { Flags } from '@oclif/core';
+import { Flags, type Interfaces } from '@oclif/core';
 import { DbError } from '../../base/errors.js';
 import { MEMBERS_MAX } from '../../engine/quorum/membership.js';
 import type { TlsFiles } from '../../net/security/tls.js';
@@ -87,25 +87,7 @@ export const newClusterFlags = {
   }),
 };
 
-interface NewClusterFlagValues {
-  port: number;
-  listen?: string | undefined;
-  advertise?: string | undefined;
-  'storage-nodes'?: number | undefined;
-  copies?: number | undefined;
-  'write-quorum'?: number | undefined;
-  'read-quorum'?: number | undefined;
-  zones?: number | undefined;
-  zone?: string[] | undefined;
-  'wal-dir'?: string | undefined;
-  'cache-size'?: number | undefined;
-  'pg-bindir'?: string | undefined;
-  'run-as'?: string | undefined;
-  tls: boolean;
-  'tls-ca'?: string | undefined;
-  'tls-cert'?: string | undefined;
-  'tls-key'?: string | undefined;
-}
+type NewClusterFlagValues = Omit<Interfaces.InferredFlags<typeof newClusterFlags>, 'json'>;
 
 /** `say` receives a line for each step and, if there is no terminal, for the progress of an import. */
 export function clusterOptions(

@@ -61,6 +61,11 @@ export const volumeFlags = {
     helpValue: 'FILE',
     dependsOn: ['join', 'tls-cert', 'tls-key'],
   }),
+  'tls-key': Flags.string({
+    description: 'file with its private key; may be the same',
+    helpValue: 'FILE',
+    dependsOn: ['tls-ca'],
+  }),
 };
 
 export const deleteDataFlag = {

@@ -2,6 +2,7 @@
 import chalk from 'chalk';
 import { jsonText, printable } from '../../base/printable.js';
 import type { LogLine } from '../../cluster/status/log-files.js';
+import { jsonOrNull } from '../../base/absent-files.js';
 
 /** Fields that every line has. They are left out of the key=value part. */
 const USUAL = new Set(['level', 'time', 'component', 'pid', 'node', 'msg']);
@@ -33,13 +34,9 @@ export function logJson({ name, text }: LogLine): string {
 
 function parse(text: string): Record<string, unknown> | null {
   if (!text.startsWith('{')) return null;
-  try {
-    const value: unknown = JSON.parse(text);
-    const entry = typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : null;
-    return typeof entry?.['time'] === 'string' ? entry : null;
-  } catch {
-    return null; // truncated by a crash, or written by another program
-  }
+  // It may be truncated by a crash, or written by another program.
+  const entry = jsonOrNull<Record<string, unknown>>(text);
+  return typeof entry?.['time'] === 'string' ? entry : null;
 }
 
 function paint(level: string): string {
