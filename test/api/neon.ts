@@ -15,13 +15,13 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import type { BranchObject, CreateResponse, OperationObject } from '../../src/api/schemas.js';
-import { ApiKeys } from '../../src/api/store/keys.js';
 import { createCluster } from '../../src/index.js';
 import { PROGRAM } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
 import { selfSigned } from './certificate.js';
 import { recording, typeErrors, type Answer } from './neon-types.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 const CLIENTS = ['neonctl@5.0.1', '@neondatabase/api-client@2.7.3'];
 /** The namespace is this script's alone, so any port is free. */
@@ -181,7 +181,7 @@ async function inside(installed: string, root: string): Promise<void> {
   await cluster.stop();
   await cluster.start();
 
-  const { key } = ApiKeys.use(cluster.directory, (keys) => keys.create('ci', { isRestricted: true }));
+  const { key } = withApiKeys(cluster.directory, (keys) => keys.create('ci', { isRestricted: true }));
   const home = await fs.mkdtemp(path.join(root, 'home-'));
   const serving = async (args: string[], work: () => Promise<void>): Promise<void> => {
     const server = new ApiServer(cluster.directory, ['--listen', LISTEN, ...args]);

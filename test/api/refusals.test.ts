@@ -10,13 +10,14 @@ import { idOf } from '../../src/api/project/objects.js';
 import type { BranchObject, EndpointObject, ProjectObject } from '../../src/api/schemas.js';
 import type { Shape } from '../../src/api/server/nulls.js';
 import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
-import { ApiKeys } from '../../src/api/store/keys.js';
+import type { ApiKeys } from '../../src/api/store/keys.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/records/manifest.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { useDirectory } from '../helpers/fixture.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 const PROJECT = '/projects/:project_id';
 const BRANCH = `${PROJECT}/branches/:branch_id`;
@@ -71,7 +72,7 @@ describe('the API server', function () {
   let addresses = 0;
 
   const newKey = (wanted: Parameters<ApiKeys['create']>[1] = {}): { key: string; name: string } =>
-    ApiKeys.use(temp.dir, (keys) => keys.create(`key${keys.list().length}`, wanted));
+    withApiKeys(temp.dir, (keys) => keys.create(`key${keys.list().length}`, wanted));
 
   /** Each request comes from an address of its own, unless one is given: refusals are counted by address. */
   async function ask(
@@ -161,7 +162,7 @@ describe('the API server', function () {
   it('refuses a missing, wrong, revoked or expired key on every route, and on unknown paths', async () => {
     const revoked = newKey();
     assert.equal((await ask('GET /projects', revoked.key)).said, '200');
-    ApiKeys.use(temp.dir, (keys) => keys.revoke(revoked.name));
+    withApiKeys(temp.dir, (keys) => keys.revoke(revoked.name));
     const expired = newKey({ expiresAt: new Date(Date.now() - 1) });
     assert.ok(routes.length > 25, 'the routes are found');
     for (const route of [...routes, 'GET /nothing'])
@@ -324,8 +325,8 @@ describe('the API server', function () {
     const file = temp.path('api.db');
     assert.equal(statSync(file).mode & 0o777, 0o600);
     assert.ok(!readFileSync(file, 'latin1').includes(key.slice(-32)));
-    assert.throws(() => ApiKeys.use(temp.dir, (keys) => keys.create(name)), { code: 'API_KEY_EXISTS' });
-    assert.throws(() => ApiKeys.use(temp.dir, (keys) => keys.revoke('none')), { code: 'API_KEY_UNKNOWN' });
+    assert.throws(() => withApiKeys(temp.dir, (keys) => keys.create(name)), { code: 'API_KEY_EXISTS' });
+    assert.throws(() => withApiKeys(temp.dir, (keys) => keys.revoke('none')), { code: 'API_KEY_UNKNOWN' });
   });
 
   it('needs TLS beyond loopback, as its client does, and runs once for a directory', async () => {

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
-import { ApiKeys, type NewApiKey } from '../../src/api/store/keys.js';
+import type { NewApiKey } from '../../src/api/store/keys.js';
 import type { VolumeFacts } from '../../src/archive/format/volume.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
@@ -14,6 +14,7 @@ import { aurora, PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 import { tempDirectory } from '../helpers/fixture.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 const PASSPHRASE = 'stored passphrase';
 const PASSWORD = 'stored password';
@@ -100,7 +101,7 @@ describe('a cluster that 7648d646 has served, restored in place and backed up', 
   it('serves its rows, and has its branch, its key and its history', async () => {
     assert.equal(await throughGateway(ITEMS), 'first restored');
     assert.equal(await run('psql', 'postgres', '--branch', 'dev', '-XAtc', ITEMS), 'first restored dev');
-    const key = ApiKeys.use(root, (keys) => keys.find((JSON.parse(expected('ci.json')) as NewApiKey).key));
+    const key = withApiKeys(root, (keys) => keys.find((JSON.parse(expected('ci.json')) as NewApiKey).key));
     assert.deepEqual([key?.name, key?.isRestricted, key?.state], ['ci', true, 'active']);
     const { history } = JSON.parse(await run('restore', '--json')) as { history: ShownPeriod[] };
     assert.deepEqual(

@@ -2,12 +2,13 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { ApiKeys, type NewApiKey } from '../../src/api/store/keys.js';
+import type { NewApiKey } from '../../src/api/store/keys.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { aurora } from '../commands/cli.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 import { tempDirectory } from '../helpers/fixture.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 /** The part of `aurora inspect placement --groups --json` that is stored. */
 interface Shown {
@@ -60,7 +61,7 @@ describe('a spread cluster that was made by 2d4df45c, and killed,', function () 
 
   it('knows its API keys', () => {
     const found = ['admin', 'ci', 'former'].map((name) => {
-      const key = ApiKeys.use(root, (keys) => keys.find((expected(name) as NewApiKey).key));
+      const key = withApiKeys(root, (keys) => keys.find((expected(name) as NewApiKey).key));
       return [key?.name, key?.isRestricted, key?.state];
     });
     assert.deepEqual(found, [

@@ -16,7 +16,6 @@ import type {
   ProjectObject,
 } from '../../src/api/schemas.js';
 import { openApiDatabase } from '../../src/api/store/database.js';
-import { ApiKeys } from '../../src/api/store/keys.js';
 import { Operations } from '../../src/api/store/operations.js';
 import { INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
 import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
@@ -28,6 +27,7 @@ import { aurora, mustRun } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 /** Git allows it, and it must stay text in shells, URLs, SQL and logs. */
 const NAME = `fix/#1;$(id)'"%2F@é`;
@@ -79,7 +79,7 @@ describe('the HTTP API', function () {
       create foreign data wrapper w; create server s foreign data wrapper w;
       create user mapping for operator server s options (password 'of main');
       set role app; create table item (id int); insert into item values (1)`);
-    full = ApiKeys.use(root, (keys) => keys.create('full').key);
+    full = withApiKeys(root, (keys) => keys.create('full').key);
     restricted = (await aurora(['api', 'key', 'create', 'ci', '--restricted', '-D', root])).stdout.trim();
     const port = await freePort();
     api = `http://127.0.0.1:${port}`;

@@ -7,7 +7,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { neon } from '@neondatabase/serverless';
 import pg from 'pg';
-import { ApiKeys } from '../../src/api/store/keys.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { openCluster } from '../../src/index.js';
 import { aurora } from '../commands/cli.js';
@@ -15,6 +14,7 @@ import { ApiServer } from '../helpers/api-server.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
 import { PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
 import { printOnFailure } from '../helpers/fixture.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 const STATE = `select session_user, current_user, current_schemas(false)::text path, current_setting('app.tenant', true) tenant,
   has_table_privilege('item', 'delete') may_delete, to_regclass('pg_temp.mine')::text temporary,
@@ -197,7 +197,7 @@ describe('a login through the gateway', function () {
     const library = await openCluster(cluster.layout.root);
     assert.equal((await library.branch('dev')).url, made.url);
     await library.close();
-    const { key } = ApiKeys.use(cluster.layout.root, (keys) => keys.create('ci', { isRestricted: false }));
+    const { key } = withApiKeys(cluster.layout.root, (keys) => keys.create('ci', { isRestricted: false }));
     const listen = `127.0.0.1:${await freePort()}`;
     const api = new ApiServer(cluster.layout.root, ['--listen', listen]);
     await api.start();

@@ -5,7 +5,6 @@ import { once } from 'node:events';
 import { constants, promises as fs } from 'node:fs';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
-import { ApiKeys } from '../../src/api/store/keys.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { packageRoot } from '../../src/base/package-root.js';
@@ -14,6 +13,7 @@ import { processesWith } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually } from '../helpers/cluster.js';
 import { useDirectory } from '../helpers/fixture.js';
+import { withApiKeys } from '../helpers/api-keys.js';
 
 /** Connects, and returns the port. */
 async function portOf(url: string): Promise<number> {
@@ -157,7 +157,7 @@ describe('a program that does not close what it has made', function () {
   });
 
   it('loses only its temporary branch behind an API server when it fails', async () => {
-    const { key } = ApiKeys.use(shared.directory, (keys) => keys.create('tests'));
+    const { key } = withApiKeys(shared.directory, (keys) => keys.create('tests'));
     const address = `127.0.0.1:${await freePort()}`;
     const server = new ApiServer(shared.directory, ['--listen', address]);
     await server.start();

@@ -5,7 +5,6 @@
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import type Database from 'better-sqlite3';
 import { DbError } from '../../base/errors.js';
-import { openApiDatabase } from './database.js';
 import { secondName } from './shared-keys.js';
 
 export interface ApiKey {
@@ -58,16 +57,6 @@ export class ApiKeys {
     private readonly db: Database.Database,
     private readonly given?: string,
   ) {}
-
-  /** `root`: the cluster's directory. Throws CLUSTER_MISSING. */
-  static use<T>(root: string, work: (keys: ApiKeys) => T): T {
-    const db = openApiDatabase(root);
-    try {
-      return work(new ApiKeys(db));
-    } finally {
-      db.close();
-    }
-  }
 
   /** Throws USAGE_API_KEY_NAME, API_KEY_EXISTS. */
   create(name: string, options: { isRestricted?: boolean; expiresAt?: Date | null } = {}): NewApiKey {
