@@ -6,7 +6,7 @@ import { Cluster } from '../cluster/records/cluster.js';
 import { offerInstallation } from '../cluster/directory/installation.js';
 import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
 import { isBeingSetUp } from '../cluster/directory/lock.js';
-import { computePid, storagePid } from '../cluster/directory/running.js';
+import { storagePid } from '../cluster/directory/running.js';
 import { DbError } from '../base/errors.js';
 import { majorOf } from '../engine/majors.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
@@ -16,6 +16,7 @@ import { undisputed } from './owners.js';
 import { extensionMark, readyLinks } from './programs.js';
 import { clusterOf, findProject, hasCluster, isBeingChanged, prefixOf, type Project } from './project.js';
 import { readClaims } from './records.js';
+import { runsHere } from '../cluster/records/runs-here.js';
 
 /** Not "postgres", because frameworks connect to that in order to drop and create their own. */
 export const OWN_DATABASE = 'app';
@@ -54,7 +55,7 @@ export function readyDatabase({ commonDir, head }: Checkout, choices: Choices): 
     return null;
   const found =
     inheritedCopy(project) ?? lookUp(clusterOf(project), undisputed(readClaims(project), head)?.key);
-  if (!found || !isUp(found.directory) || lacksDestinations(found, choices)) return null;
+  if (!found || !runsHere(found.directory) || lacksDestinations(found, choices)) return null;
   const links = readyLinks(project, found.directory);
   if (links === null || choices.extensions?.some((name) => !existsSync(extensionMark(links, name))))
     return null;
@@ -130,12 +131,6 @@ export function lacksDestinations({ key, entry }: Found, { allow }: Choices): bo
   return key !== MAIN && allow !== undefined && allow.join() !== (entry.allowedDestinations ?? []).join();
 }
 
-export function isUp(directory: string): boolean {
-  return Cluster.use(directory, ({ layout, manifest }) =>
-    manifest.computes.some(({ name }) => computePid(layout, name) !== null),
-  );
-}
-
 export function hasStorage(home: string): boolean {
   return Cluster.use(home, ({ layout, manifest }) =>
     manifest.storageNodes.some(({ id, dir }) => dir === '' || storagePid(layout, id) !== null),
@@ -147,10 +142,7 @@ export async function describe(
   { project, entry, directory }: Ready,
   { head }: Checkout,
 ): Promise<DevDatabase> {
-  const { volume, computes } = Cluster.use(directory, ({ manifest: { volume, computes } }) => ({
-    volume,
-    computes,
-  }));
+  const { volume, computes } = Cluster.read(directory);
   const ownPassword =
     entry.password &&
     (await import('../cluster/branches/passwords/own-password.js')).openPassword(

@@ -14,14 +14,13 @@ import type { NewBranch, NewBranchOptions } from '../cluster/manager/branches.js
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
 import { shellWord } from '../base/shell-word.js';
-import { DbError, isDbError, reworded } from '../base/errors.js';
+import { DbError, ignoring, isDbError, reworded } from '../base/errors.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
 import {
   abandonedCopies,
   branchesOf,
   hasStorage,
   inheritedCopy,
-  isUp,
   lacksDestinations,
   lookUp,
   OWN_DATABASE,
@@ -45,6 +44,7 @@ import {
   type Say,
 } from './project.js';
 import { writeClaim } from './records.js';
+import { runsHere } from '../cluster/records/runs-here.js';
 
 /** Sleep closes idle sessions, which should not happen during a short break. */
 const SUSPEND_AFTER_MS = 15 * 60_000;
@@ -120,14 +120,7 @@ async function createIfMissing(
 export async function startProject(project: Project, say: Say): Promise<Ownership> {
   await startStorage(project, say);
   for (const { entry } of abandonedCopies(project))
-    await deleteBranch({
-      root: clusterOf(project),
-      name: entry.name,
-      evenIfShared: true,
-      progress: say,
-    }).catch((err: unknown) => {
-      if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err; // it has expired just now
-    });
+    await deleteOwn(project, entry.name, say).catch(ignoring('BRANCH_UNKNOWN')); // it has expired just now
   return settle(project, say);
 }
 
@@ -155,7 +148,7 @@ export async function startDatabase(
   { key, entry, directory }: Found,
   say: Say,
 ): Promise<void> {
-  if (isUp(directory)) return;
+  if (runsHere(directory)) return;
   const cluster = managerOf(project);
   const start =
     key === MAIN
@@ -260,4 +253,9 @@ export async function createCopy(
       hint: `Create branch "${parent}" again with --password and --role, whose role the Git branches then get. Or let an ordinary role own the database.`,
     });
   });
+}
+
+/** Deletes a branch of the project, even if others share its pages. Throws as deleteBranch(). */
+export async function deleteOwn(project: Project, name: string, say: Say): Promise<void> {
+  await deleteBranch({ root: clusterOf(project), name, evenIfShared: true, progress: say });
 }

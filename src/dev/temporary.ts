@@ -1,13 +1,12 @@
 /** The copy of a database that `aurora dev --temporary` gives to one command. */
 import { randomBytes } from 'node:crypto';
-import { deleteBranch } from '../cluster/branches/delete/delete.js';
 import { identityOf } from '../cluster/branches/registry/registry.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { lockSetUp } from '../cluster/directory/lock.js';
 import { errorMessage } from '../base/errors.js';
 import { lookUp, type Ready } from './database.js';
 import { helperPrefix } from './names.js';
-import { createCopy } from './prepare.js';
+import { createCopy, deleteOwn } from './prepare.js';
 import { clusterOf, prefixOf, type Say } from './project.js';
 
 /**
@@ -36,9 +35,8 @@ export async function temporaryCopy(original: Ready, say: Say): Promise<Temporar
   };
   const { branch } = await createCopy(project, name, options, say);
   const remove = async (): Promise<void> => {
-    await deleteBranch({ root: clusterOf(project), name, evenIfShared: true, progress: say }).catch(
-      (err: unknown) =>
-        say(`warning: the temporary database is left to the next "aurora dev": ${errorMessage(err)}`),
+    await deleteOwn(project, name, say).catch((err: unknown) =>
+      say(`warning: the temporary database is left to the next "aurora dev": ${errorMessage(err)}`),
     );
     unlock?.();
   };

@@ -1,7 +1,7 @@
 /** Undo, checkpoints, rollback and reset: each gives a database a copy of another state, and keeps the previous one. */
 import { rm } from 'node:fs/promises';
 import pg from 'pg';
-import { deleteBranch, setExpiration } from '../cluster/branches/delete/delete.js';
+import { setExpiration } from '../cluster/branches/delete/delete.js';
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
@@ -11,17 +11,18 @@ import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
-import { DbError, isDbError } from '../base/errors.js';
+import { DbError } from '../base/errors.js';
 import { readChoices } from './choices.js';
 import { branchesOf, describe, isTemporary, lookUp, type Found, type Ready } from './database.js';
 import type { Checkout } from './git.js';
 import { helperPrefix } from './names.js';
 import { databaseOf, parentOrDefault, type Ownership } from './ownership.js';
-import { managerOf, startDatabase, withDatabase } from './prepare.js';
+import { deleteOwn, managerOf, startDatabase, withDatabase } from './prepare.js';
 import { clusterOf, prefixOf, type Say } from './project.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
 import { existingProject } from './upkeep.js';
+import { fallBackTo } from '../cluster/operation/fallback.js';
 
 /** Each previous state takes up to a segment of WAL, besides its own changes. */
 const STATES_MAX = 30;
@@ -187,12 +188,7 @@ export async function createCheckpoint({ ready, say }: Work, name: string): Prom
 export async function deleteCheckpoint({ ready, say }: Work, name: string): Promise<void> {
   const found = checkpointsOf(ready, ready.key).find((one) => one.name === name);
   if (!found) throw unknown(`this Git branch has no checkpoint "${name}" of its own`);
-  await deleteBranch({
-    root: clusterOf(ready.project),
-    name: found.entry.name,
-    evenIfShared: true,
-    progress: say,
-  });
+  await deleteOwn(ready.project, found.entry.name, say);
 }
 
 /** A checkpoint of the default branch serves all Git branches that have none of its name. */
@@ -231,8 +227,7 @@ async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'und
     progress: onlyWarnings(say),
   };
   // Once the server is being stopped, a ^C would only leave it so.
-  const interrupt = new Interrupt();
-  try {
+  await Interrupt.during('process', async (interrupt) => {
     for (const { branch, lsn } of candidates)
       try {
         const source = { name: branch.name, moment: lsn === null ? null : ({ kind: 'lsn', lsn } as const) };
@@ -248,9 +243,7 @@ async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'und
       } catch (err) {
         if (!isGone(err) || branch === state.branch) throw err;
       }
-  } finally {
-    interrupt.release();
-  }
+  });
   end();
   await limitStates(ready, say);
   await warnOfUnlogged(work);
@@ -265,7 +258,7 @@ async function limitStates({ project, key }: Ready, say: Say): Promise<void> {
     const { name, volumeId, expiresAt, isProtected } = entry;
     const isShared = BranchRegistry.use(root, (registry) => registry.sharing(volumeId).length > 0);
     const isOver = isShared ? Date.parse(expiresAt ?? '') < Date.now() : ++unshared > STATES_MAX;
-    if (isOver && !isProtected) await deleteBranch({ root, name, evenIfShared: true, progress: say });
+    if (isOver && !isProtected) await deleteOwn(project, name, say);
     else if (expiresAt === null) {
       // The cache of its compute may be as large as the database.
       for (const { dir } of Cluster.use(directory, ({ manifest }) => manifest.computes))
@@ -281,10 +274,7 @@ async function warnOfUnlogged({ ready, checkout, say }: Work): Promise<void> {
   const query =
     "select oid::regclass from pg_class where relpersistence = 'u' and relkind = 'r' and pg_relation_size(oid) = 0";
   const rows = await inSession(defaultServer(now.directory)!, database, (wire) => sql(wire, query)).catch(
-    (err: unknown) => {
-      if (!isDbError(err)) throw err;
-      return []; // that state may lack the database
-    },
+    fallBackTo([]), // that state may lack the database
   );
   if (rows.length > 0) say(`warning: unlogged tables have no history, and are empty now: ${rows.join(', ')}`);
 }

@@ -1,7 +1,6 @@
 /** Lists, stops and deletes the databases of projects, and points a project at an existing cluster. */
 import { spawnSync } from 'node:child_process';
 import { promises as fs } from 'node:fs';
-import { deleteBranch } from '../cluster/branches/delete/delete.js';
 import type { ListedBranch } from '../cluster/branches/list/list.js';
 import { assertIdentifier } from '../cluster/branches/passwords/own-password.js';
 import { homeOf, stopComputes } from '../cluster/branches/registry/branch-directory.js';
@@ -10,12 +9,12 @@ import { destroyCluster } from '../cluster/destroy.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { unlessAbsent } from '../base/absent-files.js';
 import { DbError, isDbError } from '../base/errors.js';
-import { branchesOf, hasStorage, isTemporary, isUp, lookUp, type Found } from './database.js';
+import { branchesOf, hasStorage, isTemporary, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
 import { gitBranchOf, isHelper } from './names.js';
 import { settled } from './owners.js';
 import type { Ownership } from './ownership.js';
-import { managerOf, startProject, startStorage } from './prepare.js';
+import { deleteOwn, managerOf, startProject, startStorage } from './prepare.js';
 import {
   allProjects,
   clusterOf,
@@ -35,6 +34,8 @@ import {
 } from './project.js';
 import { readClaims, writeClaim } from './records.js';
 import { stepsDirectory } from './steps.js';
+import { fallBackTo } from '../cluster/operation/fallback.js';
+import { runsHere } from '../cluster/records/runs-here.js';
 
 export interface DevBranch extends ListedBranch {
   /** Null if it is gone, and for a work tree whose HEAD is detached. */
@@ -153,15 +154,9 @@ export function stopProject(checkout: Checkout, say: Say): Promise<boolean> {
     if (!project.source)
       return managerOf(project)
         .stop({ warn: say })
-        .then(
-          () => true,
-          (err: unknown) => {
-            if (isDbError(err, 'CLUSTER_NOT_RUNNING')) return false;
-            throw err;
-          },
-        );
+        .then(() => true, fallBackTo(false, 'CLUSTER_NOT_RUNNING'));
     const running = branchesOf(project).filter(
-      ({ entry, directory }) => entry.state === 'ready' && isUp(directory),
+      ({ entry, directory }) => entry.state === 'ready' && runsHere(directory),
     );
     for (const { directory } of running) await stopComputes(directory);
     return running.length > 0;
@@ -205,7 +200,7 @@ export function pruneBranches(
       )
         continue;
       try {
-        await deleteBranch({ root: clusterOf(project), name, evenIfShared: true, progress: say });
+        await deleteOwn(project, name, say);
         if (!isHelper(prefix, name)) onDeleted(name);
       } catch (err) {
         if (isDbError(err, 'BRANCH_PROTECTED')) say(`note: not deleted: ${err.message}`);
@@ -273,7 +268,7 @@ async function onlyDatabase(cluster: ClusterManager, parent: string, say: Say): 
   if ((await cluster.branches.entries()).find(({ name }) => name === parent)?.database !== undefined)
     return undefined;
   const running = await cluster.forRunningBranch(parent, { warn: say });
-  if (!isUp(running.root))
+  if (!runsHere(running.root))
     throw new DbError(
       'USAGE_OPTION',
       `could not list the databases of "${parent}", whose server does not run here`,

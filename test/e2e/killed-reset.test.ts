@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { runsHere } from '../../src/cluster/branches/access.js';
 import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { pollUntil } from '../../src/base/time/waiting.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
+import { runsHere } from '../../src/cluster/records/runs-here.js';
 
 describe('a reset that is killed', function () {
   this.timeout(PATIENCE_MS * 3);

@@ -7,6 +7,7 @@ import type { OperationOptions } from '../../cluster/manager/operation.js';
 import { DbError, errorMessage, type ErrorCode } from '../../base/errors.js';
 import { assertNotCancelled } from '../../cluster/operation/operation.js';
 import { isLoopback } from '../../net/security/tls.js';
+import { jsonOrNull } from '../../base/absent-files.js';
 
 export interface ApiAddress {
   /** With or without /api/v2 at its end. */
@@ -153,10 +154,6 @@ export class ApiConnection {
 }
 
 function objectIn(text: string): Record<string, unknown> | null {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' ? (value as Record<string, unknown> | null) : null;
-  } catch {
-    return null; // such as a proxy's error page
-  }
+  const value = jsonOrNull<Record<string, unknown>>(text); // null for a proxy's error page, say
+  return typeof value === 'object' ? value : null;
 }

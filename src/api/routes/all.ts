@@ -1,6 +1,6 @@
 /** All routes, and those about the project as a whole. */
 import { MAIN } from '../../cluster/branches/registry/registry.js';
-import { DbError, isDbError } from '../../base/errors.js';
+import { DbError } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { MAIN_ID, operationObject, projectObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';
@@ -20,6 +20,7 @@ import { addDatabaseRoutes } from './databases.js';
 import { addEndpointRoutes } from './endpoints.js';
 import { addRoleRoutes } from './roles.js';
 import { PROJECT, type Api } from './route.js';
+import { fallBackTo } from '../../cluster/operation/fallback.js';
 
 const OPERATIONS_A_PAGE = 100;
 
@@ -52,13 +53,12 @@ function addProjectRoutes(api: Api, project: Project): void {
       await cluster.roles.superuser(),
     );
   const historySeconds = (): Promise<number | undefined> =>
-    cluster.storage.configureHistory().then(
-      ({ historyWindowMs }) => Math.floor(historyWindowMs / 1000),
-      (err: unknown) => {
-        if (!isDbError(err, 'INSPECT_NO_NODE')) throw err;
-        return undefined;
-      },
-    );
+    cluster.storage
+      .configureHistory()
+      .then(
+        ({ historyWindowMs }) => Math.floor(historyWindowMs / 1000),
+        fallBackTo(undefined, 'INSPECT_NO_NODE'),
+      );
 
   api.get(
     '/openapi.json',

@@ -1,7 +1,7 @@
 /** The routes for endpoints and connection URIs. Each branch has exactly one endpoint: its primary. */
 import type { BranchEntry } from '../../cluster/branches/list/entries.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
-import { isDbError } from '../../base/errors.js';
+import { ignoring } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { accessFor } from '../project/credentials.js';
 import { endpointObject, idOf, MAIN_ID } from '../project/objects.js';
@@ -22,13 +22,6 @@ const PRIMARY = 'primary';
  * outlasts the time that a replica gives a new connection for its first statement (compute/sleep/activity.ts).
  */
 const SUSPEND_MS = 20_000;
-
-/** Ignores the error that says that a server is already in the wanted state. */
-const unless =
-  (code: string) =>
-  (err: unknown): void => {
-    if (!isDbError(err, code)) throw err;
-  };
 
 export function addEndpointRoutes(api: Api, project: Project): void {
   const { cluster } = project;
@@ -89,17 +82,18 @@ export function addEndpointRoutes(api: Api, project: Project): void {
     },
   );
 
+  // The errors that are ignored say that the server is already in the wanted state.
   const changes = [
     [
       'start',
       'Start or wake an endpoint',
-      ({ computes }: ClusterManager) => computes.start(PRIMARY).catch(unless('CLUSTER_RUNNING')),
+      ({ computes }: ClusterManager) => computes.start(PRIMARY).catch(ignoring('CLUSTER_RUNNING')),
     ],
     [
       'suspend',
       'Put an endpoint to sleep, until its next connection',
       ({ computes }: ClusterManager) =>
-        computes.suspend(PRIMARY, { timeoutMs: SUSPEND_MS }).catch(unless('CLUSTER_NOT_RUNNING')),
+        computes.suspend(PRIMARY, { timeoutMs: SUSPEND_MS }).catch(ignoring('CLUSTER_NOT_RUNNING')),
     ],
   ] as const;
   for (const [verb, summary, change] of changes)

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { answers } from '../../archive/settings.js';
 import { DbError } from '../../base/errors.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
+import { withNodes } from '../connections/node-clients.js';
 import { assertNotCancelled, signalOf, type Operation } from '../operation/operation.js';
 import { backupReport, mayBeTakenOver, type BackupReport } from '../status/backup.js';
 import { startBase } from './configure.js';
@@ -20,10 +20,7 @@ export async function takeBase(operation: Operation): Promise<NonNullable<Backup
   const deadlineMs = begunMs + timeoutMs;
   try {
     for (let fineMs = performance.now(); ;) {
-      const asked = await withNodes(root, 'backup', (nodes) =>
-        nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS)),
-      );
-      const statuses = asked.flatMap(({ value }) => value ?? []);
+      const statuses = await withNodes(root, 'backup', (nodes) => nodes.liveStatuses());
       const backup = backupReport(statuses);
       const { base = null, making = null, problem = null } = backup ?? {};
       if (base && answers({ request: base.request! }, settings)) return base;

@@ -84,9 +84,8 @@ export async function configureBackup(
     const isInUse = Boolean(before?.place) && openStore(before!.place!).url === store.url;
     const checked = await checkDestination(nodes, place, isInUse);
     const { volume } = nodes.members();
-    const { segmentSize, checkpoint } = await nodes.askOne(
-      async (client) => client.controlState({ lsn: (await client.status()).appliedLsn }),
-      () => true,
+    const { segmentSize, checkpoint } = await nodes.askOne(async (client) =>
+      client.controlState({ lsn: (await client.status()).appliedLsn }),
     );
     const form = { segmentSize, timeline: checkpoint.thisTimeLineId };
     const { volumeId, systemId: systemIdentifier, superuser, postgresMajor } = volume;
@@ -169,7 +168,7 @@ function chosenPlace(to: string | undefined, before: StorePlace | null, notes: s
 /** Stops backups; existing ones are kept. Throws BACKUP_OFF, INSPECT_NO_NODE. */
 export async function endBackups(root: string): Promise<void> {
   await withNodes(root, 'backup', async (nodes) => {
-    const before = await newestSettings(nodes);
+    const before = newestOf(await knownSettings(nodes));
     if (!before) throw noBackups();
     await sendSettings(nodes, { ...before, place: null, key: null, offReason: undefined });
   });
@@ -216,15 +215,14 @@ export function backupsInUse(root: string): Promise<{ settings: InUse; volumeId:
 /** Throws BACKUP_OFF, INSPECT_NO_NODE. */
 export async function shownSettings(root: string): Promise<ShownBackupSettings> {
   const { settings } = await backupsInUse(root);
-  const { place, key, schedule, retentionMs, maxLagBytes } = settings;
-  const { baseEvery } = settings;
+  const { place, key, schedule, baseEvery, retentionMs, maxLagBytes } = settings;
   return { to: place.url, encrypted: key !== null, schedule, baseEvery, retentionMs, maxLagBytes };
 }
 
 type InUse = BackupSettings & { place: NonNullable<BackupSettings['place']> };
 
 async function settingsInUse(nodes: NodeClients): Promise<InUse> {
-  const settings = await newestSettings(nodes);
+  const settings = newestOf(await knownSettings(nodes));
   if (!settings?.place) throw noBackups();
   return settings as InUse;
 }
@@ -233,10 +231,6 @@ function noBackups(): DbError {
   return new DbError('BACKUP_OFF', 'no backups are made of this cluster', {
     hint: 'Begin with: aurora backup configure --to s3://BUCKET/PREFIX',
   });
-}
-
-async function newestSettings(nodes: NodeClients): Promise<BackupSettings | null> {
-  return newestOf(await knownSettings(nodes));
 }
 
 function newestOf(known: readonly (BackupSettings | null)[]): BackupSettings | null {

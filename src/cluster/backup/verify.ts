@@ -124,10 +124,7 @@ export async function tryRestore(
 }
 
 async function checkAll(root: string): Promise<{ databases: number; indexes: number }> {
-  const { volume, computes } = Cluster.use(root, ({ manifest }) => ({
-    volume: manifest.volume,
-    computes: manifest.computes,
-  }));
+  const { volume, computes } = Cluster.read(root);
   const server = { host: volume.socketDir, port: computes[0]!.port, user: volume.superuser };
   const names = await withClient(server, null, async (client) => {
     const { rows } = await client.query<{ name: string }>(

@@ -6,7 +6,6 @@ import { isLoopback } from '../../net/security/tls.js';
 import { isMasked } from '../records/branch-rules.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
-import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { homeOf } from './registry/branch-directory.js';
 import { maskedRole } from './passwords/masked-role.js';
@@ -36,9 +35,8 @@ type Address = Pick<Connection, 'host' | 'port'>;
 
 /** Returns the address of the primary on this host, running or not. Null: this host has no compute. */
 export function addressHere(root: string): Address | null {
-  return Cluster.use(root, ({ manifest: { volume, computes } }) =>
-    computes[0] ? { host: volume.network?.advertise ?? '127.0.0.1', port: computes[0].port } : null,
-  );
+  const { volume, computes } = Cluster.read(root);
+  return computes[0] ? { host: volume.network?.advertise ?? '127.0.0.1', port: computes[0].port } : null;
 }
 
 /** Returns the address of the primary if it runs or sleeps on another host, and otherwise null. */
@@ -51,13 +49,6 @@ export function addressElsewhere(root: string): Promise<Address | null> {
       return isUp ? { host: first.host, port: first.port } : null;
     });
   });
-}
-
-/** Whether a compute of this directory runs or sleeps. */
-export function runsHere(root: string): boolean {
-  return Cluster.use(root, ({ layout, manifest }) =>
-    manifest.computes.some(({ name }) => computePid(layout, name) !== null),
-  );
 }
 
 /** Returns the running gateway for all branches that URLs should name, if there is one. */

@@ -14,10 +14,10 @@ import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';
 import { DEFAULT_COMPUTE, type Manifest } from '../records/manifest.js';
 import { portIsFree } from '../ports.js';
-import { runsHere } from './access.js';
 import { homeOf } from './registry/branch-directory.js';
 import { changeBranches } from './registry/hosts.js';
 import { BranchRegistry, type Branch, type BranchOnHost } from './registry/registry.js';
+import { runsHere } from '../records/runs-here.js';
 
 /** Announces the last start or stop of the branch in `root`, if there are other hosts. Throws DOCUMENT_*. */
 export async function announceHost(root: string): Promise<void> {

@@ -28,7 +28,7 @@ export async function readCopy(
   { timeoutMs = APPLIED_MS, volumeId = '' } = {},
 ): Promise<Required<Copy> & { state: ControlState }> {
   const reader: Pick<ReadRouter, 'read' | 'getPages'> = {
-    read: (_, question) => nodes.askOne(question, () => true),
+    read: (_, question) => nodes.askOne(question),
     // One page at a time, because no node need hold two consecutive ones. These catalogs are small.
     async getPages(what, run) {
       const pages: Buffer[] = [];

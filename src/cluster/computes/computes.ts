@@ -26,6 +26,7 @@ import { removeFromRoster } from '../../compute/failover/roster.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 import { wakeComputes, wakeHere } from './sleep.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 const ASK_MS = 10_000;
 const POLL_MS = 100;
@@ -96,10 +97,7 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
       const pid = await withNodes(layout.root, 'replica add', (nodes) => {
         nodes.beginIngest();
         return startCompute(context, compute);
-      }).catch((err: unknown) => {
-        if (isDbError(err, 'CLUSTER_TIMEOUT')) return null;
-        throw err;
-      });
+      }).catch(fallBackTo(null, 'CLUSTER_TIMEOUT'));
       options.hooks?.signal?.throwIfAborted();
       if (pid !== null) return { port, pid };
     } catch (err) {
@@ -174,9 +172,7 @@ function forgetEverywhere(cluster: Cluster, name: string, isElsewhere: boolean):
 
 /** Throws CLUSTER_MISSING. */
 export async function hasCompute(root: string, name: string): Promise<boolean> {
-  return Cluster.use(root, async ({ manifest: { computes } }) =>
-    computes.some((compute) => compute.name === name),
-  );
+  return Cluster.read(root).computes.some((compute) => compute.name === name);
 }
 
 /**

@@ -3,7 +3,6 @@
  * in it, and a few commands write WAL of their own.
  */
 import { StorageLinks } from '../../compute/nodes/links.js';
-import type { Election } from '../../compute/primary/election.js';
 import {
   beginEmptyEpoch,
   beginEpoch,
@@ -90,11 +89,8 @@ export function openEmptyWriter(
   names: WriterNames,
   kind: WriterKind,
   timeoutMs: number,
-  check?: (election: Election) => void | Promise<void>,
 ): Promise<OwnWriter> {
-  return open(cluster, names, timeoutMs, (context, onFailure) =>
-    beginEmptyEpoch(context, kind, onFailure, undefined, check),
-  );
+  return open(cluster, names, timeoutMs, (context, onFailure) => beginEmptyEpoch(context, kind, onFailure));
 }
 
 async function open<Epoch extends EmptyEpoch>(

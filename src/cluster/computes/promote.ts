@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { DbError, errorMessage, ignoring, isDbError } from '../../base/errors.js';
 import { withCluster, type Context } from '../operation/context.js';
 import type { OperationRequest } from '../operation/operation.js';
 import { wakeComputes } from './sleep.js';
@@ -111,9 +111,7 @@ async function promoteOneOf(
       // The primary may have died before notifying its successor, in which case this command has to do that.
       asked = false;
       progress(`the primary "${primary!.name}" has ended without handing over`);
-      await ask(target.name, 'POST', '/promote').catch((err: unknown) => {
-        if (!isDbError(err, 'USAGE_ROLE')) throw err; // it has taken over by itself
-      });
+      await ask(target.name, 'POST', '/promote').catch(ignoring('USAGE_ROLE')); // it has taken over by itself
     }
     await sleep(POLL_MS);
   }

@@ -1,9 +1,7 @@
 /** Suggests the least disruptive way to apply settings that need a restart. */
-import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
-import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 const restartOf = ({ name }: AnyCompute): string =>
   `"aurora compute stop ${name} && aurora compute start ${name}"`;
@@ -42,12 +40,9 @@ async function successorAmong(
   replicas: readonly AnyCompute[],
 ): Promise<AnyCompute | undefined> {
   for (const compute of replicas) {
-    try {
-      const { state, replica } = await computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS);
-      if (state === 'running' && replica?.failover) return compute;
-    } catch (err) {
-      if (!isDbError(err)) throw err; // a replica that does not answer is not a candidate
-    }
+    // A replica that does not answer is not a candidate.
+    const status = await computes.status(compute).catch(fallBackTo(null));
+    if (status?.state === 'running' && status.replica?.failover) return compute;
   }
   return undefined;
 }

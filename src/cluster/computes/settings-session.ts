@@ -6,7 +6,7 @@ import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';
 import { defaultServer } from '../default-server.js';
-import { isStopped } from './settings.js';
+import { runsHere } from '../records/runs-here.js';
 
 const PROGRAM = 'aurora config';
 const INSUFFICIENT_PRIVILEGE = '42501';
@@ -51,7 +51,7 @@ export class SettingsSession {
     const ours = defaultServer(this.root);
     if (!this.root || !ours) return null;
     const meant = resolveConnection({ ...this.connection, dbname: 'postgres' }, this.env, ours);
-    return meant.host === ours.host && (await isStopped(this.root)) ? this.root : null;
+    return meant.host === ours.host && !runsHere(this.root) ? this.root : null;
   }
 
   private async attempt<T>(use: (client: pg.Client) => Promise<T>, settings: readonly string[]): Promise<T> {

@@ -11,7 +11,6 @@ import { settingAtStart } from '../../compute/settings/check.js';
 import { recordResets } from '../../compute/settings/pending-resets.js';
 import { DbError, isDbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
-import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { withWriter, type Writer } from '../status/writer.js';
 import { runSql } from './run-sql.js';
@@ -234,12 +233,6 @@ function literals(name: string, value: string): string {
 function namesIn(list: string): string[] {
   const parts = (list.match(/(?:"[^"]*"|[^,])+/g) ?? ['']).map((part) => part.trim());
   return parts.map((part) => (/^".*"$/s.test(part) ? part.slice(1, -1).replaceAll('""', '"') : part));
-}
-
-export function isStopped(root: string): Promise<boolean> {
-  return Cluster.use(root, ({ layout, manifest: { computes } }) =>
-    Promise.resolve(computes.every(({ name }) => computePid(layout, name) === null)),
-  );
 }
 
 /**

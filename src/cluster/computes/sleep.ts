@@ -21,6 +21,8 @@ import {
   type AnyCompute,
   type Computes,
 } from '../status/all-computes.js';
+import { fallBackTo } from '../operation/fallback.js';
+import { pause } from '../../base/timers.js';
 
 const ASK_MS = 30_000;
 const WAKE_MS = 60_000;
@@ -37,10 +39,7 @@ const hasActivator = ({ socketDir }: Place, name: string): boolean =>
 /** Returns the time at which a compute on this host fell asleep; null if it is awake or does not answer. */
 export async function asleepSince(place: Place, name: string): Promise<string | null> {
   if (!hasActivator(place, name)) return null;
-  const status = await computeStatus(place, name).catch((err: unknown) => {
-    if (!isDbError(err)) throw err;
-    return null;
-  });
+  const status = await computeStatus(place, name).catch(fallBackTo(null));
   return status?.asleepSince ?? null;
 }
 
@@ -185,10 +184,8 @@ export async function whileAwake<T>(root: string, work: () => Promise<T>): Promi
   const maySleep = await wakePrimary(root);
   if (!maySleep) return work();
   const done = new AbortController();
-  const pause = (): Promise<boolean> =>
-    sleep(KEEP_AWAKE_MS, true, { signal: done.signal }).catch(() => false); // the work has ended
   const keep = async (): Promise<void> => {
-    while (await pause()) await wakePrimary(root);
+    while (await pause(KEEP_AWAKE_MS, done.signal)) await wakePrimary(root);
   };
   const [result, kept] = await Promise.allSettled([work().finally(() => done.abort()), keep()]);
   if (result.status === 'fulfilled') return result.value;

@@ -7,6 +7,7 @@ import { toolAccess, type ToolAccess } from '../tls/access.js';
 import { currentStatus } from '../../net/current-status.js';
 import { StorageClient } from '../../net/storage-client.js';
 import { Cluster } from '../records/cluster.js';
+import type { NodeStatus } from '../../net/node-status.js';
 
 export const ASK_TIMEOUT_MS = 3000;
 
@@ -117,6 +118,20 @@ export class NodeClients {
     return Promise.all(nodes.filter(isWanted).map((node) => this.askNode(access, node, question)));
   }
 
+  /** The statuses of the nodes that answer, which may be none. */
+  async liveStatuses(isWanted?: (node: StorageNodeInfo) => boolean): Promise<NodeStatus[]> {
+    const answers = await this.askAllSettled((client) => client.status(ASK_TIMEOUT_MS), isWanted);
+    return answers.flatMap(({ value }) => value ?? []);
+  }
+
+  /** Asks the node with this id. Returns undefined if it is not a member. */
+  async askById<T>(
+    id: string,
+    question: (client: StorageClient) => Promise<T>,
+  ): Promise<NodeAnswer<T> | undefined> {
+    return (await this.askAllSettled(question, (node) => node.id === id))[0];
+  }
+
   members(): { volume: VolumeInfo; nodes: StorageNodeInfo[] } {
     return Cluster.use(this.layout.root, ({ manifest }) => {
       const record = this.volumeId === undefined ? manifest.served : manifest.cluster.volume(this.volumeId);
@@ -157,7 +172,7 @@ export class NodeClients {
    */
   async askOne<T>(
     question: (client: StorageClient) => Promise<T>,
-    goesOn: (err: unknown) => boolean,
+    goesOn: (err: unknown) => boolean = () => true,
   ): Promise<T> {
     const { volume, nodes } = this.members();
     const access = toolAccess(this.layout, volume);

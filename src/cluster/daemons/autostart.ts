@@ -11,6 +11,7 @@ import { Cluster } from '../records/cluster.js';
 import type { Autostart, Manifest } from '../records/manifest.js';
 import { computePid } from '../directory/running.js';
 import { computeStatus, controlRequest } from './control-client.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 /** More starts at once would only make each one slower, and take more memory. */
 const STARTS_AT_ONCE = 4;
@@ -59,23 +60,20 @@ function missingStart(root: string): Autostart | undefined {
   );
 }
 
-function suspendIfIdle(root: string): Promise<void> {
-  return Cluster.use(root, async ({ manifest: { volume, computes } }) => {
-    const socket = controlSocketPath(volume.socketDir, computes[0]!.name);
-    // A client may have connected already, or the primary may have moved to another host.
-    await controlRequest(socket, 'POST', '/suspend', SUSPEND_MS).catch(
-      ignoring('COMPUTE_BUSY', 'COMPUTE_ASLEEP', 'USAGE_ROLE'),
-    );
-  });
+async function suspendIfIdle(root: string): Promise<void> {
+  const { volume, computes } = Cluster.read(root);
+  const socket = controlSocketPath(volume.socketDir, computes[0]!.name);
+  // A client may have connected already, or the primary may have moved to another host.
+  await controlRequest(socket, 'POST', '/suspend', SUSPEND_MS).catch(
+    ignoring('COMPUTE_BUSY', 'COMPUTE_ASLEEP', 'USAGE_ROLE'),
+  );
 }
 
 /** Records whether a branch that stops with its cluster should come back running or asleep. */
 export async function recordAutostart(manifest: Manifest): Promise<void> {
   const { volume, computes } = manifest;
-  const status = await computeStatus(volume, computes[0]!.name).catch((err: unknown) => {
-    if (!isDbError(err)) throw err;
-    return null; // only its replicas are running, or it hangs; the stop handles both
-  });
+  // Only its replicas are running, or it hangs; the stop handles both.
+  const status = await computeStatus(volume, computes[0]!.name).catch(fallBackTo(null));
   manifest.setAutostart({
     settings: volume.autostart?.settings ?? {},
     ...(status?.state === 'asleep' && { isAsleep: true }),

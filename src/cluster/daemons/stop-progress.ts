@@ -5,6 +5,7 @@ import { gone } from '../../base/daemon/pid-file.js';
 import { shortBytes } from '../../terminal/units.js';
 import type { Operation } from '../operation/operation.js';
 import { controlRequest } from './control-client.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 const ASK_EVERY_MS = 2000;
 
@@ -29,9 +30,7 @@ export async function storesUnlogged(socket: string): Promise<boolean> {
 /** Lets a start wait for such a stop. Throws CLUSTER_BUSY. */
 export async function finishStop(pid: number, socket: string, patience: StopPatience): Promise<void> {
   patience.progress('waiting for the primary to finish its stop');
-  const isGone = await untilComputeGone(pid, socket, patience).catch((err: unknown) =>
-    isDbError(err, 'CLUSTER_TIMEOUT') ? false : Promise.reject(err),
-  );
+  const isGone = await untilComputeGone(pid, socket, patience).catch(fallBackTo(false, 'CLUSTER_TIMEOUT'));
   if (isGone) return;
   throw new DbError('CLUSTER_BUSY', 'the primary is still stopping', {
     hint: 'It stops when its sessions have ended and its unlogged tables are stored; see "aurora status". Then start it again.',

@@ -4,7 +4,6 @@
  */
 import { readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { removePoolOf } from '../../storage/pool-files.js';
 import { DbError, hasErrno, isDbError, withHint } from '../../base/errors.js';
 import { votersOf } from '../../engine/quorum/index.js';
@@ -43,6 +42,7 @@ import { stopUnlisted } from './unlisted.js';
 import { FULL_BYTES, hasLessFree, useSpareSpace } from '../directory/spare-space.js';
 import { untilComputeGone } from './stop-progress.js';
 import type { StopMode } from '../../postgres/process.js';
+import { pause } from '../../base/timers.js';
 
 const ASK_MS = 10_000;
 const ASK_IMMEDIATE_MS = 2000;
@@ -216,11 +216,7 @@ async function hurryWithoutQuorum(
 ): Promise<void> {
   const socket = controlSocketPath(socketDir, name);
   let committed: string | null = null;
-  for (let lacked = false; ;) {
-    await sleep(NO_QUORUM_MS, undefined, { signal: stopped }).catch((err: unknown) => {
-      if (!stopped.aborted) throw err;
-    });
-    if (stopped.aborted) return;
+  for (let lacked = false; await pause(NO_QUORUM_MS, stopped);) {
     try {
       const { role, storage, commitLsn, unlogged } = await controlRequest<ComputeStatus>(
         socket,

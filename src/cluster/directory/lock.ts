@@ -84,13 +84,7 @@ export function whileChanging<T>(
  * process that had read the names earlier could undo another's change. Throws CLUSTER_BUSY.
  */
 export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
-  return whileAlone(
-    layout,
-    'names.lock',
-    'has its branches changed by another command',
-    work,
-    retryFor(CHANGE_WAIT_MS),
-  );
+  return whileAlone(layout, 'names.lock', 'has its branches changed by another command', work);
 }
 
 /**
@@ -98,13 +92,7 @@ export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): P
  * CLUSTER_BUSY.
  */
 export function whileResetting<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
-  return whileAlone(
-    layout,
-    'reset.lock',
-    'has a branch reset by another command',
-    work,
-    retryFor(CHANGE_WAIT_MS),
-  );
+  return whileAlone(layout, 'reset.lock', 'has a branch reset by another command', work);
 }
 
 /** Runs `work` as the only upgrade of this directory. Throws CLUSTER_BUSY. */
@@ -205,7 +193,7 @@ async function whileAlone<T>(
   file: string,
   otherwise: string,
   work: () => Promise<T>,
-  mayRetry: () => Promise<boolean>,
+  mayRetry = retryFor(CHANGE_WAIT_MS),
 ): Promise<T> {
   const db = await lock(layout, file, otherwise, mayRetry);
   try {

@@ -3,11 +3,11 @@
  * backup has its own slot and brings its own WAL. pg_basebackup cannot use ours: it reads past the backup's end, and
  * would release WAL that the follower needs.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
 import type { Source } from '../../compute/replication/source.js';
 import { openSession } from '../../compute/settings/source-session.js';
 import { errorMessage } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 
 const EVERY_MS = 1000;
 const RETRY_MS = 10_000;
@@ -35,15 +35,14 @@ export async function advancingSlot<T>(
 
 /** Never throws: most copies end in time without it. */
 async function advance(source: Source, warn: (line: string) => void, done: AbortSignal): Promise<void> {
-  const lasts = (ms: number): Promise<boolean> => sleep(ms, true, { signal: done }).catch(() => false);
-  for (let failures = 0; await lasts(failures === 0 ? EVERY_MS : RETRY_MS); failures++) {
+  for (let failures = 0; await pause(failures === 0 ? EVERY_MS : RETRY_MS, done); failures++) {
     let client: pg.Client | undefined;
     try {
       client = await openSession(source);
       do {
         const { rows } = await client.query<{ lsn: string }>('select pg_current_wal_flush_lsn() as lsn');
         await client.query(ADVANCE, [source.slot, rows[0]!.lsn]);
-      } while (await lasts(EVERY_MS));
+      } while (await pause(EVERY_MS, done));
     } catch (err) {
       if (failures === 0)
         warn(`warning: could not advance slot "${source.slot}" during the copy: ${errorMessage(err)}`);

@@ -2,13 +2,14 @@
  * Progress of a start. A compute begins once a storage node has applied all WAL, which takes a while after a
  * bulk load, and a replica accepts readers once it knows which transactions run.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { isDbError, reworded } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { warnOfStart } from '../computes/start-warning.js';
 import { isHeard, type Operation } from '../operation/operation.js';
 import { clusterStatus, type ClusterReport } from '../status/status.js';
 import { announceBranch } from './operation.js';
+import { fallBackTo } from '../operation/fallback.js';
+import { pause } from '../../base/timers.js';
 
 /** An ordinary start is over by then. A status would take processor time from it, and delay its return. */
 const FIRST_ASK_MS = 2000;
@@ -54,9 +55,7 @@ async function watch(
 ): Promise<void> {
   let from: number | null = null;
   const said = new Set<string>();
-  for (let pauseMs = FIRST_ASK_MS; ; pauseMs = ASK_EVERY_MS) {
-    await sleep(pauseMs, undefined, { signal }).catch(() => undefined); // the start is over: the loop ends
-    if (signal.aborted) return;
+  for (let pauseMs = FIRST_ASK_MS; await pause(pauseMs, signal); pauseMs = ASK_EVERY_MS) {
     const report = await statusOrNull(root);
     const lag = report && ingestLag(report);
     if (signal.aborted) return;
@@ -92,13 +91,8 @@ function starting(
 }
 
 /** Gets the cluster's status; null on a DbError, which the start itself reports. */
-async function statusOrNull(root: string): Promise<ClusterReport | null> {
-  try {
-    return await clusterStatus(root);
-  } catch (err) {
-    if (isDbError(err)) return null;
-    throw err;
-  }
+function statusOrNull(root: string): Promise<ClusterReport | null> {
+  return clusterStatus(root).catch(fallBackTo(null));
 }
 
 /** Null while no node answers. */

@@ -28,8 +28,8 @@ export interface WantedHistory {
  * later. Throws CLUSTER_MISSING, INSPECT_NO_NODE.
  */
 export async function configureHistory(root: string, wanted: WantedHistory): Promise<HistorySetting> {
-  return Cluster.use(root, async (cluster) => {
-    return withNodes(root, 'storage configure', async (nodes) => {
+  return Cluster.use(root, (cluster) =>
+    withNodes(root, 'storage configure', async (nodes) => {
       await syncMembers(cluster, nodes);
       const before = await nodes.ask(windowOf);
       const newest = newestOf(before);
@@ -41,8 +41,8 @@ export async function configureHistory(root: string, wanted: WantedHistory): Pro
       };
       const after = await nodes.ask((client) => client.configureHistory(next, ASK_TIMEOUT_MS));
       return setting(newestOf(after), after);
-    });
-  });
+    }),
+  );
 }
 
 async function windowOf(client: Parameters<Parameters<NodeClients['ask']>[0]>[0]): Promise<HistoryWindow> {

@@ -60,10 +60,8 @@ export async function startReader(moment: Moment, tooOld: DbError, options: Read
   const of = source.branch === nameOfRoot(root) ? '' : ` of ${whose}`;
   warn(`that moment is before the history window; reading the backups${of} in ${url}`);
 
-  const { layout, volume } = Cluster.use(root, ({ layout, manifest }) => ({
-    layout,
-    volume: manifest.volume,
-  }));
+  const layout = clusterLayout(root);
+  const { volume } = Cluster.read(root);
   const { postgresMajor } = majorOf(source.volume);
   const isSameMajor = postgresMajor === majorOf(volume).postgresMajor;
   const pgBindir = isSameMajor ? volume.pgBindir : (volume.pgBindirs?.[postgresMajor] ?? null);

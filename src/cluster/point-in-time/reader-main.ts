@@ -3,6 +3,7 @@
  * storage node, for one point-in-time compute. Its one argument is its configuration file. It removes all of its files
  * and exits when the process that started it does, for whatever reason, and on SIGTERM.
  */
+import { once } from 'node:events';
 import { promises as fs, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -30,6 +31,7 @@ import { forgetReader, readerDirectory } from '../records/backup-readers.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout, storageDir } from '../directory/layout.js';
 import { freePort } from '../ports.js';
+import { sendToParent } from '../../base/daemon/spare.js';
 
 /** The time that an interrupted restore gets to undo its work or the node to stop, and then the removal of the pin. */
 const END_MS = 2000;
@@ -93,7 +95,7 @@ export async function run([configFile = '']: readonly string[]): Promise<number>
   await forgetReader(runDir, name);
   if (err === undefined) return 0;
   const { code = 'INTERNAL', hint } = isDbError(err) ? err : {};
-  await send({ type: 'failed', code, message: errorMessage(err), hint });
+  await sendToParent({ type: 'failed', code, message: errorMessage(err), hint });
   // A restore that is still running may have made its directories again. It gets no further turn.
   rmSync(readerDirectory(runDir, name), { recursive: true, force: true });
   return code === 'INTERRUPTED' ? 0 : 1;
@@ -120,17 +122,15 @@ async function serve(config: ReaderConfig, dir: string, stop: AbortSignal, log: 
       committedAt: committedAt && isoOf(committedAt),
       clockWarning,
     };
-    await send({ type: 'ready', pid: process.pid, ...ready });
+    await sendToParent({ type: 'ready', pid: process.pid, ...ready });
     await Promise.race([node.failure, fired(stop), fired(expired)]);
   } finally {
     await node.stop();
   }
 }
 
-function fired(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) =>
-    signal.aborted ? resolve() : signal.addEventListener('abort', () => resolve()),
-  );
+async function fired(signal: AbortSignal): Promise<void> {
+  if (!signal.aborted) await once(signal, 'abort');
 }
 
 function isoOf(time: string): string | null {
@@ -189,11 +189,6 @@ function startNode(
     const endLsn = formatLsn(node.status().appliedLsn);
     return { node, volumeId: volume.volumeId, secretFile: layout.secret, configuration, endLsn };
   });
-}
-
-/** The parent may have exited. The message is then dropped. */
-async function send(message: object): Promise<void> {
-  if (process.connected) await new Promise<void>((resolve) => process.send!(message, () => resolve()));
 }
 
 if (process.argv[1] && import.meta.url === pathToFileURL(process.argv[1]).href)

@@ -28,4 +28,9 @@ export class Cluster {
     cluster.manifest.close();
     return result;
   }
+
+  /** The volume and this host's computes, as they are now. Throws as open(). */
+  static read(root: string): Pick<Manifest, 'volume' | 'computes'> {
+    return Cluster.use(root, ({ manifest: { volume, computes } }) => ({ volume, computes }));
+  }
 }

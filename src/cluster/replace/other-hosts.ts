@@ -3,8 +3,6 @@
  * changed, and switch to the new one, so no command has to run there. This file tells them, and
  * makes sure that there is a primary afterwards.
  */
-import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../base/errors.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import { whileElected } from '../computes/own-writer.js';
 import { isWriter, promote } from '../computes/promote.js';
@@ -12,6 +10,7 @@ import type { Context } from '../operation/context.js';
 import type { ComputeInfo } from '../records/manifest.js';
 import { Computes, withComputes, type AnyCompute } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 const POLL_MS = 100;
 
@@ -91,21 +90,13 @@ export class OtherHosts {
 }
 
 /** Asks a compute to check which volume is main. False: it cannot be reached, and will check when it is back. */
-async function askToSwitch(computes: Computes, compute: AnyCompute): Promise<boolean> {
-  try {
-    await computes.ask(compute, 'POST', '/follow', ASK_TIMEOUT_MS);
-    return true;
-  } catch (err) {
-    if (!isDbError(err)) throw err;
-    return false;
-  }
+function askToSwitch(computes: Computes, compute: AnyCompute): Promise<boolean> {
+  return computes.ask(compute, 'POST', '/follow', ASK_TIMEOUT_MS).then(() => true, fallBackTo(false));
 }
 
 async function isWriting(computes: Computes, all: readonly AnyCompute[], name: string): Promise<boolean> {
   const compute = all.find((one) => one.name === name && one.isRunning);
   if (!compute) return false;
-  const status = await computes
-    .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
-    .catch(() => null);
+  const status = await computes.status(compute).catch(() => null);
   return isWriter(status);
 }

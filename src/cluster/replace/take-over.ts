@@ -104,10 +104,7 @@ export async function takeOver(
     const { point } = writeOn(epoch, records, timeline.id);
     await epoch.writer.committed(point.lsn, timeoutMs);
     // A replica starts from the newest checkpoint that a node has applied, and cannot follow a switch.
-    await nodes.askOne(
-      (node) => node.waitApplied({ lsn: point.lsn, timeoutMs }),
-      () => true,
-    );
+    await nodes.askOne((node) => node.waitApplied({ lsn: point.lsn, timeoutMs }));
     const notice = [
       majorOf(copy.state) === replaced.major
         ? timelineNotice(id)

@@ -5,7 +5,7 @@
  */
 import { DEFAULT_FAILOVER_TIMES, isHeard, mergeReports } from '../../engine/computes/policy.js';
 import { computeOfWriter } from '../../engine/computes/types.js';
-import { isDbError } from '../../base/errors.js';
+import { ignoring } from '../../base/errors.js';
 import { openStandIn, type OwnWriter } from '../computes/own-writer.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../records/cluster.js';
@@ -35,13 +35,9 @@ export class AnyWriter {
     await this.close();
     await Cluster.use(this.root, async (cluster) => {
       if (await this.hasServer(cluster)) return;
-      try {
-        await whileStarting(cluster.layout, { timeoutMs: 0 }, async () => {
-          if (!(await this.hasServer(cluster))) this.own = await standIn(cluster);
-        });
-      } catch (err) {
-        if (!isDbError(err, 'CLUSTER_BUSY')) throw err; // a server is being started
-      }
+      await whileStarting(cluster.layout, { timeoutMs: 0 }, async () => {
+        if (!(await this.hasServer(cluster))) this.own = await standIn(cluster);
+      }).catch(ignoring('CLUSTER_BUSY')); // a server is being started
     });
   }
 

@@ -14,6 +14,8 @@ import { controlRequest } from '../daemons/control-client.js';
 import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
+import { fallBackTo } from '../operation/fallback.js';
+import type { ComputeStatus } from '../../compute/control/status.js';
 
 /** A compute that has been silent for longer than this is considered lost. */
 const SILENT_MS = 4000;
@@ -112,12 +114,7 @@ export class Computes {
    */
   async stillRuns(compute: AnyCompute): Promise<boolean> {
     if (!compute.isRunning) return false;
-    try {
-      await this.ask(compute, 'GET', '/status', ASK_TIMEOUT_MS);
-      return true;
-    } catch (err) {
-      if (!isDbError(err)) throw err;
-    }
+    if (await this.status(compute).catch(fallBackTo(null))) return true;
     const hasEnded = async (): Promise<boolean> =>
       !(await this.list()).some(({ name, isRunning }) => name === compute.name && isRunning);
     return !(await pollUntil(hasEnded, 2 * SILENT_MS, POLL_MS));
@@ -154,6 +151,11 @@ export class Computes {
       (err) => isDbError(err, 'NODE_NO_COMPUTE') || isDbError(err, 'NET_CONNECT'),
     );
     return answerOf<T>(status, body);
+  }
+
+  /** Throws as ask(). */
+  status(compute: Pick<AnyCompute, 'name' | 'isHere'>): Promise<ComputeStatus> {
+    return this.ask(compute, 'GET', '/status', ASK_TIMEOUT_MS);
   }
 
   /** Returns the heartbeats that each storage node has, of those nodes that answer. */

@@ -5,7 +5,6 @@
 import { promises as fs, existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { StringDecoder } from 'node:string_decoder';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { computeDirs } from '../../compute/dirs.js';
 import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
@@ -13,6 +12,7 @@ import { daemonLogFile } from '../directory/layout.js';
 import { computeDaemonName, storageDaemonName } from '../directory/running.js';
 import { pointInTimeComputes } from '../records/point-in-time-records.js';
 import { Cluster } from '../records/cluster.js';
+import { pause } from '../../base/timers.js';
 
 /**
  * The polling interval. No lines are lost in a rotation between two polls, as long as the old file is only
@@ -206,7 +206,7 @@ export async function readLogs(logs: readonly LogFile[], options: ReadLogsOption
     while (follow && isRead && !signal.aborted) {
       const lines = byTime(await Promise.all(tails.map(async (tail) => named(tail, await tail.more()))));
       if (lines.length > 0) isRead = await show(lines);
-      else await sleep(POLL_MS, undefined, { signal }).catch(() => undefined); // interrupted: the loop ends
+      else await pause(POLL_MS, signal);
     }
   } finally {
     await Promise.all(tails.map((tail) => tail.close()));

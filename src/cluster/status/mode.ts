@@ -2,13 +2,13 @@
 import { readLogicalSource } from '../../compute/replication/logical-source.js';
 import { notWhileFollowing } from '../../compute/replication/source.js';
 import type { ControlState } from '../../engine/control/index.js';
-import { isDbError } from '../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { hasModes, modeSince, newestMode, type VolumeMode } from '../../engine/quorum/index.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { withWriter } from './writer.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 const APPLIED_MS = 60_000;
 
@@ -35,13 +35,10 @@ export async function volumeMode(root: string): Promise<ModeReport> {
     commitLsn: formatLsn(at),
     state: () =>
       withNodes(root, 'mode', (nodes) =>
-        nodes.askOne(
-          async (node) => {
-            await node.waitApplied({ lsn: at, timeoutMs: APPLIED_MS });
-            return node.controlState({ lsn: at });
-          },
-          () => true,
-        ),
+        nodes.askOne(async (node) => {
+          await node.waitApplied({ lsn: at, timeoutMs: APPLIED_MS });
+          return node.controlState({ lsn: at });
+        }),
       ),
   };
 }
@@ -50,10 +47,9 @@ export async function volumeMode(root: string): Promise<ModeReport> {
 export async function followsLogically(root: string): Promise<boolean> {
   if (await readLogicalSource(clusterLayout(root).follow)) return true;
   if (!Cluster.use(root, ({ manifest }) => manifest.volume.network)) return false;
-  return withWriter(root, (writer) => writer?.status?.follow?.logical !== undefined).catch((err: unknown) => {
-    if (isDbError(err, 'INSPECT_NO_NODE')) return false;
-    throw err;
-  });
+  return withWriter(root, (writer) => writer?.status?.follow?.logical !== undefined).catch(
+    fallBackTo(false, 'INSPECT_NO_NODE'),
+  );
 }
 
 /** `what` completes "cannot". Throws VOLUME_FOLLOWING, INSPECT_NO_NODE. */

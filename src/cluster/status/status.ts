@@ -561,9 +561,7 @@ async function askCompute(
   if (await computes.sleepsElsewhere(compute)) return { ...report, state: 'asleep', problem: null };
   if (!isRunning) return report;
   try {
-    const status = await withClock(() =>
-      computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS),
-    );
+    const status = await withClock(() => computes.status(compute));
     const { role, postgresPid, state, epoch, startLsn, commitLsn, pages, replica, past = null } = status;
     const wait = isHere ? await whyWaiting(status, volume, port, pageNodes) : null;
     Object.assign(report, {

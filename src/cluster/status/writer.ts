@@ -1,8 +1,7 @@
 /** Finds the compute that writes a volume, on whichever host. */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { isDbError } from '../../base/errors.js';
 import { withComputesIn, type AnyCompute } from './all-computes.js';
-import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
+import { fallBackTo } from '../operation/fallback.js';
 
 /** The compute that is the primary, or the follower. */
 export interface Writer {
@@ -17,9 +16,7 @@ export function withWriter<T>(root: string, work: (writer: Writer | null) => T |
   return withComputesIn(root, async (computes, all) => {
     const compute = all.find(({ role, isRunning }) => role === 'primary' && isRunning);
     if (!compute) return work(null);
-    const status = await computes
-      .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
-      .catch((err: unknown) => (isDbError(err) ? null : Promise.reject(err as Error)));
+    const status = await computes.status(compute).catch(fallBackTo(null));
     return work({ compute, status, order: (path, ms) => computes.ask(compute, 'POST', path, ms) });
   });
 }

@@ -1,10 +1,8 @@
 /** Records a trace on one of a cluster's computes, which may be on another host. */
-import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError } from '../../base/errors.js';
 import type { TraceData, TraceOptions } from '../../engine/trace/types.js';
 import { pointInTimeComputes } from '../records/point-in-time-records.js';
 import { computeNamed, withComputesIn } from '../status/all-computes.js';
-import { ASK_TIMEOUT_MS } from '../connections/node-clients.js';
 import { recordTrace } from './record.js';
 
 /** Throws as recordTrace(), CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING. */
@@ -17,8 +15,7 @@ export function traceCompute(
   return withComputesIn(root, async (computes, all, cluster) => {
     const past = pointInTimeComputes(cluster.layout).some((one) => one.name === name);
     const compute = past ? { name, isHere: true, isRunning: true } : computeNamed(all, name);
-    const status =
-      compute.isRunning && (await computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS));
+    const status = compute.isRunning && (await computes.status(compute));
     if (!status || status.state === 'asleep')
       throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running, or is asleep`, {
         hint: `Start or wake it: aurora compute start ${compute.name}`,

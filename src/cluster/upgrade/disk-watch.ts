@@ -1,8 +1,8 @@
 /** Ends an upgrade when the storage nodes' disks are full. Its writes would wait for their time-out, while main is stopped. */
-import { setTimeout } from 'node:timers/promises';
 import { DbError } from '../../base/errors.js';
 import { Cluster } from '../records/cluster.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
+import { pause } from '../../base/timers.js';
 
 const INTERVAL_MS = 1000;
 
@@ -15,9 +15,7 @@ export function whileDisksHaveRoom<T>(
   return withNodes(home, 'upgrade', async (nodes) => {
     const [failed, done] = [new AbortController(), new AbortController()];
     const watch = async (): Promise<void> => {
-      // The wait ends with an error only when the work is done.
-      while (await setTimeout(INTERVAL_MS, true, { signal: done.signal }).catch(() => false))
-        await assertRoom(home, nodes);
+      while (await pause(INTERVAL_MS, done.signal)) await assertRoom(home, nodes);
     };
     // A node that does not answer must not delay the return.
     watch().catch((err: unknown) => failed.abort(err));

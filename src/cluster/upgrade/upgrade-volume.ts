@@ -92,10 +92,7 @@ async function upgradeVolume(
   const { root } = init;
   const { parentId, lsn } = init.branch;
   const { purpose, cautions = [], timeoutMs, progress, warn } = options;
-  const { volume, computes } = Cluster.use(root, ({ manifest: { volume, computes } }) => ({
-    volume,
-    computes,
-  }));
+  const { volume, computes } = Cluster.read(root);
   const from = { ...majorOf(volume), install: await postgresOf(volume, { progress }) };
   const { state, files } = await withNodes(root, CLIENT, (nodes) => readCopy(nodes, parseLsn(lsn)));
   if (purpose === 'main') await inheritUnlogged(init, timeoutMs);
@@ -192,10 +189,7 @@ async function store(root: string, volumeId: string, space: Workspace, timeoutMs
     whileWritten(root, timeoutMs, async (epoch) => {
       if (!epoch) throw new DbError('CLUSTER_BUSY', `a server was started in "${root}" during the upgrade`);
       const { state, point } = epoch;
-      const manifest = await nodes.askOne(
-        (node) => node.manifest({ lsn: point.lsn }),
-        () => true,
-      );
+      const manifest = await nodes.askOne((node) => node.manifest({ lsn: point.lsn }));
       const secret = loadFileSecret(nodes.layout.secret);
       const unlogged = storedUnlogged(manifest.files, volumeId, state);
       async function* records(now: ControlState): AsyncGenerator<NewRecord> {

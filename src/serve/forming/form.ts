@@ -25,6 +25,7 @@ import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
 import type { PeerMembers, Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
+import { fallBackTo } from '../../cluster/operation/fallback.js';
 
 const ROUND_MS = 500;
 /** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */
@@ -122,9 +123,7 @@ export class Forming {
     if (
       answers.some(({ report }) => report?.holding.kind === 'cluster' && report.holding.isWaiting === false)
     )
-      await syncHosts(root).catch((err: unknown) => {
-        if (!isDbError(err)) throw err; // it looks again once it runs
-      });
+      await syncHosts(root).catch(fallBackTo(null)); // it looks again once it runs
     forgetCopy(root);
     return 'formed';
   }

@@ -6,12 +6,13 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { settleAsSameMember } from '../../cluster/files/new-place.js';
 import { computePid, isStorageActive } from '../../cluster/directory/running.js';
 import type { Network } from '../../cluster/network.js';
-import { isDbError } from '../../base/errors.js';
+import { ignoring } from '../../base/errors.js';
 import { isLoopback } from '../../net/security/tls.js';
 import { markIfCopied } from '../forming/copy.js';
 import type { Say } from '../output.js';
 import { ownNetwork, type ServeSettings } from '../settings.js';
 import { linkCache } from './volume.js';
+import { within } from '../../base/time/waiting.js';
 
 /** The time that a compute has for its election, before it exits and is restarted. */
 export const START_MS = 300_000;
@@ -61,20 +62,11 @@ export async function startDaemons(
   say: Say,
   stop: AbortSignal,
 ): Promise<void> {
-  const enough = new AbortController();
-  const giveUp = (): void => enough.abort();
-  const timer = setTimeout(giveUp, PATIENCE_MS);
-  stop.addEventListener('abort', giveUp);
-  try {
-    stop.throwIfAborted();
-    for (const { dir } of Cluster.use(root, ({ manifest }) => manifest.computes))
-      mkdirSync(dir, { recursive: true, mode: 0o711 });
-    const options = { root, port, network, timeoutMs: START_MS, wait: true, progress: say };
-    await startCluster({ ...options, enough: enough.signal, hooks: { signal: stop } });
-  } catch (err) {
-    if (!isDbError(err, 'CLUSTER_RUNNING') && !isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
-  } finally {
-    clearTimeout(timer);
-    stop.removeEventListener('abort', giveUp);
-  }
+  stop.throwIfAborted();
+  for (const { dir } of Cluster.use(root, ({ manifest }) => manifest.computes))
+    mkdirSync(dir, { recursive: true, mode: 0o711 });
+  const options = { root, port, network, timeoutMs: START_MS, wait: true, progress: say };
+  await within(PATIENCE_MS, [stop], (enough) =>
+    startCluster({ ...options, enough, hooks: { signal: stop } }),
+  ).catch(ignoring('CLUSTER_RUNNING', 'CLUSTER_TIMEOUT'));
 }

@@ -5,10 +5,9 @@ import path from 'node:path';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { makeDirectories } from '../../cluster/files/new-directory.js';
 import { realPath } from '../../cluster/directory/place.js';
-import { computePid } from '../../cluster/directory/running.js';
-import { Cluster } from '../../cluster/records/cluster.js';
 import { unlessAbsent } from '../../base/absent-files.js';
 import type { Say } from '../output.js';
+import { runsHere } from '../../cluster/records/runs-here.js';
 
 const OPEN_TO_OTHERS = 0o077;
 
@@ -38,10 +37,7 @@ export async function restoreModes(root: string, say: Say): Promise<void> {
 /** Makes the directory of main's computes a link into the cache, which may have been emptied. Throws CLUSTER_DIR. */
 export async function linkCache(root: string, cacheDir: string | null): Promise<void> {
   const link = path.join(root, 'compute');
-  const isRunning = Cluster.use(root, ({ layout, manifest }) =>
-    manifest.computes.some(({ name }) => computePid(layout, name) !== null),
-  );
-  if (isRunning) return;
+  if (runsHere(root)) return;
   if (cacheDir !== null) {
     // Several directories may share a cache, and its own mode may not be ours to change.
     const name = createHash('sha256').update(realPath(root)).digest('hex').slice(0, 8);

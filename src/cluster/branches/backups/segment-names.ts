@@ -13,9 +13,6 @@ import { ASK_TIMEOUT_MS, type NodeClients } from '../../connections/node-clients
 export async function newArchiveForm(nodes: NodeClients, inherited: SegmentForm): Promise<SegmentForm> {
   const answers = await nodes.ask((node) => node.status(ASK_TIMEOUT_MS));
   const [applied] = answers.flatMap(({ value }) => value?.appliedLsn ?? []).sort((a, b) => b - a);
-  const { checkpoint } = await nodes.askOne(
-    (node) => node.controlState({ lsn: applied! }),
-    () => true,
-  );
+  const { checkpoint } = await nodes.askOne((node) => node.controlState({ lsn: applied! }));
   return { ...inherited, timeline: checkpoint.thisTimeLineId };
 }

@@ -9,12 +9,7 @@ import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import { namedNodes } from '../../../engine/placement/placement.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { announcedPlacement } from '../../placement/change-placement.js';
-import {
-  ASK_TIMEOUT_MS,
-  withNodes,
-  type NodeAnswer,
-  type NodeClients,
-} from '../../connections/node-clients.js';
+import { withNodes, type NodeAnswer, type NodeClients } from '../../connections/node-clients.js';
 
 /** With fewer, the loss of one node would lose the branch. */
 const HOLDERS = 2;
@@ -40,13 +35,8 @@ export async function awaitHolders(
   const placement = await announcedPlacement(parent);
   if (!placement) return;
   const groups = allGroups(placement.striping);
-  const statusesOf = async (nodes: NodeClients): Promise<NodeStatus[]> => {
-    const answers = await nodes.askAllSettled(
-      (client) => client.status(ASK_TIMEOUT_MS),
-      ({ id }) => made.includes(id),
-    );
-    return answers.flatMap(({ value }) => value ?? []);
-  };
+  const statusesOf = (nodes: NodeClients): Promise<NodeStatus[]> =>
+    nodes.liveStatuses(({ id }) => made.includes(id));
   const holders = (statuses: readonly NodeStatus[], group: number): string[] =>
     statuses.filter((status) => holdsGroup(status, group)).map(({ id }) => id);
   await withNodes(root, 'branch create', async (branch) => {

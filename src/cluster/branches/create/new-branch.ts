@@ -17,7 +17,7 @@ import { isBeingSetUp } from '../../directory/lock.js';
 import { computeDaemonName } from '../../directory/running.js';
 import { dataAgeNotice } from '../../status/data-age.js';
 import { shellWord } from '../../../base/shell-word.js';
-import { accessAt, addressElsewhere, addressHere, runsHere, type Access } from '../access.js';
+import { accessAt, addressElsewhere, addressHere, type Access } from '../access.js';
 import { parseBranchAt } from '../registry/branch-at.js';
 import { homeOf, type BranchAt } from '../registry/branch-directory.js';
 import { copyNotice } from '../copy-notice.js';
@@ -39,6 +39,8 @@ import {
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import { ensureRunning } from '../start.js';
 import type { SetUpOptions } from './set-up.js';
+import { fallBackTo } from '../../operation/fallback.js';
+import { runsHere } from '../../records/runs-here.js';
 
 const POLL_MS = 100;
 /** How often a name may turn out to be taken, and then free again. */
@@ -294,16 +296,11 @@ function otherOrigin(registry: BranchRegistry, branch: Branch, from: BranchAt): 
 
 /** Another command, perhaps one that was killed, may have started the server a moment ago. */
 async function untilStarted(root: string, wanted: WantedBranch): Promise<void> {
-  const { volume, computes } = Cluster.use(root, ({ manifest: { volume, computes } }) => ({
-    volume,
-    computes,
-  }));
+  const { volume, computes } = Cluster.read(root);
   const isUp = async (): Promise<boolean> => {
     if (!runsHere(root)) await ensureRunning(root, wanted.name, undefined, wanted.cancellation);
-    const status = await computeStatus(volume, computes[0]!.name).catch((err: unknown) => {
-      if (!isDbError(err)) throw err;
-      return null; // its daemon does not answer yet
-    });
+    // Its daemon does not answer yet.
+    const status = await computeStatus(volume, computes[0]!.name).catch(fallBackTo(null));
     return status !== null && status.state !== 'starting';
   };
   if (!(await waitUntil(wanted, isUp))) throw notInTime({ root });

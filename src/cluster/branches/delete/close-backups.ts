@@ -8,7 +8,6 @@ import { openStore } from '../../../archive/stores/open.js';
 import { amendVolumeFacts, ownerOf } from '../../../archive/ownership.js';
 import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
-import type { NodeStatus } from '../../../net/node-status.js';
 import { whileElected } from '../../computes/own-writer.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { readNodeSettings, untilAnswered, writeNodeSettings } from '../backups/node-settings.js';
@@ -75,16 +74,14 @@ interface Archived {
 
 /** Waits until the volume's last commit can be restored. */
 async function awaitArchive(root: string, nodes: NodeClients, timeoutMs: number): Promise<Archived> {
-  const statuses = async (): Promise<NodeStatus[]> =>
-    (await nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS))).flatMap(({ value }) => value ?? []);
   const committed = async (): Promise<number> =>
-    Math.max(0, ...(await statuses()).map(({ commitLsn }) => commitLsn));
+    Math.max(0, ...(await nodes.liveStatuses()).map(({ commitLsn }) => commitLsn));
   const tails = await untilAnswered(timeoutMs, () => nodes.ask((node) => node.logTail(ASK_TIMEOUT_MS)));
   let end = Math.max(...tails.map(({ value }) => value?.recordEnd ?? 0));
   // Only committed WAL is archived, and after a primary's crash it takes an election to know how much that is.
   if (end > (await committed())) end = await whileElected(root, timeoutMs, committed);
   for (const deadline = performance.now() + timeoutMs; ; await sleep(POLL_MS)) {
-    const all = (await statuses()).flatMap(({ backup }) => backup ?? []);
+    const all = (await nodes.liveStatuses()).flatMap(({ backup }) => backup ?? []);
     if (all.some(({ base, lost, archivedLsn }) => base && lost === null && (archivedLsn ?? 0) >= end))
       return { lack: null, end: lsn(end) };
     if (performance.now() < deadline) continue;

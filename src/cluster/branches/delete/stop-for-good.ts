@@ -22,11 +22,10 @@ export async function stopForGood(root: string): Promise<void> {
 
 async function isUnattended(root: string): Promise<boolean> {
   if (!existsSync(clusterLayout(root).manifest)) return false;
-  const postmaster = Cluster.use(root, ({ manifest: { volume, computes } }) => {
-    if (computes.length !== 1) return null;
-    const { current } = computeDirs(computes[0]!.dir, volume.socketDir, computes[0]!.name);
-    return pidIn(path.join(current, 'postmaster.pid'));
-  });
+  const { volume, computes } = Cluster.read(root);
+  if (computes.length !== 1) return false;
+  const { current } = computeDirs(computes[0]!.dir, volume.socketDir, computes[0]!.name);
+  const postmaster = pidIn(path.join(current, 'postmaster.pid'));
   if (postmaster === null) return false;
   const titles = await Promise.all((await childrenOf(postmaster)).map(titleOf));
   // One is the WAL sender of its daemon. A process that has just ended has no title.

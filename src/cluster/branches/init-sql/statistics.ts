@@ -61,9 +61,8 @@ async function renewInDatabase(wire: Wire): Promise<string[]> {
 
 /** Removes the files of extensions that the running server has not loaded, which its stop would pass on. */
 export async function removeSavedStatistics(root: string): Promise<void> {
-  const { current } = Cluster.use(root, ({ manifest: { volume, computes } }) =>
-    computeDirs(computes[0]!.dir, volume.socketDir, computes[0]!.name),
-  );
+  const { volume, computes } = Cluster.read(root);
+  const { current } = computeDirs(computes[0]!.dir, volume.socketDir, computes[0]!.name);
   const directory = path.join(current, 'pg_stat');
   for (const name of await fs.readdir(directory))
     await fs.rm(path.join(directory, name), { recursive: true });

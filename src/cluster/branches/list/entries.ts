@@ -2,18 +2,12 @@
 import { asleepSince } from '../../computes/sleep.js';
 import { Cluster } from '../../records/cluster.js';
 import { isDbError } from '../../../base/errors.js';
-import {
-  accessAt,
-  addressElsewhere,
-  addressHere,
-  runsHere,
-  type Access,
-  type AccessOptions,
-} from '../access.js';
+import { accessAt, addressElsewhere, addressHere, type Access, type AccessOptions } from '../access.js';
 import { homeOf, rootOfBranch } from '../registry/branch-directory.js';
 import { syncBranches } from '../registry/hosts.js';
 import { BranchRegistry, parentOf } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
+import { runsHere } from '../../records/runs-here.js';
 
 export interface BranchEntry extends ShownBranch {
   /** The branch that a reset copies; null for main, and if that is gone. */

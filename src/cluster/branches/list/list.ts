@@ -94,12 +94,8 @@ async function showMain(home: string): Promise<ListedBranch> {
     const main = shownBranch(registry.volumes, registry.main);
     return { main, parent: registry.all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null };
   });
-  const answers = await withNodes(home, 'branch get', (nodes) =>
-    nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)),
-  );
-  const sizes = answers.flatMap(({ value }) =>
-    value?.vacuum.disk ? value.vacuum.disk.logBytes + value.vacuum.disk.pagesBytes : [],
-  );
+  const statuses = await withNodes(home, 'branch get', (nodes) => nodes.liveStatuses());
+  const sizes = statuses.flatMap(({ vacuum: { disk } }) => (disk ? disk.logBytes + disk.pagesBytes : []));
   const bytes = sizes.length === 0 ? null : Math.max(...sizes);
   return { ...main, parent, directory: home, bytes, ...(await primaryOf(home)) };
 }
@@ -107,12 +103,9 @@ async function showMain(home: string): Promise<ListedBranch> {
 const NO_PRIMARY = { pid: null, port: null, asleepSince: null };
 
 async function primaryOf(directory: string): Promise<Pick<ListedBranch, keyof typeof NO_PRIMARY>> {
-  const { primary, volume } = Cluster.use(directory, ({ manifest: { computes, volume } }) => ({
-    primary: computes[0],
-    volume,
-  }));
-  if (!primary) return NO_PRIMARY;
-  const { name, port } = primary;
+  const { volume, computes } = Cluster.read(directory);
+  if (!computes[0]) return NO_PRIMARY;
+  const { name, port } = computes[0];
   return {
     pid: computePid(clusterLayout(directory), name),
     port,

@@ -2,14 +2,14 @@
  * Warns when a storage node that is about to leave has history, of main or of a branch, that no other node has. Nodes
  * copy pages as of one LSN, so no move can save it.
  */
-import { isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn } from '../../../engine/lsn.js';
 import { formatMicros } from '../../../engine/moment.js';
 import { historyStart } from '../../../engine/placement/history-start.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { commitTimeAt } from '../../status/history.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
+import { withNodes } from '../../connections/node-clients.js';
 import { BranchRegistry, MAIN } from '../registry/registry.js';
+import { fallBackTo } from '../../operation/fallback.js';
 
 /** A branch, and the statuses of the nodes that have its pages. */
 interface Surveyed {
@@ -64,10 +64,8 @@ export class HistoryLoss {
     );
     const surveyed: Surveyed[] = [];
     for (const { name, root } of [{ name: MAIN, root: home }, ...branches]) {
-      const answers = await unlessDeleted(
-        withNodes(root, 'storage', (nodes) => nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS))),
-      );
-      const statuses = (answers ?? []).flatMap(({ value }) => (value && value.appliedLsn > 0 ? value : []));
+      const live = await unlessDeleted(withNodes(root, 'storage', (nodes) => nodes.liveStatuses()));
+      const statuses = (live ?? []).filter(({ appliedLsn }) => appliedLsn > 0);
       if (statuses.length > 0) surveyed.push({ name, root, statuses });
     }
     return surveyed;
@@ -93,8 +91,5 @@ async function startText({ root, statuses }: Surveyed, start: number): Promise<s
 
 /** Null if another command has deleted the branch meanwhile. */
 function unlessDeleted<T>(work: Promise<T>): Promise<T | null> {
-  return work.catch((err: unknown) => {
-    if (!isDbError(err, 'CLUSTER_MISSING')) throw err;
-    return null;
-  });
+  return work.catch(fallBackTo(null, 'CLUSTER_MISSING'));
 }

@@ -9,7 +9,7 @@ import { writeDestinations } from '../../../compute/outbound.js';
 import { copyFirstReads } from '../../../compute/pagein/first-reads.js';
 import { postgresOf } from '../../../postgres/install.js';
 import { copyTried, lastInstall } from '../../../compute/run/tried-postgres.js';
-import { DbError } from '../../../base/errors.js';
+import { ignoring } from '../../../base/errors.js';
 import type { Moment } from '../../../engine/moment.js';
 import { votersOf, type Configuration } from '../../../engine/quorum/index.js';
 import { stopCluster } from '../../daemons/stop.js';
@@ -195,12 +195,9 @@ export async function applyDestinations(root: string): Promise<void> {
 
 /** Stops a branch's computes, if any run. Its directory may be unfinished. */
 export async function stopComputes(root: string, mode: 'fast' | 'immediate' = 'fast'): Promise<void> {
-  try {
-    await stopCluster({ root, mode, timeoutMs: STOP_MS });
-  } catch (err) {
-    if (err instanceof DbError && ['CLUSTER_NOT_RUNNING', 'CLUSTER_MISSING'].includes(err.code)) return;
-    throw err;
-  }
+  await stopCluster({ root, mode, timeoutMs: STOP_MS }).catch(
+    ignoring('CLUSTER_NOT_RUNNING', 'CLUSTER_MISSING'),
+  );
 }
 
 /** A branch as commands name it, optionally with a point in time. */

@@ -87,10 +87,7 @@ export async function syncMain(root: string): Promise<void> {
   const tracker = new MainTracker(volume.volumeId, 'agreed');
   await withNodes(root, { clientId: 'main branch', volumeId: firstId }, async (nodes) => {
     const asked = voters.map(async ({ id }) => {
-      const [answer] = await nodes.askAllSettled(
-        (client) => client.status(ASK_TIMEOUT_MS),
-        (node) => node.id === id,
-      );
+      const answer = await nodes.askById(id, (client) => client.status(ASK_TIMEOUT_MS));
       if (answer?.value) return answer.value;
       throw nodes.noNode(answer);
     });

@@ -62,10 +62,8 @@ export async function pendingRestore(nodes: NodeClients): Promise<PendingRestore
   const dir = members.find(({ id }) => id === FIRST_NODE)?.dir;
   const own = dir ? loadPendingRestore(dir) : null;
   if (dir) return own && awaitedNodes(own, members).length > 0 ? own : undefined;
-  const [answer] = await nodes.askAllSettled(
-    async (client) =>
-      (await client.status(ASK_TIMEOUT_MS)).awaitedNodes ? client.pendingRestore(ASK_TIMEOUT_MS) : null,
-    ({ id }) => id === FIRST_NODE,
+  const answer = await nodes.askById(FIRST_NODE, async (client) =>
+    (await client.status(ASK_TIMEOUT_MS)).awaitedNodes ? client.pendingRestore(ASK_TIMEOUT_MS) : null,
   );
   return answer?.value ? parsePendingRestore(answer.value) : undefined;
 }

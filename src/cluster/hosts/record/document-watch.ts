@@ -51,10 +51,7 @@ export class DocumentWatch {
     const { voters, electQuorum } = quorumOf(configuration);
     const nodes = (this.nodes ??= new NodeClients(this.home, { clientId: this.clientId, volumeId }));
     const asked = voters.map(async (voter) => {
-      const [answer] = await nodes.askAllSettled(
-        (client) => client.document(ASK_TIMEOUT_MS),
-        ({ id }) => id === voter,
-      );
+      const answer = await nodes.askById(voter, (client) => client.document(ASK_TIMEOUT_MS));
       if (answer?.value?.votes) return answer.value.accepted?.value.text ?? '';
       throw nodes.noNode(answer);
     });
