@@ -181,8 +181,6 @@ function isReady(dataDir: string, pid: number): boolean {
  * grow without limit. If the file cannot be written, only those lines are lost.
  */
 class ServerLog {
-  /** Why the log is not written, if it is not. */
-  problem: string | null = null;
   private fd: number | null = null;
 
   private readonly file: string;
@@ -196,9 +194,8 @@ class ServerLog {
       if (this.fd !== null && mustReopen(this.fd, this.file)) this.close();
       this.fd ??= openSync(this.file, 'a', 0o600);
       writeSync(this.fd, chunk);
-      this.problem = null;
-    } catch (err) {
-      this.problem = errorMessage(err);
+    } catch {
+      // only these lines are lost
     }
   }
 

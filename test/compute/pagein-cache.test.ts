@@ -185,7 +185,7 @@ describe('disk cache', function () {
     const warned: unknown[] = [];
     const log = { warn: (...words: unknown[]) => warned.push(words) } as never;
     const install = { bindir: temp.path('bin'), runAs: null } as unknown as PgInstall;
-    const cache = DiskCache.create({
+    const cache = new DiskCache({
       install,
       pagein,
       source: storage,

@@ -154,15 +154,10 @@ export class DiskCache implements PageSource {
   private notBefore = 0;
   private logged = { why: '', atMs: 0 };
 
-  private constructor(private readonly options: DiskCacheOptions) {
+  constructor(private readonly options: DiskCacheOptions) {
     this.sweeps = createSweepCounter(options.pagein.mapsDir, options.install);
     this.limit = this.wantedLimit = options.limitBytes;
     this.eviction = options.eviction ?? new Eviction();
-  }
-
-  /** To be called before PostgreSQL starts. */
-  static create(options: DiskCacheOptions): DiskCache {
-    return new DiskCache(options);
   }
 
   get counters(): DiskCacheCounters {

@@ -114,11 +114,8 @@ export interface PageAgentOptions {
 
 /** All but `connections` only grow. Blocks are pages of 8 KiB. */
 export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePoolCounters> {
-  connections: number;
   requests: number;
   blocksServed: number;
-  hints: number;
-  filesPut: number;
   errors: number;
   /** Damaged blocks in the compute's files that were repaired, and reads that failed because one could not be. */
   blocksRepaired: number;
@@ -128,9 +125,6 @@ export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePool
   poolMisses: number;
   /** Reports of the library that came faster than they were read. */
   eventsLost: number;
-  /** Time from a request's last byte to its reply, summed over requests, and the longest. */
-  serveMicros: number;
-  serveMicrosMax: number;
 }
 
 /** Upper bounds of the buckets of PageAgent.latency. */
@@ -178,13 +172,9 @@ export class PageAgent {
   private readonly own = {
     requests: 0,
     blocksServed: 0,
-    hints: 0,
-    filesPut: 0,
     errors: 0,
     blocksRepaired: 0,
     repairsFailed: 0,
-    serveMicros: 0,
-    serveMicrosMax: 0,
   };
 
   constructor(
@@ -216,7 +206,6 @@ export class PageAgent {
   get counters(): PageAgentCounters {
     const { pool } = this.options;
     return {
-      connections: this.connections.size,
       poolHits: pool?.names.hits ?? 0,
       poolMisses: pool?.misses ?? 0,
       eventsLost: this.options.events?.lost ?? 0,
@@ -317,7 +306,6 @@ export class PageAgent {
     }
     if (timing) timing.endMs = performance.now();
     connection.reply(status, flags, parts);
-    this.countTime(begin);
   }
 
   /**
@@ -345,17 +333,10 @@ export class PageAgent {
     }
     if (timing) timing.endMs = performance.now();
     connection.reply(parts ? STATUS.ok : STATUS.failed, 0, parts ?? []);
-    this.countTime(begin);
   }
 
   private timingOf({ traceId }: Request): ReadTiming | undefined {
     return traceId === 0 ? undefined : this.options.tracing?.recorder?.request(traceId);
-  }
-
-  private countTime(beginMs: number): void {
-    const micros = Math.round((performance.now() - beginMs) * 1000);
-    this.own.serveMicros += micros;
-    this.own.serveMicrosMax = Math.max(this.own.serveMicrosMax, micros);
   }
 
   /** Throws as checkRange(). */
@@ -419,7 +400,6 @@ export class PageAgent {
     if (request.name !== SETTINGS_FILE)
       throw new DbError('COMPUTE_AGENT_REQUEST', `not a file kept in the volume: "${request.name}"`);
     await this.source.putFile(request.name, request.content);
-    this.own.filesPut++;
     return [];
   }
 
@@ -458,7 +438,6 @@ export class PageAgent {
   }
 
   private hint(request: Request): void {
-    this.own.hints++;
     try {
       checkRange(request);
       this.readAhead.prefetch(request.name, request.first, request.count, request.process);

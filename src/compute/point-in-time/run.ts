@@ -48,19 +48,11 @@ export class PointInTimeRun extends PostgresRun {
     if (this.stopping) return;
     this.context.log.error({ code: reason.code }, reason.message);
     const hurry = setTimeout(() => void this.parts.postgres.kill(), HURRY_MS);
-    await this.end('fast', reason).finally(() => clearTimeout(hurry));
+    this.stopping = this.stopNow('fast', reason);
+    await this.stopping.finally(() => clearTimeout(hurry));
   }
 
-  protected stopNow(mode: StopMode): Promise<void> {
-    return this.end(mode, null);
-  }
-
-  private end(mode: StopMode, reason: DbError | null): Promise<void> {
-    this.stopping = this.endNow(mode, reason);
-    return this.stopping;
-  }
-
-  private async endNow(mode: StopMode, reason: DbError | null): Promise<void> {
+  protected async stopNow(mode: StopMode, reason: DbError | null = null): Promise<void> {
     const { cache, postgres } = this.parts;
     await cache?.close();
     try {

@@ -98,10 +98,8 @@ export function standbySettings(
     user: 'aurora',
     application_name: config.name,
   };
-  const { settings, ...fixed } = {
-    settings: acceptable(config.settings),
-    ...postgresSettings({ ...config, settings: {} }, dirs),
-  };
+  const settings = acceptable(config.settings);
+  const fixed = postgresSettings({ ...config, settings: {} }, dirs);
   return {
     hot_standby_feedback: 'on',
     maintenance_io_concurrency: REPLAY_PREFETCH,

@@ -92,7 +92,7 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     onFailure,
   );
 
-  const blocks = UnloggedBlocks.create({
+  const blocks = new UnloggedBlocks({
     dataDir: dirs.data,
     mapsDir: dirs.maps,
     socketDir,

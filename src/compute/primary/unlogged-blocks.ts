@@ -54,16 +54,10 @@ export class UnloggedBlocks {
   private seenSince = 0;
   private notBefore = 0;
 
-  private constructor(private readonly options: UnloggedBlocksOptions) {
+  constructor(private readonly options: UnloggedBlocksOptions) {
     this.writtenFile = path.join(options.mapsDir, 'written');
     this.sessions = new VolumeSessions(options);
-  }
-
-  /** Must be called before PostgreSQL starts. From then on, writes are recorded. */
-  static create(options: UnloggedBlocksOptions): UnloggedBlocks {
-    const blocks = new UnloggedBlocks(options);
-    blocks.startWrittenFile(blocks.writtenFile);
-    return blocks;
+    this.startWrittenFile(this.writtenFile);
   }
 
   /** Adds blocks whose write the library has not recorded. */
@@ -159,7 +153,7 @@ export class UnloggedBlocks {
     const contents = parseDataPath(file);
     if (contents.kind !== 'relation') return [];
     const { rel, fork, firstBlock } = contents;
-    const handle = await openIfThere(path.join(this.options.dataDir, file));
+    const handle = await unlessAbsent(fs.open(path.join(this.options.dataDir, file), 'r'), null);
     if (!handle) return [];
     const blocks: UnloggedBlock[] = [];
     try {
@@ -202,8 +196,4 @@ export class UnloggedBlocks {
     writeFileSync(file, '', { mode: 0o600 });
     if (owner) chownSync(file, owner.uid, owner.gid);
   }
-}
-
-async function openIfThere(file: string): Promise<fs.FileHandle | null> {
-  return unlessAbsent(fs.open(file, 'r'), null);
 }

@@ -75,7 +75,7 @@ export async function makeDiskCache(
     pace: context.links.pace,
     log,
   };
-  const cache = await onDisk(context, () => DiskCache.create(options));
+  const cache = await onDisk(context, () => new DiskCache(options));
   onFailure(() => cache.close());
   return cache;
 }

@@ -31,13 +31,14 @@ export function readResets(file: string): string[] {
 
 /** Durably adds names to the file. Throws COMPUTE_RESETS. */
 export function recordResets(file: string, names: readonly string[]): void {
-  writeResets(file, [...new Set([...readResets(file), ...names.map((name) => name.toLowerCase())])]);
+  const all = new Set([...readResets(file), ...names.map((name) => name.toLowerCase())]);
+  replaceFileNow(file, JSON.stringify([...all]));
 }
 
 /** Removes these names from the file, once the volume has the resets. Throws COMPUTE_RESETS. */
 export function forgetResets(file: string, names: readonly string[]): void {
   const rest = readResets(file).filter((name) => !names.includes(name));
-  if (rest.length > 0) writeResets(file, rest);
+  if (rest.length > 0) replaceFileNow(file, JSON.stringify(rest));
   else rmSync(file, { force: true });
 }
 
@@ -61,8 +62,4 @@ export function withoutSettings(text: string, names: readonly string[]): Buffer 
   const gone = new Set(confEntries(text).flatMap(({ name, index }) => (names.includes(name) ? [index] : [])));
   const lines = text.split('\n').filter((_, index) => !gone.has(index));
   return gone.size === 0 ? null : Buffer.from(lines.join('\n'));
-}
-
-function writeResets(file: string, names: readonly string[]): void {
-  replaceFileNow(file, JSON.stringify(names));
 }

@@ -163,7 +163,7 @@ export class ConfigFiles {
    * COMPUTE_STORE_FILE.
    */
   async store(name: string, content: Buffer): Promise<void> {
-    await this.storeAs(name, digest(content), () => Promise.resolve(content));
+    await this.storeAs(name, digest(content), content);
     const { warnings } = this.options;
     if (warnings.rewritten.delete(name)) warnings.dropIgnored();
     await this.saveBaseline();
@@ -174,7 +174,7 @@ export class ConfigFiles {
    * it. Throws COMPUTE_STORE_FILE.
    */
   async storeBegun(name: string, content: Buffer): Promise<void> {
-    await this.storeAs(name, digest(content), () => Promise.resolve(content));
+    await this.storeAs(name, digest(content), content);
     await this.saveBaseline();
   }
 
@@ -221,9 +221,7 @@ export class ConfigFiles {
   private async storeBundles(files: readonly NamedFile[]): Promise<void> {
     const bundle = digest(listed(files));
     for (const { name, content } of await packNamed(this.options.secret, files))
-      await this.storeAs(name, name === NAMED_FILES ? bundle : digest(content), () =>
-        Promise.resolve(content),
-      );
+      await this.storeAs(name, name === NAMED_FILES ? bundle : digest(content), content);
     this.named = knownContents(files);
     await this.saveBaseline();
   }
@@ -369,9 +367,9 @@ export class ConfigFiles {
     }
   }
 
-  private storeAs(name: string, key: string, content: () => Promise<Buffer>): Promise<void> {
+  private storeAs(name: string, key: string, content: Buffer): Promise<void> {
     const work = this.storing.then(async () => {
-      if (this.stored.get(name) !== key) await this.storeNow(name, key, await content());
+      if (this.stored.get(name) !== key) await this.storeNow(name, key, content);
     });
     this.storing = work.catch(() => undefined); // the caller gets the rejection; later stores must still run
     return work;

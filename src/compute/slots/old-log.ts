@@ -38,10 +38,7 @@ export interface NodeLog {
 
 /** Asks the connected voters where their logs begin. One that does not answer is left out. */
 export function nodeLogs(links: VoterLinks): Promise<NodeLog[]> {
-  return askVoters(links, async (node) => {
-    const status = await node.status(ASK_MS);
-    return { logStart: status.logStart };
-  });
+  return askVoters(links, (node) => node.status(ASK_MS));
 }
 
 export interface OldLogOptions {

@@ -45,13 +45,6 @@ class ForkSizes {
   }
 }
 
-/**
- * Start of the checkpoint record that the imported cluster ended with: the volume's pages begin at its end.
- */
-function importCheckpoint(state: ControlState): Lsn {
-  return controlFile(state).checkpointLsn;
-}
-
 function controlFile(state: ControlState): ControlFile {
   return parseControlFile(Buffer.from(state.controlImage, 'base64'));
 }
@@ -65,7 +58,7 @@ async function beginning(
   start: Lsn | undefined,
   state: ControlState,
 ): Promise<Lsn | null> {
-  const imported = importCheckpoint(state);
+  const imported = controlFile(state).checkpointLsn;
   const from = Math.max(start ?? 0, imported, source.start) as Lsn;
   for await (const rec of new WalReader(source, { start: from }).records())
     return rec.startLsn === imported ? rec.endLsn : rec.startLsn;

@@ -3,7 +3,7 @@
  */
 import { tableOf } from '../print/types.js';
 import { resultTable } from '../print/result.js';
-import { execute, type RowsResult } from '../queries/run.js';
+import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
 import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
@@ -108,12 +108,8 @@ const LSN_QUERY = `SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 'replica
     ELSE (SELECT pg_catalog.max(flush_lsn) FROM pg_catalog.pg_stat_replication WHERE application_name = 'aurora') END AS "Commit or replay LSN",
   CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_xact_replay_timestamp() ELSE pg_catalog.now() END AS "As of"`;
 
-async function queryLsn(session: Session): Promise<RowsResult | null> {
-  return execute(session, LSN_QUERY);
-}
-
 async function showLsn(session: Session): Promise<boolean> {
-  const result = await queryLsn(session);
+  const result = await execute(session, LSN_QUERY);
   if (!result) return false;
   const table = resultTable(result.fields, result.rows, session.print);
   await session.printTable({ ...table, title: 'WAL positions', defaultFooter: false });
@@ -125,7 +121,7 @@ async function runLsn(context: SlashContext): Promise<SlashResult> {
   const { session } = context;
   const variable = context.arg('normal', true);
   if (variable === null) return (await showLsn(session)) ? 'done' : 'error';
-  const result = await queryLsn(session);
+  const result = await execute(session, LSN_QUERY);
   if (!result) return 'error';
   const [, end, commit] = result.rows[0]!;
   return session.variables.set(variable, commit ?? end ?? '') ? 'done' : 'error';
