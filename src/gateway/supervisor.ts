@@ -4,7 +4,6 @@
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
 import {
   DEATHS_MAX,
   NO_RESTARTS,
@@ -13,6 +12,7 @@ import {
   restartAfter,
   type Restarts,
 } from '../base/daemon/restart-policy.js';
+import { pause } from '../base/timers.js';
 import type { GatewayRecord } from './record.js';
 import type { GatewayRefusal } from './unmet-rules.js';
 
@@ -77,7 +77,7 @@ export async function superviseGateway(
       warn(`${died}: restarting it in ${pauseSeconds(deaths)} s`);
       state = undefined;
       record?.write(null, restarts);
-      await sleep(pauseSeconds(deaths) * 1000, undefined, { signal: stop.signal }).catch(() => undefined); // the loop ends
+      await pause(pauseSeconds(deaths) * 1000, stop.signal);
       restarts = restartAfter(restarts.count);
     }
     return 0;

@@ -11,7 +11,7 @@ import type { Logger } from 'pino';
 import { readIfThere } from '../base/absent-files.js';
 import { DbError, errorMessage } from '../base/errors.js';
 import { isAlive, signalTo } from '../base/daemon/pid-file.js';
-import { retrying } from '../base/time/waiting.js';
+import { pollUntil, retrying } from '../base/time/waiting.js';
 import { titleOf } from './children.js';
 import { serverCommand, type PgInstall } from './install.js';
 
@@ -82,13 +82,9 @@ export async function whileSessionsEnd(dataDir: string, isDone: () => boolean): 
     const fields = line.trim().split(/\s+/);
     return fields[0] === key && fields[1] === id && fields[6] !== '0';
   };
-  const deadline = performance.now() + SESSIONS_MS;
-  while (
-    !isDone() &&
-    performance.now() < deadline &&
-    readIfThere('/proc/sysvipc/shm')?.split('\n').some(isInUse)
-  )
-    await sleep(ASK_MS); // not our children: there is no event to wait for
+  const areAttached = (): boolean => readIfThere('/proc/sysvipc/shm')?.split('\n').some(isInUse) ?? false;
+  // not our children: there is no event to wait for
+  await pollUntil(() => isDone() || !areAttached(), SESSIONS_MS, ASK_MS);
 }
 
 /** Whether the sweeper and the prewarmer of a killed daemon are gone, after a short wait. Their titles name the directory. */
@@ -110,19 +106,16 @@ async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void>
   if (pid === null) return;
   log.info({ pid }, 'waiting for the former PostgreSQL to end');
   signalTo(pid, 'SIGQUIT');
-  const deadline = performance.now() + TIMEOUT_MS;
-  for (let killed = false; postmasterOf(lockFile) === pid;) {
-    if (performance.now() > deadline + (killed ? TIMEOUT_MS : 0)) {
-      if (killed)
-        throw new DbError(
-          'COMPUTE_OLD_POSTGRES',
-          `a former postgres (pid ${pid}, named in ${lockFile}) cannot be ended`,
-        );
-      signalTo(pid, 'SIGKILL');
-      killed = true;
-    }
-    await sleep(ASK_MS); // not our child: there is no event to wait for
-  }
+  // not our child: there is no event to wait for
+  const hasEnded = (): Promise<boolean> =>
+    pollUntil(() => postmasterOf(lockFile) !== pid, TIMEOUT_MS, ASK_MS);
+  if (await hasEnded()) return;
+  signalTo(pid, 'SIGKILL');
+  if (await hasEnded()) return;
+  throw new DbError(
+    'COMPUTE_OLD_POSTGRES',
+    `a former postgres (pid ${pid}, named in ${lockFile}) cannot be ended`,
+  );
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import fs from 'node:fs';
 import type { Readable } from 'node:stream';
+import { orAfter } from '../base/time/waiting.js';
 import { encodeText } from '../pgwire/text/text.js';
 
 const CHUNK = 65536;
@@ -120,14 +121,8 @@ export class StreamLines extends BufferedLines {
   }
 
   /** Waits up to `ms` for more bytes; false when none came. Bytes that come later are not lost. */
-  async fillWithin(ms: number): Promise<boolean> {
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<false>((resolve) => (timer = setTimeout(() => resolve(false), ms)));
-    try {
-      return await Promise.race([this.fill(), late]);
-    } finally {
-      clearTimeout(timer);
-    }
+  fillWithin(ms: number): Promise<boolean> {
+    return orAfter(this.fill(), ms, false);
   }
 
   /** Ends a pending read: the next bytes are for a child process, or for a later read. */

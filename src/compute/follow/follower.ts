@@ -2,8 +2,8 @@
  * The follower copies another server's WAL into the volume, byte for byte. Like a standby it never gives up, and drops
  * no slot that keeps WAL: the server that has answered may be the wrong one, or may be repaired.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import { untilStopped } from '../../base/time/waiting.js';
@@ -185,7 +185,7 @@ export class Follower {
         if (isRefusedAgain || FAILURES.includes(err.code)) pauseMs = REFUSED_RETRY_MS;
         this.note(err);
       }
-      await sleep(pauseMs, undefined, { signal: stop }).catch(() => undefined); // the loop ends
+      await pause(pauseMs, stop);
     }
   }
 

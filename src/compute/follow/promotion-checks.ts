@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
+import { inParallel } from '../../base/time/in-parallel.js';
 import type { Copy } from '../../engine/copies/inherited.js';
 import { storedRole, superuserObstacles } from '../../engine/copies/superuser.js';
 import { DbError, errorMessage } from '../../base/errors.js';
@@ -183,22 +184,20 @@ async function askStandby({ config, install, log }: RunContext, values: Values):
     );
     const [obstacles, warnings]: [string[], string[]] = [[], []];
     const versioned: string[] = [];
-    const visitNext = async (): Promise<void> => {
-      for (let database; (database = databases.shift()) !== undefined;)
-        try {
-          used.push(...(await collationLocales(inDatabase(database), database)));
-          if (firstWithVersions(install.version))
-            versioned.push(...(await versionedColumns(inDatabase(database))));
-          for (const name of await names(inDatabase(database), 'select extname as name from pg_extension'))
-            if (!available.includes(name))
-              obstacles.push(`this host lacks extension ${name}, for database "${database}": install it`);
-        } catch (err) {
-          // It was dropped meanwhile, or its name is not UTF-8.
-          if (sqlstateOf(err) === NO_SUCH_DATABASE) warnings.push(`database "${database}" was not checked`);
-          else obstacles.push(`database "${database}" cannot be used: ${errorMessage(err)}`);
-        }
-    };
-    await Promise.all(Array.from({ length: SESSIONS_AT_ONCE }, visitNext));
+    await inParallel(databases, SESSIONS_AT_ONCE, () => async (database) => {
+      try {
+        used.push(...(await collationLocales(inDatabase(database), database)));
+        if (firstWithVersions(install.version))
+          versioned.push(...(await versionedColumns(inDatabase(database))));
+        for (const name of await names(inDatabase(database), 'select extname as name from pg_extension'))
+          if (!available.includes(name))
+            obstacles.push(`this host lacks extension ${name}, for database "${database}": install it`);
+      } catch (err) {
+        // It was dropped meanwhile, or its name is not UTF-8.
+        if (sqlstateOf(err) === NO_SUCH_DATABASE) warnings.push(`database "${database}" was not checked`);
+        else obstacles.push(`database "${database}" cannot be used: ${errorMessage(err)}`);
+      }
+    });
     const needs = [
       ...used,
       ...(await roleNeeds(shared)),

@@ -1,6 +1,6 @@
 /** Watches whether the WAL that a follower has stored becomes readable: in storage's pages, and for sessions on main. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { allGroupsApplied, anyApplied } from '../nodes/waits.js';
 import { delayIn } from '../replica/apply-delay.js';
@@ -60,7 +60,7 @@ export class ReplayWatch {
       await check().catch((err: unknown) =>
         this.context.log.warn({ err: errorMessage(err) }, 'could not check the progress of replay'),
       );
-      await sleep(TICK_MS, undefined, { signal: stop }).catch(() => undefined); // the loop ends
+      await pause(TICK_MS, stop);
     }
   }
 

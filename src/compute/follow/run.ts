@@ -2,8 +2,8 @@
  * What the elected compute runs in place of a primary while the volume follows another server: the follower, and
  * a hot standby for clients. The two are independent, so the stream continues while the standby is restarted.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
@@ -105,7 +105,7 @@ export class FollowingRun {
           'the standby is not running; restarting it from storage',
         );
         if (performance.now() - begunMs > RESTART_MS_MAX) pauseMs = RESTART_MS_MIN;
-        await sleep(pauseMs, undefined, { signal }).catch(() => undefined); // the loop ends
+        await pause(pauseMs, signal);
       }
       await this.follower.close();
       // The source sends again whatever is not committed, but after a promotion there is no source.

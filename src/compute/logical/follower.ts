@@ -3,7 +3,7 @@
  * volume has recorded, as it does after a crash. It never gives up.
  */
 import { once } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pause } from '../../base/timers.js';
 import { guardWarnings, leftOutOf, type LogicalState } from '../../engine/copies/logical-state.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -301,7 +301,7 @@ export class LogicalFollower {
       pauseMs = hasStreamed || isRemedied ? RETRY_MS_MIN : Math.min(2 * pauseMs, RETRY_MS_MAX);
       const isCostly = stateAfter(failure) === 'failed' && !hasStreamed && !isRemedied;
       const restMs = isCostly ? Math.min(SHARE * (performance.now() - begun), FAILED_MS_MAX) : 0;
-      await sleep(Math.max(pauseMs, restMs), undefined, { signal: stop }).catch(() => undefined); // the loop ends then
+      await pause(Math.max(pauseMs, restMs), stop);
     }
   }
 

@@ -3,10 +3,9 @@
  * sparse files with their remote maps, and small local files.
  */
 import fs from 'node:fs';
-import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
+import { chownSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../base/absent-files.js';
-import { hasErrno } from '../../base/errors.js';
+import { makeSubdirectory, unlessAbsentNow } from '../../base/absent-files.js';
 import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { mergeForks, PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
@@ -153,11 +152,7 @@ export class LocalFiles {
     if (this.directories.has(relPath)) return;
     if (relPath !== '.') this.mkdir(path.dirname(relPath));
     const dir = path.join(this.root, relPath);
-    try {
-      mkdirSync(dir, { mode });
-    } catch (err) {
-      if (!hasErrno(err, 'EEXIST')) throw err;
-    }
+    makeSubdirectory(dir, mode);
     this.own(dir);
     this.directories.add(relPath);
   }

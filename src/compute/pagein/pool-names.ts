@@ -7,6 +7,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../base/errors.js';
+import { orAfter } from '../../base/time/waiting.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { PoolCheck } from '../../engine/pages/pool/check.js';
@@ -143,7 +144,7 @@ export class PoolNames {
       this.options.log.debug({ err: errorMessage(err) }, 'could not get the names of pages');
       return false;
     });
-    region.asking = within(answer, WAIT_MS).finally(() => (asked.asking = null));
+    region.asking = orAfter(answer, WAIT_MS, false).finally(() => (asked.asking = null));
     return this.isWarm ? region.asking : null;
   }
 
@@ -337,12 +338,4 @@ export class PoolNames {
       }
     }
   }
-}
-
-/** Resolves to false if `answer` takes longer. */
-function within(answer: Promise<boolean>, ms: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const timer = setTimeout(() => resolve(false), ms);
-    void answer.then(resolve).finally(() => clearTimeout(timer));
-  });
 }

@@ -1,7 +1,7 @@
 /** The WAL that a replica replays, read from the storage nodes as one stream. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { commonPoint, formatHistory } from '../../engine/quorum/history.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
@@ -161,6 +161,6 @@ export class LogRelay implements CommittedSource {
         cause: gone[0],
       });
     failed.clear();
-    await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
+    await pause(RETRY_MS, signal);
   }
 }

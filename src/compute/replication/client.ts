@@ -6,6 +6,7 @@
  *   keepalive  'k': 1 end of WAL, 9 time, 17 reply requested (byte)
  *   status     'r': 1 written, 9 flushed, 17 applied, 25 time, 33 reply requested
  */
+import { once } from 'node:events';
 import net from 'node:net';
 import { DbError } from '../../base/errors.js';
 import { formatLsn, parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
@@ -86,15 +87,9 @@ export class ReplicationClient {
     };
     const socket = net.connect({ path, onread: { buffer: inbox, callback } });
     const client = new ReplicationClient(socket, options.answerMs ?? ANSWER_MS);
-    await new Promise<void>((resolve, reject) => {
-      const failed = (cause: Error): void =>
-        reject(
-          new DbError('NET_PG_LOST', `cannot connect to PostgreSQL at ${path}: ${cause.message}`, { cause }),
-        );
-      socket.once('error', failed);
-      socket.once('connect', () => {
-        socket.off('error', failed);
-        resolve();
+    await once(socket, 'connect').catch((cause: Error) => {
+      throw new DbError('NET_PG_LOST', `cannot connect to PostgreSQL at ${path}: ${cause.message}`, {
+        cause,
       });
     });
     const startup = startupMessage({

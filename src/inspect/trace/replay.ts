@@ -1,5 +1,6 @@
 /** Sends the page requests of a trace to the storage nodes again, without PostgreSQL. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inParallel } from '../../base/time/in-parallel.js';
 import { ExportSource } from '../../cluster/export/source.js';
 import { readUnchanged } from '../../compute/nodes/unchanged.js';
 import { parseDataPath } from '../../compute/pagein/page-path.js';
@@ -71,31 +72,28 @@ async function send(
 ): Promise<ReplayReport> {
   const times: number[] = [];
   const failures: string[] = [];
-  let [next, pages, moved] = [0, 0, 0];
+  let [pages, moved] = [0, 0];
   const begunMs = performance.now();
-  const job = async (): Promise<void> => {
-    for (let request; (request = requests[next++]);) {
-      const dueMs =
-        speed === Infinity ? performance.now() : begunMs + (request.atMs - requests[0]!.atMs) / speed;
-      const isEarly = dueMs > performance.now();
-      if (isEarly) await sleep(dueMs - performance.now(), undefined, { signal });
-      // A late timer is not the nodes' doing.
-      const fromMs = isEarly ? performance.now() : dueMs;
-      try {
-        const recorded = parseLsn(request.lsn);
-        await readUnchanged(recorded, { reached: now }, (lsn) => {
-          if (lsn !== recorded) moved++;
-          return read(source, request, lsn);
-        });
-        times.push(performance.now() - fromMs);
-        pages += request.count;
-      } catch (err) {
-        signal.throwIfAborted();
-        failures.push(`block ${request.first} of ${request.file}: ${errorMessage(err)}`);
-      }
+  await inParallel(requests, jobs, () => async (request) => {
+    const dueMs =
+      speed === Infinity ? performance.now() : begunMs + (request.atMs - requests[0]!.atMs) / speed;
+    const isEarly = dueMs > performance.now();
+    if (isEarly) await sleep(dueMs - performance.now(), undefined, { signal });
+    // A late timer is not the nodes' doing.
+    const fromMs = isEarly ? performance.now() : dueMs;
+    try {
+      const recorded = parseLsn(request.lsn);
+      await readUnchanged(recorded, { reached: now }, (lsn) => {
+        if (lsn !== recorded) moved++;
+        return read(source, request, lsn);
+      });
+      times.push(performance.now() - fromMs);
+      pages += request.count;
+    } catch (err) {
+      signal.throwIfAborted();
+      failures.push(`block ${request.first} of ${request.file}: ${errorMessage(err)}`);
     }
-  };
-  await Promise.all(Array.from({ length: jobs }, job));
+  });
   const { count, mean, p50, p95, p99 } = latencies(times);
   return {
     requests: requests.length,

@@ -2,6 +2,7 @@
  * Pages of the volume as the base of a verification: of a stopped node's page store, or of the running nodes
  * over the network.
  */
+import { inParallel } from '../../base/time/in-parallel.js';
 import { parseControlFile, type ControlFile, type ControlState } from '../../engine/control/index.js';
 import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -155,11 +156,7 @@ class FetchedPages extends ForkSizes implements BasePages {
   }
 
   async prepare(records: readonly WalRecord[]): Promise<void> {
-    const runs = this.runs(records);
-    const next = async (): Promise<void> => {
-      for (let run = runs.pop(); run !== undefined; run = runs.pop()) await this.fetch(run);
-    };
-    await Promise.all(Array.from({ length: PARALLEL }, next));
+    await inParallel(this.runs(records).reverse(), PARALLEL, () => (run) => this.fetch(run));
   }
 
   private async fetch(run: Run): Promise<void> {

@@ -1,6 +1,6 @@
 /** A running volume's committed WAL as a WAL source, over the network. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../base/errors.js';
+import { pause } from '../../base/timers.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { WalSource } from '../../engine/wal/reader.js';
 import type { VolumeTool } from '../volume/volume.js';
@@ -79,8 +79,7 @@ export class VolumeLogSource implements WalSource {
       if (!isDbError(err) || err.code === 'INSPECT_NO_NODE') throw err;
       // NODE_BEHIND: nothing new in time. Other errors, such as a stopped ingest, come at once and need a
       // pause.
-      if (err.code !== 'NODE_BEHIND')
-        await sleep(FOLLOW_WAIT_MS, undefined, { signal }).catch(() => undefined);
+      if (err.code !== 'NODE_BEHIND') await pause(FOLLOW_WAIT_MS, signal);
     }
   }
 }
