@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type net from 'node:net';
 import { DbError } from '../base/errors.js';
+import { drained } from './drained.js';
 import { dataRow, HEAD_BYTES } from './frames.js';
 import { backend, FrontendReader } from './replication.js';
 
@@ -121,15 +122,7 @@ export class Channel {
 
   /** Returns when more may be written. Throws why the connection has ended. */
   async write(bytes: Buffer): Promise<void> {
-    const { socket } = this;
-    if (!this.failure && !socket.write(bytes))
-      await new Promise<void>((resolve) => {
-        const done = (): void => {
-          socket.off('drain', done).off('close', done);
-          resolve();
-        };
-        socket.on('drain', done).on('close', done);
-      });
+    if (!this.failure && !this.socket.write(bytes)) await drained(this.socket);
     if (this.failure) throw this.failure;
   }
 

@@ -191,3 +191,8 @@ export function serverCommand(
 export async function giveTo(install: PgInstall, target: string): Promise<void> {
   if (install.runAs) await fs.chown(target, install.runAs.uid, install.runAs.gid);
 }
+
+/** The arguments that give `postgres` these settings. */
+export function settingArguments(settings: Readonly<Record<string, string>>): string[] {
+  return Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
+}

@@ -8,7 +8,7 @@ import { heldPath } from '../base/held-paths.js';
 import { mustReopen } from '../base/daemon/daemon-log.js';
 import { notWaitedFor } from '../base/time/waiting.js';
 import { crashCause } from './crash-cause.js';
-import { serverCommand, type PgInstall } from './install.js';
+import { serverCommand, settingArguments, type PgInstall } from './install.js';
 import { endLateSenders } from './late-senders.js';
 
 export type StopMode = 'smart' | 'fast' | 'immediate';
@@ -94,15 +94,9 @@ export class PostgresProcess {
    * errors, COMPUTE_STOPPED when `signal` ends the start; nothing runs then.
    */
   static async start(options: PostgresOptions, signal?: AbortSignal): Promise<PostgresProcess> {
-    const args = [
-      '-D',
-      options.dataDir,
-      // In a settings file, data_directory would override -D.
-      ...Object.entries({ ...options.settings, data_directory: options.dataDir }).flatMap(([name, value]) => [
-        '-c',
-        `${name}=${value}`,
-      ]),
-    ];
+    // In a settings file, data_directory would override -D.
+    const settings = { ...options.settings, data_directory: options.dataDir };
+    const args = ['-D', options.dataDir, ...settingArguments(settings)];
     const command = serverCommand(options.install, args, options.env);
     const child = spawn(command.file, command.args, {
       ...command.options,

@@ -4,6 +4,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Readable, Writable } from 'node:stream';
+import { drained } from '../pgwire/drained.js';
 import { bytesOf, encodeText } from '../pgwire/text/text.js';
 
 export interface PsqlIo {
@@ -52,14 +53,7 @@ export class StreamSink implements Sink {
   }
 
   async drained(): Promise<void> {
-    if (!this.full || this.stream.destroyed || !this.stream.writableNeedDrain) return;
-    await new Promise<void>((resolve) => {
-      const done = (): void => {
-        this.stream.off('drain', done).off('close', done);
-        resolve();
-      };
-      this.stream.once('drain', done).once('close', done);
-    });
+    if (this.full && !this.stream.destroyed && this.stream.writableNeedDrain) await drained(this.stream);
   }
 
   close(): Promise<ShellStatus> {

@@ -58,3 +58,9 @@ export function longAge(ms: number): string {
 function digits(value: number): string {
   return Math.abs(value) < 9.95 ? value.toFixed(1) : String(Math.round(value));
 }
+
+/** The local time as C's ctime() writes it: "Wed Jan  6 05:45:29 2027". */
+export function ctime(at: Date): string {
+  const [weekday, month, day, year] = at.toDateString().split(' ');
+  return `${weekday} ${month} ${String(Number(day)).padStart(2)} ${at.toTimeString().slice(0, 8)} ${year}`;
+}

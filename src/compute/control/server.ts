@@ -222,72 +222,71 @@ export class ControlServer {
         state,
       });
     }
-    if (control && route === 'GET /status') return json(200, this.daemon.status());
-    if (control && route === 'POST /stop') {
-      const mode = new URLSearchParams(query).get('mode') ?? 'fast';
+    if (!control) return noRoute(route);
+    const asked = new URLSearchParams(query);
+    if (route === 'GET /status') return json(200, this.daemon.status());
+    if (route === 'POST /stop') {
+      const mode = asked.get('mode') ?? 'fast';
       if (mode !== 'smart' && mode !== 'fast' && mode !== 'immediate')
         throw new DbError('USAGE_STOP_MODE', `unrecognized shutdown mode "${mode}"`);
       this.daemon.stop(mode);
       return json(200, { stopping: mode });
     }
-    if (control && route === 'POST /reload') {
-      const from = new URLSearchParams(query).get('from');
+    if (route === 'POST /reload') {
+      const from = asked.get('from');
       const at = await this.daemon.reload(from === null ? INVALID_LSN : parseLsn(from));
       return json(200, { reloaded: true, lsn: formatLsn(at) });
     }
-    if (control && route === 'POST /destinations' && this.daemon.allow) {
-      await this.daemon.allow(new URLSearchParams(query).getAll('to'));
+    if (route === 'POST /destinations' && this.daemon.allow) {
+      await this.daemon.allow(asked.getAll('to'));
       return json(200, { allowed: true });
     }
-    if (control && route === 'POST /promote') {
+    if (route === 'POST /promote') {
       this.daemon.promote();
       return json(200, { promoting: true });
     }
-    if (control && route === 'POST /handover') {
-      await this.daemon.handOver(new URLSearchParams(query).get('to') ?? '');
+    if (route === 'POST /handover') {
+      await this.daemon.handOver(asked.get('to') ?? '');
       return json(200, { handingOver: true });
     }
-    if (control && route === 'POST /leave' && this.daemon.leave) {
+    if (route === 'POST /leave' && this.daemon.leave) {
       this.daemon.leave();
       return json(200, { leaving: true });
     }
-    if (control && route === 'POST /follow') {
+    if (route === 'POST /follow') {
       await this.daemon.checkMain();
       return json(200, { following: true });
     }
-    if (control && route === 'POST /forget' && this.daemon.forget) {
-      this.daemon.forget(new URLSearchParams(query).get('name') ?? '');
+    if (route === 'POST /forget' && this.daemon.forget) {
+      this.daemon.forget(asked.get('name') ?? '');
       return json(200, { forgotten: true });
     }
-    if (control && route === 'POST /sequences' && this.daemon.logSequences) {
-      await this.daemon.logSequences(Number(new URLSearchParams(query).get('ms')));
+    if (route === 'POST /sequences' && this.daemon.logSequences) {
+      await this.daemon.logSequences(Number(asked.get('ms')));
       return json(200, {});
     }
-    if (control && route === 'GET /hot-blocks' && this.daemon.hotBlocks)
-      return json(200, { runs: await this.daemon.hotBlocks(Number(new URLSearchParams(query).get('ms'))) });
-    if (control && route === 'POST /write-buffers' && this.daemon.lender) {
-      await this.daemon.lender.writeBuffers(Number(new URLSearchParams(query).get('ms')));
+    if (route === 'GET /hot-blocks' && this.daemon.hotBlocks)
+      return json(200, { runs: await this.daemon.hotBlocks(Number(asked.get('ms'))) });
+    if (route === 'POST /write-buffers' && this.daemon.lender) {
+      await this.daemon.lender.writeBuffers(Number(asked.get('ms')));
       return json(200, {});
     }
-    if (control && route === 'POST /lend' && this.daemon.lender) {
-      const asked = new URLSearchParams(query);
+    if (route === 'POST /lend' && this.daemon.lender) {
       const [volumeId, point] = [asked.get('volume') ?? '', parseLsn(asked.get('point') ?? '')];
       if (!asked.has('prepare')) return json(200, await this.daemon.lender.offer(volumeId, point));
       this.daemon.lender.prepare(volumeId, point);
       return json(200, {});
     }
-    if (control && route === 'GET /inventory' && this.daemon.inventory) {
-      const asked = new URLSearchParams(query);
+    if (route === 'GET /inventory' && this.daemon.inventory) {
       return json(200, await this.daemon.inventory(asked.get('major') ?? '', asked.getAll('locale')));
     }
-    if (control && route.startsWith('POST /trace/') && this.daemon.traces) {
+    if (route.startsWith('POST /trace/') && this.daemon.traces) {
       const traces = await (this.traces ??= this.daemon.traces());
-      return json(200, await traces.answer(pathname.slice('/trace/'.length), new URLSearchParams(query)));
+      return json(200, await traces.answer(pathname.slice('/trace/'.length), asked));
     }
-    const source = control ? this.daemon.source : undefined;
+    const { source, sleep } = this.daemon;
     if (source && route === 'GET /source') return json(200, { isKnown: await source.isKnown() });
     if (source && route === 'POST /source/promote') {
-      const asked = new URLSearchParams(query);
       const after = asked.has('after') ? parseLsn(asked.get('after')!) : null;
       const notice = await source.promote({ force: asked.has('force'), after }, asked.has('slot'));
       return json(200, { notice });
@@ -298,36 +297,38 @@ export class ControlServer {
       await source[order]();
       return json(200, {});
     }
-    const patienceMs = (): number => Number(new URLSearchParams(query).get('ms') ?? Infinity);
-    const allowsMissing = (): boolean => new URLSearchParams(query).has('missing');
-    if (control && route === 'POST /logical/verify' && this.daemon.logical)
+    const patienceMs = (): number => Number(asked.get('ms') ?? Infinity);
+    const allowsMissing = (): boolean => asked.has('missing');
+    if (route === 'POST /logical/verify' && this.daemon.logical)
       return json(200, await this.daemon.logical().verify(patienceMs()));
-    if (control && route === 'POST /logical/align' && this.daemon.logical)
+    if (route === 'POST /logical/align' && this.daemon.logical)
       return json(200, await this.daemon.logical().align(patienceMs()));
-    if (control && route === 'POST /logical/compare' && this.daemon.logical)
+    if (route === 'POST /logical/compare' && this.daemon.logical)
       return json(200, await this.daemon.logical().compareUnverified(patienceMs(), allowsMissing()));
-    if (control && route === 'POST /logical/promote' && this.daemon.logical) {
-      const asked = new URLSearchParams(query);
+    if (route === 'POST /logical/promote' && this.daemon.logical) {
       return json(
         200,
         await this.daemon.logical().promote(asked.has('force'), Number(asked.get('ms')), allowsMissing()),
       );
     }
-    const sleep = control ? this.daemon.sleep : undefined;
     if (sleep && route === 'GET /activity') return json(200, await sleep.activity());
     if (sleep && route === 'POST /suspend') {
       await sleep.suspend();
       return json(200, { pid: process.pid });
     }
     if (sleep && route === 'POST /suspend-after') {
-      const text = new URLSearchParams(query).get('ms');
+      const text = asked.get('ms');
       const ms = text === 'never' ? null : Number(text);
       if (ms !== null && !isIdleTime(ms)) throw new DbError('USAGE_IDLE_TIME', `invalid idle time "${text}"`);
       sleep.setAfter(ms);
       return json(200, { suspendAfterMs: ms });
     }
-    return json(404, { error: { code: 'USAGE_NO_ROUTE', message: `nothing at ${route.slice(0, 200)}` } });
+    return noRoute(route);
   }
+}
+
+function noRoute(route: string): Response {
+  return json(404, { error: { code: 'USAGE_NO_ROUTE', message: `nothing at ${route.slice(0, 200)}` } });
 }
 
 function json(status: number, body: object): Response {

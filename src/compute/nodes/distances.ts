@@ -1,4 +1,5 @@
 /** Simulated distances to storage nodes: see `roundTripUs` in engine/lab/switches.ts. */
+import { cached } from '../../base/cached.js';
 import type { ComputeSwitches } from '../../engine/lab/switches.js';
 import { DelayLine } from '../../base/time/delay-line.js';
 
@@ -17,10 +18,7 @@ export class Distances {
   /** Returns the delay line to a node; null: no distance is simulated. */
   to(nodeId: string): DelayLine | null {
     const us = this.extraUs(nodeId);
-    if (us === 0) return null;
-    const line = this.lines.get(us) ?? new DelayLine(us / 2);
-    this.lines.set(us, line);
-    return line;
+    return us === 0 ? null : cached(this.lines, us, () => new DelayLine(us / 2));
   }
 
   /** The time by which recent round trips exceeded their setting; 0 when none is simulated. */

@@ -9,6 +9,7 @@
 import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
+import { cached } from '../../base/cached.js';
 import { sealRelmap } from '../../engine/control/index.js';
 import { hasContents, type StoredUnlogged } from '../../engine/copies/unlogged-file.js';
 import { DbError } from '../../base/errors.js';
@@ -104,15 +105,12 @@ export class DatabaseDirectories {
       return this.make(parent).then(() => this.options.kept?.adoptListed(directory));
     if (number === undefined)
       return Promise.reject(new DbError('COMPUTE_AGENT_REQUEST', `not a database directory: "${directory}"`));
-    let making = this.made.get(directory);
-    if (!making) {
-      making = this.makeNow(directory, this.places[number]!, number).catch((err: unknown) => {
+    return cached(this.made, directory, () =>
+      this.makeNow(directory, this.places[number]!, number).catch((err: unknown) => {
         this.made.delete(directory);
         throw err;
-      });
-      this.made.set(directory, making);
-    }
-    return making;
+      }),
+    );
   }
 
   /**

@@ -10,7 +10,7 @@ import path from 'node:path';
 import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
-import { credentials, giveTo, type PgInstall } from '../../postgres/install.js';
+import { credentials, giveTo, settingArguments, type PgInstall } from '../../postgres/install.js';
 
 const PROBE_MS = 20_000;
 export const PRELOAD = 'shared_preload_libraries';
@@ -121,7 +121,6 @@ function runPostgres(
   directory: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<string> {
-  const given = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
   const options = {
     ...credentials(install),
     cwd: directory,
@@ -130,7 +129,7 @@ function runPostgres(
   };
   return new Promise((resolve) => {
     const program = path.join(install.bindir, 'postgres');
-    execFile(program, ['-D', directory, ...given], options, (err, _stdout, stderr) =>
+    execFile(program, ['-D', directory, ...settingArguments(settings)], options, (err, _stdout, stderr) =>
       resolve(stderr.trim() || (err?.message ?? '')),
     );
   });

@@ -62,7 +62,7 @@ export async function prepareDataDir(
   stop: AbortSignal | undefined,
 ): Promise<PreparedDataDir> {
   const { config, install, log, secret } = context;
-  const { socketDir, port, superuser, volumeId } = config;
+  const { volumeId } = config;
   const { dirs } = local;
   const { epoch, beginning, keptSlots } = recovery;
   const { segmentSize, parameters } = epoch.state;
@@ -70,9 +70,7 @@ export async function prepareDataDir(
   const settings = postgresSettings(config, dirs);
   settings[SECRET_CHECK_SETTING] = secretCheck(secret);
   const files = new ConfigFiles({
-    socketDir,
-    port,
-    superuser,
+    ...config,
     log,
     dataDir: dirs.data,
     root: dirs.root,

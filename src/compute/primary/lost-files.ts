@@ -7,6 +7,7 @@
  * A file is dropped only on evidence: a row of pg_class (or pg_database) refers to it, and every such row was
  * written by a transaction that has neither committed nor been prepared.
  */
+import { cached } from '../../base/cached.js';
 import { parseRelmap, parseTwoPhaseState, xidPrecedes } from '../../engine/control/index.js';
 import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
@@ -135,10 +136,9 @@ class Search {
   }
 
   async makerOfFile({ spcOid, dbOid, relNumber }: RelFileLocator): Promise<number | null> {
-    const index =
-      this.classes.get(dbOid) ??
-      this.catalogs.index(DEFAULT_TABLESPACE, dbOid, PG_CLASS, PG_CLASS_TBLSPC_RELFILENODE_INDEX);
-    this.classes.set(dbOid, index);
+    const index = cached(this.classes, dbOid, () =>
+      this.catalogs.index(DEFAULT_TABLESPACE, dbOid, PG_CLASS, PG_CLASS_TBLSPC_RELFILENODE_INDEX),
+    );
     // A relation in its database's default tablespace has reltablespace 0.
     const [own, inDefault] = await Promise.all([
       this.catalogs.rows(index, [spcOid, relNumber]),
@@ -158,15 +158,12 @@ class Search {
     // committed.
     if (xmin < FIRST_NORMAL_XID || xidPrecedes(xmin, this.oldestXid)) return false;
     const pageno = Math.floor(xmin / XACTS_PER_PAGE);
-    let read = this.statuses.get(pageno);
-    if (!read) {
-      const { lsn } = this.manifest;
-      read = this.reader.readPages('the state of transactions', (node) =>
+    const { lsn } = this.manifest;
+    const page = await cached(this.statuses, pageno, () =>
+      this.reader.readPages('the state of transactions', (node) =>
         node.getSlruPages({ slru: 'xact', pageno, count: 1, lsn }),
-      );
-      this.statuses.set(pageno, read);
-    }
-    const page = await read;
+      ),
+    );
     const entry = xmin % XACTS_PER_PAGE;
     const status = (page.readUInt8(Math.floor(entry / 4) % BLCKSZ) >> (2 * (entry % 4))) & 3;
     return status === XactStatus.inProgress;
@@ -266,27 +263,14 @@ class CatalogRows {
   }
 
   private indexPage(index: RelFileLocator, blkno: number): Promise<BtreePageInfo> {
-    const name = pageName(index, blkno);
-    const known = this.indexPages.get(name);
-    if (known) return known;
-    const parsed = this.page(index, blkno).then(parseBtreePage);
-    this.indexPages.set(name, parsed);
-    return parsed;
+    return cached(this.indexPages, pageName(index, blkno), () =>
+      this.page(index, blkno).then(parseBtreePage),
+    );
   }
 
   private page(rel: RelFileLocator, blkno: number): Promise<Buffer> {
-    const name = pageName(rel, blkno);
-    const known = this.pages.get(name);
-    if (known) return known;
-    const read = this.reader.getPages('a system catalog', {
-      ...rel,
-      fork: ForkNumber.main,
-      blkno,
-      count: 1,
-      lsn: this.lsn,
-    });
-    this.pages.set(name, read);
-    return read;
+    const run = { ...rel, fork: ForkNumber.main, blkno, count: 1, lsn: this.lsn };
+    return cached(this.pages, pageName(rel, blkno), () => this.reader.getPages('a system catalog', run));
   }
 }
 

@@ -61,7 +61,7 @@ export interface PreparedStart extends Recovery, PreparedDataDir {
 
 export async function startPageServices(context: RunContext, start: PreparedStart): Promise<PageServices> {
   const { config, install, links, log, reader } = context;
-  const { socketDir, port, superuser } = config;
+  const { socketDir } = config;
   const { beginning, dirs, directories, files, slots, onFailure, stop } = start;
   const { state, lease, writer } = start.epoch;
   const { point, contents } = beginning;
@@ -93,11 +93,9 @@ export async function startPageServices(context: RunContext, start: PreparedStar
   );
 
   const blocks = new UnloggedBlocks({
+    ...config,
     dataDir: dirs.data,
     mapsDir: dirs.maps,
-    socketDir,
-    port,
-    superuser,
     log,
     owner: install.runAs,
     secret: context.secret,

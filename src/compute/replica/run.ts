@@ -57,9 +57,8 @@ export class ReplicaRun extends PostgresRun {
     super(context, parts, 'the replica');
     this.files = parts.files;
     const { config, log } = context;
-    const { socketDir, port, superuser } = config;
     this.slotWatch = new SlotWatch({
-      sessions: new VolumeSessions({ socketDir, port, superuser, log }),
+      sessions: new VolumeSessions({ ...config, log }),
       log,
     });
     state.onLost = (err) => void this.abandon(err);

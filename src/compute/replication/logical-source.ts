@@ -1,13 +1,8 @@
 /** The private file that names the database which main follows by logical replication. It is on one host, and never in the volume. */
-import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../base/absent-files.js';
 import type { Exclusions } from '../../engine/copies/logical-state.js';
-import { DbError } from '../../base/errors.js';
-import { replaceFile } from '../../base/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
-import { syncPath } from '../../base/sync-path.js';
-import { makePrivate } from './source.js';
+import { TEXT, withFields } from '../../base/stored-json.js';
+import { readPrivate, writePrivate } from './private-files.js';
 
 export interface LogicalSource {
   /** The volume that follows it. */
@@ -28,30 +23,20 @@ const fileIn = (directory: string): string => path.join(directory, 'logical.json
 
 /** Null if this host has none. `directory`: ClusterLayout.follow. Throws USAGE_CONFIG. */
 export async function readLogicalSource(directory: string | null): Promise<LogicalSource | null> {
-  const text = directory === null ? null : await unlessAbsent(fs.readFile(fileIn(directory), 'utf8'), null);
-  if (text === null) return null;
+  if (directory === null) return null;
   const schema = withFields({
     volumeId: TEXT,
     connection: { type: ['string', 'null'] },
     database: TEXT,
     slot: TEXT,
   });
-  return parseStored(
-    text,
-    schema,
-    () =>
-      new DbError('USAGE_CONFIG', `"${fileIn(directory!)}" is damaged`, {
-        hint: 'Remove it, start the cluster, and give the source again: aurora follow start --logical URL',
-      }),
-  );
+  const hint = 'Remove it, start the cluster, and give the source again: aurora follow start --logical URL';
+  return (await readPrivate<LogicalSource>(fileIn(directory), schema, hint)) ?? null;
 }
 
 /** Durably stores the source, or forgets it. */
 export async function writeLogicalSource(directory: string, source: LogicalSource | null): Promise<void> {
-  await makePrivate(directory);
-  if (source) return replaceFile(fileIn(directory), JSON.stringify(source), { isShared: true });
-  await fs.rm(fileIn(directory), { force: true });
-  await syncPath(directory);
+  await writePrivate(fileIn(directory), source && JSON.stringify(source));
 }
 
 /** Forgets how to reach the source, and keeps the options for a later start. */

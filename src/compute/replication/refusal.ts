@@ -2,14 +2,11 @@
  * The file that remembers where a volume's follower has refused WAL, so that this is known after a restart while the
  * source is away. A volume without one may hold WAL that an older release has stored unchecked, which is searched once.
  */
-import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { replaceFile } from '../../base/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
-import { makePrivate } from './source.js';
+import { TEXT, withFields } from '../../base/stored-json.js';
+import { readPrivate, writePrivate } from './private-files.js';
 
 export interface Refusal {
   /** The end of the last record that is accepted. */
@@ -28,15 +25,8 @@ export async function readRefusal(
   volumeId: string,
 ): Promise<Refusal | null | undefined> {
   if (directory === null) return undefined;
-  const file = path.join(directory, nameOf(volumeId));
-  const text = await unlessAbsent(fs.readFile(file, 'utf8'), null);
-  if (text === null) return undefined;
   const schema = { anyOf: [{ type: 'null' }, withFields({ lsn: { type: 'integer' }, message: TEXT })] };
-  return parseStored(
-    text,
-    schema,
-    () => new DbError('USAGE_CONFIG', `"${file}" is damaged`, { hint: 'Remove it.' }),
-  );
+  return readPrivate(path.join(directory, nameOf(volumeId)), schema, 'Remove it.');
 }
 
 export async function writeRefusal(
@@ -45,8 +35,7 @@ export async function writeRefusal(
   refusal: Refusal | null,
 ): Promise<void> {
   if (directory === null) return;
-  await makePrivate(directory);
-  await replaceFile(path.join(directory, nameOf(volumeId)), JSON.stringify(refusal), { isShared: true });
+  await writePrivate(path.join(directory, nameOf(volumeId)), JSON.stringify(refusal));
 }
 
 export function errorOf({ message, hint }: Refusal): DbError {

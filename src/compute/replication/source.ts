@@ -3,17 +3,12 @@
  * follower's replication slot there. The file is on each host, and never in the volume.
  */
 import { createHmac } from 'node:crypto';
-import { promises as fs } from 'node:fs';
 import type net from 'node:net';
-import path from 'node:path';
-import { unlessAbsent } from '../../base/absent-files.js';
 import { FOLLOWING_REFUSAL } from '../../engine/computes/types.js';
 import { parseAncestors, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
-import { replaceFile } from '../../base/replace-file.js';
-import { parseStored, TEXT, withFields } from '../../base/stored-json.js';
-import { syncPath } from '../../base/sync-path.js';
+import { TEXT, withFields } from '../../base/stored-json.js';
 import { addressText } from '../../net/routes.js';
 import { connect, isForWantOfPassword } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
@@ -21,6 +16,7 @@ import { sourceFileIn } from '../dirs.js';
 import { sessionOptions } from '../../postgres/session-settings.js';
 import { sqlstateOf } from '../../postgres/some-database.js';
 import { ReplicationClient } from './client.js';
+import { readPrivate, writePrivate } from './private-files.js';
 
 /** The follower's application_name. */
 export const FOLLOWER_NAME = 'aurora_follower';
@@ -48,31 +44,15 @@ type Address = Pick<Source, 'connection'>;
 
 /** Null if this host has none. Throws USAGE_CONFIG. */
 export async function readSource(directory: string | null): Promise<Source | null> {
-  const text =
-    directory === null ? null : await unlessAbsent(fs.readFile(sourceFileIn(directory), 'utf8'), null);
-  if (text === null) return null;
-  return parseStored(
-    text,
-    withFields({ connection: TEXT, slot: TEXT }),
-    () =>
-      new DbError('USAGE_CONFIG', `"${sourceFileIn(directory!)}" is damaged`, {
-        hint: 'Remove it, and give the source again: aurora follow start URL',
-      }),
-  );
-}
-
-/** Durably creates the directory of these files, unless it exists. */
-export async function makePrivate(directory: string): Promise<void> {
-  if ((await fs.mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined)
-    await syncPath(path.dirname(directory));
+  if (directory === null) return null;
+  const schema = withFields({ connection: TEXT, slot: TEXT });
+  const hint = 'Remove it, and give the source again: aurora follow start URL';
+  return (await readPrivate<Source>(sourceFileIn(directory), schema, hint)) ?? null;
 }
 
 /** Durably stores the source, or forgets it. */
 export async function writeSource(directory: string, source: Source | null): Promise<void> {
-  await makePrivate(directory);
-  if (source) return replaceFile(sourceFileIn(directory), JSON.stringify(source), { isShared: true });
-  await fs.rm(sourceFileIn(directory), { force: true });
-  await syncPath(directory);
+  await writePrivate(sourceFileIn(directory), source && JSON.stringify(source));
 }
 
 /** `what` completes "cannot". */

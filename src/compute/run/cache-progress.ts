@@ -61,8 +61,7 @@ export function cachedVolume(
   agent: PageAgent,
   find: FindProgress,
 ): CachedVolume {
-  const { socketDir, port, superuser } = config;
-  const sessions = new VolumeSessions({ socketDir, port, superuser, log });
+  const sessions = new VolumeSessions({ ...config, log });
   const closing = new AbortController();
   return {
     progress: () => find(sessions, closing.signal),

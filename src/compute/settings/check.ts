@@ -5,7 +5,7 @@ import path from 'node:path';
 import { DbError } from '../../base/errors.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
 import { namedFiles, type NamedFile, type NamedFiles } from '../files/named-files.js';
-import { serverCommand, type PgInstall } from '../../postgres/install.js';
+import { serverCommand, settingArguments, type PgInstall } from '../../postgres/install.js';
 import { readInside } from '../files/read-inside.js';
 import { trySettings, type Trial, type TriedServer } from './trial.js';
 import { CONFIG_FILES, isConf } from '../files/volume-files.js';
@@ -25,7 +25,7 @@ export async function settingAtStart(
   settings: Readonly<Record<string, string>>,
   name: string,
 ): Promise<string> {
-  const args = ['-D', dataDir, '-C', name, ...given({ ...settings, data_directory: dataDir })];
+  const args = ['-D', dataDir, '-C', name, ...settingArguments({ ...settings, data_directory: dataDir })];
   const { failure, said, stdout } = await askPostgres(install, dataDir, args);
   if (failure) throw new DbError('COMPUTE_BAD_SETTINGS', said || failure.message, { reaction: 'usage' });
   return stdout.trim();
@@ -110,10 +110,6 @@ export async function checkServerSettings(
 
 function badSettings(message: string): DbError {
   return new DbError('COMPUTE_BAD_SETTINGS', message, { reaction: 'usage', hint: HINT });
-}
-
-function given(settings: Readonly<Record<string, string>>): string[] {
-  return Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
 }
 
 /** Runs "postgres -C". `said`: why it fails, in its own words. */

@@ -7,9 +7,9 @@ import path from 'node:path';
 import { unlessAbsent } from '../../base/absent-files.js';
 import type { NewRecord } from '../../engine/control/append.js';
 import { fileMessageRecord, isolatingRecords, type Copy } from '../../engine/copies/inherited.js';
-import { replaceFile } from '../../base/replace-file.js';
 import { syncPath } from '../../base/sync-path.js';
 import { CONFIG_FILES, NAMED_FILES, OPEN_FILES } from '../files/volume-files.js';
+import { writePrivate } from '../replication/private-files.js';
 
 type Files = Copy['files'];
 
@@ -27,9 +27,7 @@ export async function readLocalFiles(directory: string | null): Promise<Files> {
 }
 
 export async function writeLocalFile(directory: string, name: string, content: Buffer): Promise<void> {
-  if ((await fs.mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined)
-    await syncPath(path.dirname(directory));
-  await replaceFile(path.join(directory, name), content, { isShared: true });
+  await writePrivate(path.join(directory, name), content);
 }
 
 export async function copyLocalFiles(from: string, to: string): Promise<void> {

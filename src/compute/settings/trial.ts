@@ -13,9 +13,10 @@ import { clearing } from '../dirs.js';
 import { confEntries, quotedValue, type NamedFile } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { registrations, type CustomRmgr } from '../postgres/custom-rmgr.js';
-import { giveTo, serverCommand, type PgInstall } from '../../postgres/install.js';
+import { giveTo, serverCommand, settingArguments, type PgInstall } from '../../postgres/install.js';
 import type { EditCopy } from './edit-copies.js';
 import { writeFallback, type Replacements } from './flattened.js';
+import { withoutSettings } from './pending-resets.js';
 
 export interface TriedServer {
   readonly install: PgInstall;
@@ -105,8 +106,10 @@ function runPostgres(
     log_line_prefix: '',
     lc_messages: 'C',
   };
-  const given = Object.entries(forced).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-  const command = serverCommand(install, ['-D', directory, ...given], { LC_ALL: 'C', LANGUAGE: '' });
+  const command = serverCommand(install, ['-D', directory, ...settingArguments(forced)], {
+    LC_ALL: 'C',
+    LANGUAGE: '',
+  });
   const options = { ...command.options, cwd: directory, timeout: TRIAL_MS, killSignal: 'SIGKILL' as const };
   return new Promise((resolve) => {
     execFile(command.file, command.args, options, (err, _, stderr) =>
@@ -194,13 +197,9 @@ export function withLeftOut(volume: string, started: string, altered: string): s
     return used !== value && now.get(name) === used;
   });
   if (kept.length === 0) return altered;
-  const names = new Set(kept.map(([name]) => name));
-  const replaced = new Set(
-    confEntries(altered).flatMap(({ name, index }) => (names.has(name) ? [index] : [])),
-  );
-  const rest = altered.split('\n').filter((_, index) => !replaced.has(index));
+  const names = kept.map(([name]) => name);
   return withLines(
-    rest.join('\n'),
+    withoutSettings(altered, names)?.toString() ?? altered,
     kept.map(([name, value]) => `${name} = ${quotedValue(value)}`),
   );
 }

@@ -1,4 +1,5 @@
 /** Reads from storage what the checked mode's proofs need: the outcomes of transactions, slots, and the table of each index. */
+import { cached } from '../../base/cached.js';
 import { parseRelmap } from '../../engine/control/relmap.js';
 import { catalogXminOf, decodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { parseTwoPhaseState } from '../../engine/control/twophase.js';
@@ -156,9 +157,4 @@ export class StoredFacts implements Transactions {
 
 function keyOf({ spcOid, relNumber }: RelFileLocator): string {
   return `${spcOid}/${relNumber}`;
-}
-
-function cached<K, V>(known: Map<K, V>, key: K, make: () => V): V {
-  if (!known.has(key)) known.set(key, make());
-  return known.get(key)!;
 }

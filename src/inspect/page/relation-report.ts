@@ -92,17 +92,12 @@ export async function relationReport(
 
 type Counted = Omit<RelationNodeReport, 'id' | 'address' | 'problem'>;
 
+function nothingCounted(): Counted {
+  return { forks: [], pages: 0, storedPages: 0, images: 0, deltas: 0, bytes: 0, longest: null };
+}
+
 function nodeReport({ id, address, value, problem }: NodeAnswer<Counted>): RelationNodeReport {
-  const nothing: Counted = {
-    forks: [],
-    pages: 0,
-    storedPages: 0,
-    images: 0,
-    deltas: 0,
-    bytes: 0,
-    longest: null,
-  };
-  return { id, address, ...(value ?? nothing), problem };
+  return { id, address, ...(value ?? nothingCounted()), problem };
 }
 
 async function countNode(
@@ -112,15 +107,7 @@ async function countNode(
   onProgress: (done: number, total: number) => void,
 ): Promise<Counted> {
   const { holdings } = await client.status();
-  const counted: Counted = {
-    forks: [],
-    pages: 0,
-    storedPages: 0,
-    images: 0,
-    deltas: 0,
-    bytes: 0,
-    longest: null,
-  };
+  const counted = nothingCounted();
   const runs: { fork: string; number: number; first: number; count: number }[] = [];
   for (const [fork, number] of Object.entries(ForkNumber)) {
     const blocks = await client.relationSize({ ...rel, fork: number, lsn: at });

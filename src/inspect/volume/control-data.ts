@@ -7,6 +7,7 @@ import { DbError, isDbError } from '../../base/errors.js';
 import { formatLsn, readLsn, type Lsn } from '../../engine/lsn.js';
 import { majorWith } from '../../engine/majors.js';
 import { segmentFileName } from '../../engine/wal/segments.js';
+import { ctime } from '../../terminal/units.js';
 import { VolumeTool } from './volume.js';
 
 export interface ControlData {
@@ -186,7 +187,7 @@ export function controlDataText({ data, image }: { data: ControlData; image: Buf
     ['Catalog version number', data.catalogVersion],
     ['Database system identifier', data.systemIdentifier],
     ['Database cluster state', volume.state],
-    ['pg_control last modified', ctime(cp.time)],
+    ['pg_control last modified', ctime(new Date(cp.time * 1000))],
     ['Latest checkpoint location', cp.location],
     ["Latest checkpoint's REDO location", cp.redo],
     ["Latest checkpoint's REDO WAL file", cp.redoFile],
@@ -204,7 +205,7 @@ export function controlDataText({ data, image }: { data: ControlData; image: Buf
     ["Latest checkpoint's oldestMulti's DB", cp.oldestMultiDb],
     ["Latest checkpoint's oldestCommitTsXid", cp.oldestCommitTsXid],
     ["Latest checkpoint's newestCommitTsXid", cp.newestCommitTsXid],
-    ['Time of latest checkpoint', ctime(cp.time)],
+    ['Time of latest checkpoint', ctime(new Date(cp.time * 1000))],
     ['Fake LSN counter for unlogged rels', formatLsn(readLsn(image, 128))],
     ['Minimum recovery ending location', '0/0'],
     ["Min recovery ending loc's timeline", 0],
@@ -250,11 +251,4 @@ function builtIn(image: Buffer): [label: string, value: string | number][] {
 
 function fullXid(value: number): string {
   return `${Math.floor(value / 2 ** 32)}:${value % 2 ** 32}`;
-}
-
-/** C's %c in local time: `Sun Nov 29 22:42:31 2026`. */
-function ctime(seconds: number): string {
-  const at = new Date(seconds * 1000);
-  const [weekday, month, day, year] = at.toDateString().split(' ');
-  return `${weekday} ${month} ${String(Number(day)).padStart(2)} ${at.toTimeString().slice(0, 8)} ${year}`;
 }

@@ -4,7 +4,7 @@
  * The source is a volume, a storage node's directory, a pg_wal directory or one segment file. Each loads only
  * its own modules: a segment file needs neither network nor database.
  */
-import { existsSync, promises as fs, type Stats } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
@@ -45,7 +45,7 @@ export async function openWalInput(
   cluster: string | undefined,
 ): Promise<WalInput> {
   if (target === undefined) return openVolume(cluster!);
-  const stat = await statOf(target);
+  const stat = await fs.stat(target).catch(cannotRead(target));
   if (stat.isFile()) return openSegment(target);
   if (existsSync(path.join(target, 'cluster.db'))) return openVolume(target);
   if (existsSync(path.join(target, 'identity.db'))) {
@@ -53,7 +53,8 @@ export async function openWalInput(
     const isBranch = existsSync(path.join(above, 'identity.db'));
     return openNodeLog(logDirectory(target, isBranch ? above : target));
   }
-  if ((await readdir(target)).some((name) => /^\d{8}\.log$/.test(name))) return openNodeLog(target);
+  const names = await fs.readdir(target).catch(cannotRead(target));
+  if (names.some((name) => /^\d{8}\.log$/.test(name))) return openNodeLog(target);
   return openDirectory(target);
 }
 
@@ -101,24 +102,10 @@ async function openSegment(file: string): Promise<WalInput> {
   return { source, place: { kind: 'directory', dir }, start, end: (start + segmentSize) as Lsn };
 }
 
-async function statOf(target: string): Promise<Stats> {
-  try {
-    return await fs.stat(target);
-  } catch (cause) {
-    throw cannotRead(target, cause);
-  }
-}
-
-async function readdir(dir: string): Promise<string[]> {
-  try {
-    return await fs.readdir(dir);
-  } catch (cause) {
-    throw cannotRead(dir, cause);
-  }
-}
-
-function cannotRead(target: string, cause: unknown): DbError {
-  return new DbError('USAGE_PATH', `could not open "${target}": ${errnoWords(cause)}`, { cause });
+function cannotRead(target: string): (cause: unknown) => never {
+  return (cause) => {
+    throw new DbError('USAGE_PATH', `could not open "${target}": ${errnoWords(cause)}`, { cause });
+  };
 }
 
 export interface WalFilterOptions {

@@ -1,4 +1,5 @@
 /** Summaries of a range of WAL, in one table each: bytes by record type as bars, by relation, or by time. */
+import { cached } from '../../base/cached.js';
 import { endTimeOf, parseXactEnd } from '../../engine/control/xact-record.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { imageBytes } from '../../engine/wal/describe.js';
@@ -197,10 +198,12 @@ class ByRelation implements WalSummary {
   }
 
   private of(name: string): RelationSums {
-    let sums = this.sums.get(name);
-    if (sums === undefined)
-      this.sums.set(name, (sums = { records: 0, blocks: new Set(), recordBytes: 0, fpiBytes: 0 }));
-    return sums;
+    return cached(this.sums, name, () => ({
+      records: 0,
+      blocks: new Set<number>(),
+      recordBytes: 0,
+      fpiBytes: 0,
+    }));
   }
 }
 

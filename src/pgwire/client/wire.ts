@@ -6,6 +6,7 @@
 import net from 'node:net';
 import type { Writable } from 'node:stream';
 import type pg from 'pg';
+import { drained } from '../drained.js';
 import { CANCEL_REQUEST, int32, message } from '../frames.js';
 import * as write from './message-writer.js';
 import type { ServerConnection } from './server-connection.js';
@@ -175,15 +176,7 @@ export class Wire {
   /** COPY data; resolves when more may be sent. */
   async copyData(chunk: Buffer): Promise<void> {
     if (this.isLost) return;
-    const { stream } = this;
-    if (stream.write(write.copyDataMessage(chunk))) return;
-    await new Promise<void>((resolve) => {
-      const done = (): void => {
-        stream.off('drain', done).off('close', done);
-        resolve();
-      };
-      stream.once('drain', done).once('close', done);
-    });
+    if (!this.stream.write(write.copyDataMessage(chunk))) await drained(this.stream);
   }
 
   /** Ends COPY data, with a reason when it was not complete. */

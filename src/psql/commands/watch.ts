@@ -1,5 +1,6 @@
 /** \watch: runs a query again and again. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ctime } from '../../terminal/units.js';
 import { refusesPipeline } from './pipeline.js';
 import { sendWatched } from '../queries/send.js';
 import type { Session } from '../session.js';
@@ -72,7 +73,7 @@ async function watch(session: Session, query: string, options: WatchOptions): Pr
   let status: 1 | 0 | -1;
   for (;;) {
     const started = performance.now();
-    const stamp = `${timestamp(new Date())} (every ${Number(seconds.toPrecision(6))}s)\n`;
+    const stamp = `${ctime(new Date())} (every ${Number(seconds.toPrecision(6))}s)\n`;
     const { title } = session.print;
     status = await sendWatched(session, query, {
       watch: {
@@ -88,11 +89,4 @@ async function watch(session: Session, query: string, options: WatchOptions): Pr
   }
   session.say('\n');
   return status >= 0;
-}
-
-/** A date as the C locale's "%c" has it. */
-function timestamp(date: Date): string {
-  const [weekday, month, , year] = date.toDateString().split(' ');
-  const day = String(date.getDate()).padStart(2);
-  return `${weekday} ${month} ${day} ${date.toTimeString().slice(0, 8)} ${year}`;
 }
