@@ -1,4 +1,5 @@
 /** psql at a terminal: the source of its lines, its greeting, and the answers to its questions. */
+import type { TLSSocket } from 'node:tls';
 import { complete } from './completion/index.js';
 import { highlight } from './terminal/highlight.js';
 import { History } from './terminal/history.js';
@@ -31,11 +32,7 @@ function greet(session: Session): void {
   const number = server.split(' ')[0];
   const versions = number === PSQL_VERSION ? PSQL_VERSION : `${PSQL_VERSION}, server ${server}`;
   session.say(`aurora psql (${versions})\n`);
-  const stream = session.client?.connection.stream as {
-    encrypted?: boolean;
-    getProtocol?: () => string;
-    getCipher?: () => { name: string };
-  };
+  const stream = session.client?.connection.stream as Partial<TLSSocket> | undefined;
   if (stream?.encrypted)
     session.say(
       `SSL connection (protocol: ${stream.getProtocol?.()}, cipher: ${stream.getCipher?.().name})\n`,

@@ -1,20 +1,9 @@
 /** \pset and its short forms: sets, shows and lists the print options. */
-import type { OutputFormat, PrintOptions, UnicodeLine } from './print/types.js';
+import { FORMATS, type PrintOptions, type UnicodeLine } from './print/types.js';
 import type { Session } from './session.js';
 import { parseBoolean, parseInteger } from './settings.js';
 import { enumComplaint } from './variables.js';
 
-const FORMATS: OutputFormat[] = [
-  'aligned',
-  'asciidoc',
-  'csv',
-  'html',
-  'latex',
-  'latex-longtable',
-  'troff-ms',
-  'unaligned',
-  'wrapped',
-];
 const onOff = (on: boolean): string => (on ? 'on' : 'off');
 const atoi = (text: string): number => parseInt(text, 10) || 0;
 

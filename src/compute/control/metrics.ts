@@ -8,13 +8,11 @@ import type { ComputeConfig } from '../config.js';
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';
 import type { LatencyHistogram } from '../nodes/latency-histogram.js';
 import { READ_BUCKETS_SECONDS, type PageAgentCounters } from '../pagein/page-agent.js';
-import { backPressureOf } from './report.js';
+import { backPressureOf, type Present } from './report.js';
 import type { CacheStatus, SlotStatus } from './status.js';
 import type { ReplicaRun } from '../replica/run.js';
 import { COMMIT_BUCKETS_SECONDS } from '../shipping/commit-latency.js';
 import type { RunContext } from '../run/context.js';
-import type { FollowingRun } from '../follow/run.js';
-import type { FollowStatus } from '../follow/status.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { PrimaryRun } from '../primary/run.js';
@@ -22,11 +20,7 @@ import type { PrimaryRun } from '../primary/run.js';
 type Links = Pick<RunContext, 'reader' | 'distances'>;
 
 /** The current run, if any: of a primary, a replica or a point-in-time compute. */
-export interface CurrentRuns {
-  primary: PrimaryRun | null;
-  replica: ReplicaRun | null;
-  following?: FollowingRun | null;
-  logical?: { readonly status: FollowStatus } | null;
+export interface CurrentRuns extends Pick<Present, 'primary' | 'replica' | 'following' | 'logical'> {
   past?: PointInTimeRun | null;
 }
 

@@ -12,6 +12,7 @@ import { TEXT, withFields } from '../../base/stored-json.js';
 import { addressText } from '../../net/routes.js';
 import { connect, isForWantOfPassword } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
+import type { ParameterStatus } from '../../pgwire/client/wire-types.js';
 import { sourceFileIn } from '../dirs.js';
 import { sessionOptions } from '../../postgres/session-settings.js';
 import { sqlstateOf } from '../../postgres/some-database.js';
@@ -155,11 +156,6 @@ async function reach(
     const hint = wantsPassword ? PASSWORD_HINT : (REFUSAL_HINTS[sqlstateOf(err.cause) ?? ''] ?? HINTS[state]);
     return { name, state, client: null, why: err.message.split('\n')[0]!, hint, wantsPassword };
   }
-}
-
-interface ParameterStatus {
-  readonly parameterName: string;
-  readonly parameterValue: string;
 }
 
 async function open(target: ResolvedConnection): Promise<{ client: ReplicationClient; isStandby: boolean }> {

@@ -8,6 +8,7 @@ import pg from 'pg';
 import { errorMessage } from '../../base/errors.js';
 import { orAfter } from '../../base/time/waiting.js';
 import { RelayedConnection } from '../../pgwire/client/server-connection.js';
+import type { ParameterStatus } from '../../pgwire/client/wire-types.js';
 import { CANCEL_REQUEST, frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { proveAsLibpq } from '../../pgwire/client/password.js';
 import type { Route } from '../route.js';
@@ -24,11 +25,6 @@ const CANCEL_MS = 1000;
 const CANCELS_MAX = 5;
 
 export const CONNECTION_LOST = '08006';
-
-interface ParameterStatus {
-  readonly parameterName: string;
-  readonly parameterValue: string;
-}
 
 export interface Connected {
   readonly route: Route;

@@ -21,24 +21,12 @@ import {
 } from '../../engine/page/header.js';
 import { heapFlagNames, heapTuple } from '../../engine/page/heap.js';
 import { itemCount, itemId, LP_NORMAL } from '../../engine/page/itemid.js';
-import { kindOfPage } from '../../engine/page/kind.js';
+import { kindOfPage, type PageKind } from '../../engine/page/kind.js';
 import { VM_HEAPBLOCKS_PER_PAGE, vmBitsOf } from '../../engine/page/vm.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { indexDecoders, type IndexPageJson } from './index-pages.js';
 
-export type PageType =
-  | 'new'
-  | 'heap'
-  | 'btree'
-  | 'sequence'
-  | 'vm'
-  | 'fsm'
-  | 'hash'
-  | 'gist'
-  | 'spgist'
-  | 'gin'
-  | 'brin'
-  | 'unknown';
+export type PageType = PageKind | 'new' | 'vm' | 'fsm';
 
 export interface PageHeaderJson {
   lsn: string;
@@ -169,19 +157,10 @@ function pageType(page: Buffer, { fork, kind }: PageContext): PageType {
   if (isNewPage(page)) return 'new';
   if (fork === ForkNumber.vm) return 'vm';
   if (fork === ForkNumber.fsm) return 'fsm';
-  return kind === null ? kindOfPage(page) : (KINDS[kind] ?? 'unknown');
+  return kind === null ? kindOfPage(page) : (KINDS.find((known) => known === kind) ?? 'unknown');
 }
 
-const KINDS: Readonly<Record<string, PageType>> = {
-  heap: 'heap',
-  btree: 'btree',
-  sequence: 'sequence',
-  hash: 'hash',
-  gist: 'gist',
-  spgist: 'spgist',
-  gin: 'gin',
-  brin: 'brin',
-};
+const KINDS: readonly PageKind[] = ['heap', 'btree', 'sequence', 'hash', 'gist', 'spgist', 'gin', 'brin'];
 
 function header(page: Buffer): PageHeaderJson {
   const flags = pdFlags(page);

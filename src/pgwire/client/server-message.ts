@@ -1,28 +1,10 @@
 /** Errors and notices of the server in libpq's words, with the position in the query marked. */
+import type { DatabaseError } from 'pg';
 import { charWidth } from '../text/width.js';
 import { charactersOf } from '../text/text.js';
 
-/** Fields of an ErrorResponse or NoticeResponse. */
-export interface ServerMessage {
-  severity?: string | undefined;
-  code?: string | undefined;
-  message?: string | undefined;
-  detail?: string | undefined;
-  hint?: string | undefined;
-  /** 1-based, in characters. */
-  position?: string | undefined;
-  internalPosition?: string | undefined;
-  internalQuery?: string | undefined;
-  where?: string | undefined;
-  schema?: string | undefined;
-  table?: string | undefined;
-  column?: string | undefined;
-  dataType?: string | undefined;
-  constraint?: string | undefined;
-  file?: string | undefined;
-  line?: string | undefined;
-  routine?: string | undefined;
-}
+/** Fields of an ErrorResponse or NoticeResponse. Positions are 1-based, in characters. */
+export type ServerMessage = Partial<Omit<DatabaseError, 'name' | 'length'>>;
 
 export interface MessageFormat {
   verbosity: 'default' | 'verbose' | 'terse' | 'sqlstate';

@@ -56,3 +56,9 @@ export interface Message extends ServerMessage {
   data?: string;
   salt?: Buffer;
 }
+
+/** The argument of the event "parameterStatus" of a connection. */
+export interface ParameterStatus {
+  readonly parameterName: string;
+  readonly parameterValue: string;
+}

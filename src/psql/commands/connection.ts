@@ -1,4 +1,5 @@
 /** \connect, \conninfo, \password, \encoding. */
+import type { TLSSocket } from 'node:tls';
 import { resolveConnection, type ResolvedConnection } from '../../pgwire/client/options.js';
 import {
   isConnectionString,
@@ -159,12 +160,7 @@ async function runConninfo({ session }: SlashContext): Promise<SlashResult> {
   }
   const isSocket = target.host.startsWith('/');
   const address = remoteAddress(wire);
-  const stream = wire.client.connection.stream as {
-    encrypted?: boolean;
-    getProtocol?: () => string | null;
-    getCipher?: () => { name: string };
-    alpnProtocol?: string | false | null;
-  };
+  const stream = wire.client.connection.stream as Partial<TLSSocket>;
   const isEncrypted = stream.encrypted === true;
   const rows = [
     ['Database', target.database],

@@ -1,15 +1,17 @@
 /** A table to print, and the print options that \pset sets. */
 
-export type OutputFormat =
-  | 'aligned'
-  | 'asciidoc'
-  | 'csv'
-  | 'html'
-  | 'latex'
-  | 'latex-longtable'
-  | 'troff-ms'
-  | 'unaligned'
-  | 'wrapped';
+export const FORMATS = [
+  'aligned',
+  'asciidoc',
+  'csv',
+  'html',
+  'latex',
+  'latex-longtable',
+  'troff-ms',
+  'unaligned',
+  'wrapped',
+] as const;
+export type OutputFormat = (typeof FORMATS)[number];
 export type LineStyle = 'ascii' | 'old-ascii' | 'unicode';
 export type UnicodeLine = 'single' | 'double';
 /**
