@@ -54,6 +54,30 @@ interface Plan {
   noReadline: boolean;
 }
 
+/** Options that only set a variable. */
+const SETS_VARIABLE: Readonly<Record<string, [name: string, value: string]>> = {
+  a: ['ECHO', 'all'],
+  b: ['ECHO', 'errors'],
+  e: ['ECHO', 'queries'],
+  E: ['ECHO_HIDDEN', 'on'],
+  q: ['QUIET', 'on'],
+  s: ['SINGLESTEP', 'on'],
+  S: ['SINGLELINE', 'on'],
+};
+
+/** Options whose value goes into the plan as it is. */
+const SETS_FIELD: Readonly<
+  Record<string, 'asOf' | 'branch' | 'dbname' | 'host' | 'port' | 'user' | 'logFile'>
+> = {
+  'as-of': 'asOf',
+  branch: 'branch',
+  d: 'dbname',
+  h: 'host',
+  p: 'port',
+  U: 'user',
+  L: 'logFile',
+};
+
 /** Runs psql with the arguments after its name; returns its exit status. */
 export async function runPsql(
   argv: string[],
@@ -121,28 +145,10 @@ async function applyOptions(
   const plan: Plan = { actions: [], list: false, noRc: false, singleTransaction: false, noReadline: false };
   const { print, variables } = session;
   for (const [letter, value] of options) {
+    const [variable, field] = [SETS_VARIABLE[letter], SETS_FIELD[letter]];
+    if (variable) variables.set(...variable);
+    if (field) plan[field] = value;
     switch (letter) {
-      case 'a':
-        variables.set('ECHO', 'all');
-        break;
-      case 'b':
-        variables.set('ECHO', 'errors');
-        break;
-      case 'e':
-        variables.set('ECHO', 'queries');
-        break;
-      case 'E':
-        variables.set('ECHO_HIDDEN', 'on');
-        break;
-      case 'q':
-        variables.set('QUIET', 'on');
-        break;
-      case 's':
-        variables.set('SINGLESTEP', 'on');
-        break;
-      case 'S':
-        variables.set('SINGLELINE', 'on');
-        break;
       case 'A':
         print.format = 'unaligned';
         break;
@@ -179,27 +185,6 @@ async function applyOptions(
         break;
       case 'f':
         plan.actions.push({ kind: 'file', text: value });
-        break;
-      case 'as-of':
-        plan.asOf = value;
-        break;
-      case 'branch':
-        plan.branch = value;
-        break;
-      case 'd':
-        plan.dbname = value;
-        break;
-      case 'h':
-        plan.host = value;
-        break;
-      case 'p':
-        plan.port = value;
-        break;
-      case 'U':
-        plan.user = value;
-        break;
-      case 'L':
-        plan.logFile = value;
         break;
       case 'l':
         plan.list = true;

@@ -5,7 +5,7 @@ import type { ScanInput } from './scan/input.js';
 import { SlashScanner } from './scan/slash-scanner.js';
 import { scanHost } from './scan-host.js';
 import type { Session } from './session.js';
-import type { SlashContext, SlashPlace, SlashResult } from './slash.js';
+import { fail, type SlashContext, type SlashPlace, type SlashResult } from './slash.js';
 
 export async function runSlash(session: Session, input: ScanInput, place: SlashPlace): Promise<SlashResult> {
   const { conditions } = place;
@@ -35,10 +35,8 @@ export async function runSlash(session: Session, input: ScanInput, place: SlashP
 
 async function dispatch(context: SlashContext): Promise<SlashResult> {
   const { session, name, conditions } = context;
-  if (session.restrictKey !== null && name !== 'unrestrict') {
-    session.error('backslash commands are restricted; only \\unrestrict is allowed');
-    return 'error';
-  }
+  if (session.restrictKey !== null && name !== 'unrestrict')
+    return fail(session, 'backslash commands are restricted; only \\unrestrict is allowed');
   const { findCommand } = await import('./commands/index.js');
   const command = findCommand(name);
   if (!command) {

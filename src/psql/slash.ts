@@ -45,10 +45,15 @@ export interface SlashPlace {
   runFile: RunFile;
 }
 
+/** Reports the error that ends a command. */
+export function fail(session: Session, message: string): SlashResult {
+  session.error(message);
+  return 'error';
+}
+
 /** Reports a missing argument. */
 export function missingArgument({ session, name }: SlashContext): SlashResult {
-  session.error(`\\${name}: missing required argument`);
-  return 'error';
+  return fail(session, `\\${name}: missing required argument`);
 }
 
 export function remainingArguments(context: SlashContext): string[] {

@@ -5,7 +5,7 @@ import { tableOf } from '../print/types.js';
 import { resultTable } from '../print/result.js';
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
-import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
+import { fail, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import type { ClusterState } from '../cluster-state.js';
 
@@ -16,8 +16,7 @@ async function runAurora({ session }: SlashContext): Promise<SlashResult> {
     state = await session.cluster();
   } catch (err) {
     if (!isDbError(err)) throw err;
-    session.error(`\\aurora: ${errorMessage(err)}`);
-    return 'error';
+    return fail(session, `\\aurora: ${errorMessage(err)}`);
   }
   await showCluster(session, state);
   return (await showLsn(session)) ? 'done' : 'error';

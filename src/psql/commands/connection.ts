@@ -9,12 +9,12 @@ import {
 import pg from 'pg';
 import { localeEncoding } from '../../pgwire/text/encoding.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
-import { tableOf } from '../print/types.js';
+import { textTable } from '../print/types.js';
 import { afterFailover, openWire } from '../reconnect.js';
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
 import { parseBoolean } from '../settings.js';
-import type { SlashCommand, SlashContext, SlashResult } from '../slash.js';
+import { fail, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 
 /** An argument of \connect; "-" and nothing mean "as before". */
@@ -31,23 +31,17 @@ async function runConnect(context: SlashContext): Promise<SlashResult> {
   if (dbname?.startsWith('-reuse-previous=')) {
     const word = dbname.slice('-reuse-previous='.length);
     reuse = parseBoolean(word);
-    if (reuse === null) {
-      session.error(`unrecognized value "${word}" for "-reuse-previous": Boolean expected`);
-      return 'error';
-    }
+    if (reuse === null)
+      return fail(session, `unrecognized value "${word}" for "-reuse-previous": Boolean expected`);
     dbname = connectArg(context);
   }
   const [user, host, port] = [connectArg(context), connectArg(context), connectArg(context)];
   const isString = dbname !== undefined && isConnectionString(dbname);
-  if (isString && (user ?? host ?? port) !== undefined) {
-    session.error('Do not give user, host, or port separately when using a connection string');
-    return 'error';
-  }
+  if (isString && (user ?? host ?? port) !== undefined)
+    return fail(session, 'Do not give user, host, or port separately when using a connection string');
   let previous = (reuse ?? !isString) ? session.target : null;
-  if ((reuse ?? !isString) && !previous) {
-    session.error('No database connection exists to re-use parameters from');
-    return 'error';
-  }
+  if ((reuse ?? !isString) && !previous)
+    return fail(session, 'No database connection exists to re-use parameters from');
   try {
     if (previous && !isString && (host ?? port) === undefined) previous = afterFailover(session, previous);
     const target = nextTarget(session, previous, { dbname, user, host, port }, isString);
@@ -186,7 +180,7 @@ async function runConninfo({ session }: SlashContext): Promise<SlashResult> {
     ['Superuser', wire.parameters.get('is_superuser') ?? 'unknown'],
     ['Hot Standby', wire.parameters.get('in_hot_standby') ?? 'unknown'],
   ];
-  const table = tableOf(['Parameter', 'Value'], ['l', 'l'], rows);
+  const table = textTable(['Parameter', 'Value'], rows);
   await session.printTable({ ...table, title: 'Connection Information' });
   return 'done';
 }
@@ -202,10 +196,7 @@ async function runPassword(context: SlashContext): Promise<SlashResult> {
   const password = await session.ask(`Enter new password for user "${user}": `, false);
   const again = password === null ? null : await session.ask('Enter it again: ', false);
   if (password === null || again === null) return 'error';
-  if (password !== again) {
-    session.error("Passwords didn't match.");
-    return 'error';
-  }
+  if (password !== again) return fail(session, "Passwords didn't match.");
   const client = session.client;
   if (!client) return 'error';
   const method = await execute(session, 'SHOW password_encryption', { hidden: true });

@@ -2,7 +2,7 @@
 import { errnoWords } from '../../base/errors.js';
 import { expandTilde } from '../io.js';
 import { EXIT_SUCCESS } from '../session.js';
-import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
+import { fail, missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 import fs from 'node:fs';
 
 async function runInclude(context: SlashContext): Promise<SlashResult> {
@@ -31,8 +31,7 @@ function runCd(context: SlashContext): SlashResult {
     process.chdir(directory);
     return 'done';
   } catch (err) {
-    session.error(`\\${name}: could not change directory to "${directory}": ${errnoWords(err)}`);
-    return 'error';
+    return fail(session, `\\${name}: could not change directory to "${directory}": ${errnoWords(err)}`);
   }
 }
 
@@ -40,8 +39,7 @@ async function runShell(context: SlashContext): Promise<SlashResult> {
   const { session } = context;
   const status = await session.shell(context.arg('line'));
   if (status !== 127) return 'done';
-  session.error('\\!: failed');
-  return 'error';
+  return fail(session, '\\!: failed');
 }
 
 /** \s: the history on the screen, or into a file. */
@@ -57,8 +55,7 @@ async function runHistory(context: SlashContext): Promise<SlashResult> {
   try {
     fs.writeFileSync(expandTilde(file, session.io.env), text, { mode: 0o600 });
   } catch (err) {
-    session.error(`could not save history to file "${file}": ${errnoWords(err)}`);
-    return 'error';
+    return fail(session, `could not save history to file "${file}": ${errnoWords(err)}`);
   }
   if (!session.settings.quiet) session.say(`Wrote history to file "${file}".\n`);
   return 'done';
@@ -79,12 +76,12 @@ function runUnrestrict(context: SlashContext): SlashResult {
     session.restrictKey = null;
     return 'done';
   }
-  session.error(
+  return fail(
+    session,
     session.restrictKey === null
       ? `\\${context.name}: not currently in restricted mode`
       : `\\${context.name}: wrong key`,
   );
-  return 'error';
 }
 
 const include: SlashCommand = { run: runInclude };

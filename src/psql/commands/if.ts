@@ -1,6 +1,12 @@
 /** \if, \elif, \else, \endif. */
 import { parseBoolean } from '../settings.js';
-import { remainingArguments, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
+import {
+  fail,
+  remainingArguments,
+  type SlashCommand,
+  type SlashContext,
+  type SlashResult,
+} from '../slash.js';
 
 /** The arguments as one expression, true or not; null (and a message) when it is neither. */
 function isTrue(context: SlashContext, what: string): boolean {
@@ -54,8 +60,7 @@ function runElif(context: SlashContext): SlashResult {
       remainingArguments(context);
       return 'done';
     default:
-      session.error(level ? '\\elif: cannot occur after \\else' : '\\elif: no matching \\if');
-      return 'error';
+      return fail(session, level ? '\\elif: cannot occur after \\else' : '\\elif: no matching \\if');
   }
 }
 
@@ -76,18 +81,14 @@ function runElse(context: SlashContext): SlashResult {
       level.state = 'else-false';
       return 'done';
     default:
-      session.error(level ? '\\else: cannot occur after \\else' : '\\else: no matching \\if');
-      return 'error';
+      return fail(session, level ? '\\else: cannot occur after \\else' : '\\else: no matching \\if');
   }
 }
 
 function runEndif(context: SlashContext): SlashResult {
   const { conditions, session } = context;
   const level = conditions.top;
-  if (!level) {
-    session.error('\\endif: no matching \\if');
-    return 'error';
-  }
+  if (!level) return fail(session, '\\endif: no matching \\if');
   if (level.state !== 'true' && level.state !== 'else-true') discardText(context);
   conditions.pop();
   return 'done';

@@ -7,7 +7,7 @@ import { htmlEscape } from '../print/markup.js';
 import { execute, lookUp } from '../queries/run.js';
 import type { Session } from '../session.js';
 import { encodeText } from '../../pgwire/text/text.js';
-import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
+import { fail, missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 
 /** Bytes moved by one query. */
 const CHUNK = 256 * 1024;
@@ -15,15 +15,9 @@ const CHUNK = 256 * 1024;
 /** Runs `work` in the transaction that is open, or in one of its own. */
 async function inTransaction(context: SlashContext, work: () => Promise<boolean>): Promise<SlashResult> {
   const { session, name } = context;
-  if (!session.wire) {
-    session.error(`\\${name}: not connected to a database`);
-    return 'error';
-  }
+  if (!session.wire) return fail(session, `\\${name}: not connected to a database`);
   const { status } = session.wire;
-  if (status === 'E') {
-    session.error(`\\${name}: current transaction is aborted`);
-    return 'error';
-  }
+  if (status === 'E') return fail(session, `\\${name}: current transaction is aborted`);
   const isOwn = status === 'I';
   if (isOwn && !(await execute(session, 'BEGIN'))) return 'error';
   const ok = await work();

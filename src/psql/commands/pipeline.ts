@@ -2,6 +2,7 @@
 import type { PipelineStep } from '../pipeline.js';
 import type { SendMode } from '../session.js';
 import {
+  fail,
   missingArgument,
   remainingArguments,
   type SlashCommand,
@@ -64,8 +65,7 @@ function runGetResults(context: SlashContext): SlashResult {
   const count = parseInt(context.arg() ?? '', 10) || 0;
   session.request.send = { kind: 'pipeline', step: { kind: 'results', count: Math.max(count, 0) } };
   if (count >= 0) return 'send';
-  session.error('\\getresults: invalid number of requested results');
-  return 'error';
+  return fail(session, '\\getresults: invalid number of requested results');
 }
 
 export const pipelineCommands: Record<string, SlashCommand> = {

@@ -1,7 +1,7 @@
 /** Commands on the query buffer: send it in some way, show, reset, edit, write, watch it. */
-import { expandTilde } from '../io.js';
+import { describeStatus, expandTilde } from '../io.js';
 import { setPrintOption } from '../pset.js';
-import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
+import { fail, missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 import { runWatch } from './watch.js';
 import { refusesPipeline } from './pipeline.js';
 
@@ -69,10 +69,7 @@ function runReset({ session, query, sql }: SlashContext): SlashResult {
 async function runWrite(context: SlashContext): Promise<SlashResult> {
   const { session, query, previous } = context;
   const target = context.arg('file-or-pipe', true);
-  if (!query) {
-    session.error('no query buffer');
-    return 'error';
-  }
+  if (!query) return fail(session, 'no query buffer');
   if (target === null) return missingArgument(context);
   const sink = session.openOutput(target);
   if (!sink) return 'error';
@@ -84,17 +81,12 @@ async function runWrite(context: SlashContext): Promise<SlashResult> {
   }
   const status = await session.closeSink(sink);
   if (status === 0) return 'done';
-  const { describeStatus } = await import('../io.js');
-  session.error(`${target}: ${describeStatus(status)}`);
-  return 'error';
+  return fail(session, `${target}: ${describeStatus(status)}`);
 }
 
 async function runEdit(context: SlashContext): Promise<SlashResult> {
   const { session, query, previous } = context;
-  if (!query) {
-    session.error('no query buffer');
-    return 'error';
-  }
+  if (!query) return fail(session, 'no query buffer');
   let file = context.arg('normal', true);
   let line = file === null ? null : context.arg('normal', true);
   if (line === null && file !== null && /^\d+$/.test(file)) {
@@ -135,10 +127,7 @@ const NEW_VIEW = 'CREATE VIEW  AS\n SELECT \n  -- something...\n';
  */
 async function runEditObject(context: SlashContext): Promise<SlashResult> {
   const { session, name, query } = context;
-  if (!query) {
-    session.error('no query buffer');
-    return 'error';
-  }
+  if (!query) return fail(session, 'no query buffer');
   const isFunction = name === 'ef';
   const text = context.arg('line', true);
   // A line number may follow the name, after a space or the closing parenthesis.
@@ -147,10 +136,7 @@ async function runEditObject(context: SlashContext): Promise<SlashResult> {
   const lineText = numbered ? numbered[2]! : null;
   const line = lineText === null ? null : parseInt(lineText, 10);
   query.text = '';
-  if (line !== null && line < 1) {
-    session.error(`invalid line number: ${lineText}`);
-    return 'error';
-  }
+  if (line !== null && line < 1) return fail(session, `invalid line number: ${lineText}`);
   const { functionSource, viewSource } = await import('../describe/source.js');
   const source = !object
     ? isFunction

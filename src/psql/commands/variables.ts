@@ -1,7 +1,7 @@
 /** Variables, the environment, and text: \set, \echo, \prompt and the like. */
 import { rawVariable } from '../raw-arguments.js';
 import { parseBoolean } from '../settings.js';
-import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
+import { fail, missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
 import { encodeText } from '../../pgwire/text/text.js';
 
 function runSet(context: SlashContext): SlashResult {
@@ -55,10 +55,7 @@ async function runPrompt(context: SlashContext): Promise<SlashResult> {
     session.say(prompt);
     const line = await session.stdin.next();
     answer = line === null ? null : session.decode(line).replace(/\n$/, '');
-    if (answer === null) {
-      session.error(`\\${context.name}: could not read value for variable`);
-      return 'error';
-    }
+    if (answer === null) return fail(session, `\\${context.name}: could not read value for variable`);
   }
   return session.variables.set(variable, answer ?? '') ? 'done' : 'error';
 }
@@ -77,14 +74,10 @@ function runSetenv(context: SlashContext): SlashResult {
   const name = context.arg();
   const value = context.arg();
   if (name === null) return missingArgument(context);
-  if (name.includes('=')) {
-    session.error(`\\${context.name}: environment variable name must not contain "="`);
-    return 'error';
-  }
-  if (value !== null && typeof encodeText(value) !== 'string') {
-    session.error(`\\${context.name}: a value that is no UTF-8 cannot be passed on: "${value}"`);
-    return 'error';
-  }
+  if (name.includes('='))
+    return fail(session, `\\${context.name}: environment variable name must not contain "="`);
+  if (value !== null && typeof encodeText(value) !== 'string')
+    return fail(session, `\\${context.name}: a value that is no UTF-8 cannot be passed on: "${value}"`);
   if (value === null) delete session.io.env[name];
   else session.io.env[name] = value;
   return 'done';

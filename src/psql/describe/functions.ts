@@ -1,8 +1,8 @@
 /** \df, \da, \do: functions, aggregates, operators. */
 import type { Session } from '../session.js';
 import { aclColumn, notSystem, printListing, type Listing } from './listing.js';
-import type { DescribeOptions } from './columns.js';
-import { canonicalType, patternConditions } from './pattern.js';
+import { when, type DescribeOptions } from './columns.js';
+import { canonicalType, inSchema, patternConditions } from './pattern.js';
 
 const DF_OPTIONS = 'anptwSx+';
 
@@ -90,12 +90,7 @@ export async function listFunctions(
       ...args,
       ...(withSystem || pattern !== null ? [] : notSystem('n.nspname')),
     ],
-    name: {
-      schema: 'n.nspname',
-      name: 'p.proname',
-      visible: 'pg_catalog.pg_function_is_visible(p.oid)',
-      maxParts: 3,
-    },
+    name: inSchema('n.nspname', 'p.proname', 'pg_function_is_visible(p.oid)'),
     orderBy: '1, 2, 4',
   };
   if (isVerbose) {
@@ -141,12 +136,7 @@ export async function listAggregates(
       ],
       from: 'pg_catalog.pg_proc p LEFT JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace',
       where: ["p.prokind = 'a'", ...(withSystem || pattern !== null ? [] : notSystem('n.nspname'))],
-      name: {
-        schema: 'n.nspname',
-        name: 'p.proname',
-        visible: 'pg_catalog.pg_function_is_visible(p.oid)',
-        maxParts: 3,
-      },
+      name: inSchema('n.nspname', 'p.proname', 'pg_function_is_visible(p.oid)'),
       orderBy: '1, 2, 4',
     },
     pattern,
@@ -180,12 +170,11 @@ export async function listOperators(
         "CASE WHEN o.oprkind = 'r' THEN NULL ELSE pg_catalog.format_type(o.oprright, NULL) END",
       ],
       ['Result type', 'pg_catalog.format_type(o.oprresult, NULL)'],
-      ...(isVerbose
-        ? ([
-            ['Function', 'o.oprcode'],
-            ['Leakproof?', "CASE WHEN p.proleakproof THEN 'yes' ELSE 'no' END"],
-          ] as [string, string][])
-        : []),
+      ...when(
+        isVerbose,
+        ['Function', 'o.oprcode'],
+        ['Leakproof?', "CASE WHEN p.proleakproof THEN 'yes' ELSE 'no' END"],
+      ),
       [
         'Description',
         "coalesce(pg_catalog.obj_description(o.oid, 'pg_operator'), pg_catalog.obj_description(o.oprcode, 'pg_proc'))",

@@ -7,7 +7,7 @@ import { execute } from '../queries/run.js';
 import { resultTable } from '../print/result.js';
 import { description, localeColumns, owner, when, type DescribeOptions } from './columns.js';
 import { aclColumn, notSystem, printListing, type Listing } from './listing.js';
-import { canonicalType } from './pattern.js';
+import { canonicalType, inSchema, patternConditions } from './pattern.js';
 import pg from 'pg';
 
 export async function listDatabases(
@@ -148,12 +148,7 @@ export async function listDomains(session: Session, options: DescribeOptions): P
       ],
       from: 'pg_catalog.pg_type t LEFT JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace',
       where: ["t.typtype = 'd'", ...(withSystem || pattern !== null ? [] : notSystem('n.nspname'))],
-      name: {
-        schema: 'n.nspname',
-        name: 't.typname',
-        visible: 'pg_catalog.pg_type_is_visible(t.oid)',
-        maxParts: 3,
-      },
+      name: inSchema('n.nspname', 't.typname', 'pg_type_is_visible(t.oid)'),
       orderBy: '1, 2',
     },
     pattern,
@@ -192,7 +187,6 @@ export async function listRoleSettings(
   role: string | null,
   database: string | null,
 ): Promise<boolean> {
-  const { patternConditions } = await import('./pattern.js');
   const databases = patternConditions(session, database, { name: 'd.datname', maxParts: 1 });
   if (!databases) return false;
   const named = [
@@ -220,7 +214,6 @@ export async function listRoleSettings(
 
 /** \dx+: the objects of each extension. */
 export async function listExtensionContents(session: Session, pattern: string | null): Promise<boolean> {
-  const { patternConditions } = await import('./pattern.js');
   const named = patternConditions(session, pattern, { name: 'e.extname', maxParts: 1 });
   if (!named) return false;
   const where = named.length > 0 ? ` WHERE ${named.join(' AND ')}` : '';

@@ -128,3 +128,8 @@ const TYPE_NAMES: Record<string, string> = {
 export function canonicalType(pattern: string): string {
   return TYPE_NAMES[pattern.toLowerCase()] ?? pattern;
 }
+
+/** The usual name of an object: in a schema, and visible if a function of pg_catalog says so. */
+export function inSchema(schema: string, name: string, visible: string): NameSpec {
+  return { schema, name, visible: `pg_catalog.${visible}`, maxParts: 3 };
+}

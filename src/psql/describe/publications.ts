@@ -1,5 +1,5 @@
 /** \dRp+: publications with what they publish. */
-import { tableOf } from '../print/types.js';
+import { textTable } from '../print/types.js';
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
 import { owner, when, type Columns } from './columns.js';
@@ -40,11 +40,8 @@ FROM pg_catalog.pg_publication${matched.length > 0 ? `\nWHERE ${matched.join(' A
     if (!lines) return false;
     const footers = lines.length > 0 ? lines : null;
     const cells = values.map((value) => value ?? '');
-    const table = tableOf(
-      columns.map(([header]) => header),
-      columns.map(() => 'l'),
-      [cells],
-    );
+    const headers = columns.map(([header]) => header);
+    const table = textTable(headers, [cells]);
     await session.printTable({ ...table, title: `Publication ${name}`, footers });
   }
   return true;

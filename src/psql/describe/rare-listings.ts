@@ -2,18 +2,12 @@
 import type { Session } from '../session.js';
 import { description, localeColumns, owner, when } from './columns.js';
 import { notSystem, printListing, type Listing, type MakeListing } from './listing.js';
-import { canonicalType, patternConditions, type NameSpec } from './pattern.js';
+import { canonicalType, inSchema, patternConditions, type NameSpec } from './pattern.js';
 import { publicationColumns } from './publications.js';
 
 const yesNo = (condition: string): string => `CASE WHEN ${condition} THEN 'yes' ELSE 'no' END`;
 const schemaJoin = (alias: string, column: string): string =>
   `LEFT JOIN pg_catalog.pg_namespace ${alias} ON ${alias}.oid = ${column}`;
-const named = (schema: string, name: string, visible: string): NameSpec => ({
-  schema,
-  name,
-  visible: `pg_catalog.${visible}`,
-  maxParts: 3,
-});
 /** A name, with its schema where it would not be found without. */
 const shownName = (visible: string, name: string, schema: string): string =>
   `CASE WHEN pg_catalog.${visible} THEN pg_catalog.format('%I', ${name}) ELSE pg_catalog.format('%I.%I', ${schema}, ${name}) END`;
@@ -33,7 +27,7 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
     ],
     from: `pg_catalog.pg_conversion c ${schemaJoin('n', 'c.connamespace')}`,
     where: withSystem ? [] : notSystem('n.nspname'),
-    name: named('n.nspname', 'c.conname', 'pg_conversion_is_visible(c.oid)'),
+    name: inSchema('n.nspname', 'c.conname', 'pg_conversion_is_visible(c.oid)'),
     orderBy: '1, 2',
   }),
   dO: (isVerbose, withSystem, major) => ({
@@ -56,7 +50,7 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
       ...(withSystem ? [] : notSystem('n.nspname')),
       'c.collencoding IN (-1, pg_catalog.pg_char_to_encoding(pg_catalog.getdatabaseencoding()))',
     ],
-    name: named('n.nspname', 'c.collname', 'pg_collation_is_visible(c.oid)'),
+    name: inSchema('n.nspname', 'c.collname', 'pg_collation_is_visible(c.oid)'),
     orderBy: '1, 2',
   }),
   dFd: (isVerbose) => ({
@@ -75,14 +69,14 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
       description('d.oid', 'pg_ts_dict'),
     ],
     from: `pg_catalog.pg_ts_dict d ${schemaJoin('n', 'd.dictnamespace')}`,
-    name: named('n.nspname', 'd.dictname', 'pg_ts_dict_is_visible(d.oid)'),
+    name: inSchema('n.nspname', 'd.dictname', 'pg_ts_dict_is_visible(d.oid)'),
     orderBy: '1, 2',
   }),
   dFp: () => ({
     title: 'List of text search parsers',
     columns: [['Schema', 'n.nspname'], ['Name', 'p.prsname'], description('p.oid', 'pg_ts_parser')],
     from: `pg_catalog.pg_ts_parser p ${schemaJoin('n', 'p.prsnamespace')}`,
-    name: named('n.nspname', 'p.prsname', 'pg_ts_parser_is_visible(p.oid)'),
+    name: inSchema('n.nspname', 'p.prsname', 'pg_ts_parser_is_visible(p.oid)'),
     orderBy: '1, 2',
   }),
   dFt: (isVerbose) => ({
@@ -98,14 +92,14 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
       description('t.oid', 'pg_ts_template'),
     ],
     from: `pg_catalog.pg_ts_template t ${schemaJoin('n', 't.tmplnamespace')}`,
-    name: named('n.nspname', 't.tmplname', 'pg_ts_template_is_visible(t.oid)'),
+    name: inSchema('n.nspname', 't.tmplname', 'pg_ts_template_is_visible(t.oid)'),
     orderBy: '1, 2',
   }),
   dF: () => ({
     title: 'List of text search configurations',
     columns: [['Schema', 'n.nspname'], ['Name', 'c.cfgname'], description('c.oid', 'pg_ts_config')],
     from: `pg_catalog.pg_ts_config c ${schemaJoin('n', 'c.cfgnamespace')}`,
-    name: named('n.nspname', 'c.cfgname', 'pg_ts_config_is_visible(c.oid)'),
+    name: inSchema('n.nspname', 'c.cfgname', 'pg_ts_config_is_visible(c.oid)'),
     orderBy: '1, 2',
   }),
   dRp: (_isVerbose, _withSystem, major) => ({
@@ -167,7 +161,7 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
       ]),
     ],
     from: 'pg_catalog.pg_statistic_ext es',
-    name: named(
+    name: inSchema(
       'es.stxnamespace::pg_catalog.regnamespace::pg_catalog.text',
       'es.stxname',
       'pg_statistics_obj_is_visible(es.oid)',
@@ -184,12 +178,7 @@ const TYPE: NameSpec = {
   visible: 'pg_catalog.pg_type_is_visible(t.oid)',
   maxParts: 3,
 };
-const FAMILY_NAME: NameSpec = {
-  schema: 'nf.nspname',
-  name: 'of.opfname',
-  visible: 'pg_catalog.pg_opfamily_is_visible(of.oid)',
-  maxParts: 3,
-};
+const FAMILY_NAME: NameSpec = inSchema('nf.nspname', 'of.opfname', 'pg_opfamily_is_visible(of.oid)');
 
 /** The columns that the second pattern of each \dA? matches. */
 const SECOND: Record<string, NameSpec> = { dAc: TYPE, dAf: TYPE, dAo: FAMILY_NAME, dAp: FAMILY_NAME };
@@ -341,13 +330,12 @@ export async function listComments(
   withSystem: boolean,
 ): Promise<boolean> {
   const hidden = withSystem || pattern !== null ? [] : notSystem('n.nspname');
-  const parts: [string, string, string, string, string, string][] = [
-    // [kind, catalog, from, oid, name, visible]
+  const parts: [string, string, string, string, string][] = [
+    // [kind, catalog, from, name, visible]
     [
       'table constraint',
       'pg_constraint',
       'pg_catalog.pg_constraint o JOIN pg_catalog.pg_class c ON c.oid = o.conrelid',
-      'o.oid',
       'o.conname',
       'pg_table_is_visible(c.oid)',
     ],
@@ -355,23 +343,14 @@ export async function listComments(
       'domain constraint',
       'pg_constraint',
       'pg_catalog.pg_constraint o JOIN pg_catalog.pg_type t ON t.oid = o.contypid',
-      'o.oid',
       'o.conname',
       'pg_type_is_visible(t.oid)',
     ],
-    [
-      'operator class',
-      'pg_opclass',
-      'pg_catalog.pg_opclass o',
-      'o.oid',
-      'o.opcname',
-      'pg_opclass_is_visible(o.oid)',
-    ],
+    ['operator class', 'pg_opclass', 'pg_catalog.pg_opclass o', 'o.opcname', 'pg_opclass_is_visible(o.oid)'],
     [
       'operator family',
       'pg_opfamily',
       'pg_catalog.pg_opfamily o',
-      'o.oid',
       'o.opfname',
       'pg_opfamily_is_visible(o.oid)',
     ],
@@ -379,7 +358,6 @@ export async function listComments(
       'rule',
       'pg_rewrite',
       "pg_catalog.pg_rewrite o JOIN pg_catalog.pg_class c ON c.oid = o.ev_class AND o.rulename <> '_RETURN'",
-      'o.oid',
       'o.rulename',
       'pg_table_is_visible(c.oid)',
     ],
@@ -387,7 +365,6 @@ export async function listComments(
       'trigger',
       'pg_trigger',
       'pg_catalog.pg_trigger o JOIN pg_catalog.pg_class c ON c.oid = o.tgrelid',
-      'o.oid',
       'o.tgname',
       'pg_table_is_visible(c.oid)',
     ],
@@ -398,12 +375,12 @@ export async function listComments(
     'operator family': 'o.opfnamespace',
   };
   const selects: string[] = [];
-  for (const [kind, catalog, from, oid, name, visible] of parts) {
-    const matched = patternConditions(session, pattern, named('n.nspname', name, visible));
+  for (const [kind, catalog, from, name, visible] of parts) {
+    const matched = patternConditions(session, pattern, inSchema('n.nspname', name, visible));
     if (!matched) return false;
     const where = [...hidden, ...matched].map((condition) => `\n    AND ${condition}`).join('');
     selects.push(
-      `SELECT ${oid} AS oid, '${catalog}'::pg_catalog.regclass AS catalog, n.nspname, ${name} AS name, '${kind}'::pg_catalog.text AS kind
+      `SELECT o.oid AS oid, '${catalog}'::pg_catalog.regclass AS catalog, n.nspname, ${name} AS name, '${kind}'::pg_catalog.text AS kind
   FROM ${from} JOIN pg_catalog.pg_namespace n ON n.oid = ${namespaces[kind] ?? 'c.relnamespace'} WHERE true${where}`,
     );
   }

@@ -2,6 +2,7 @@
 import type { Session } from '../session.js';
 import { aclColumn, notSystem, printListing, type Listing } from './listing.js';
 import type { DescribeOptions } from './columns.js';
+import { inSchema } from './pattern.js';
 
 const KINDS: Record<string, { kinds: string[]; name: string }> = {
   t: { kinds: ['r', 'p'], name: 'tables' },
@@ -16,12 +17,7 @@ const TYPE_NAMES = `CASE c.relkind WHEN 'r' THEN 'table' WHEN 'v' THEN 'view' WH
     WHEN 'i' THEN 'index' WHEN 'S' THEN 'sequence' WHEN 't' THEN 'TOAST table' WHEN 'f' THEN 'foreign table'
     WHEN 'p' THEN 'partitioned table' WHEN 'I' THEN 'partitioned index' END`;
 
-const NAME = {
-  schema: 'n.nspname',
-  name: 'c.relname',
-  visible: 'pg_catalog.pg_table_is_visible(c.oid)',
-  maxParts: 3,
-};
+const NAME = inSchema('n.nspname', 'c.relname', 'pg_table_is_visible(c.oid)');
 
 const CLASS = 'pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace';
 

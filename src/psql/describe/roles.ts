@@ -1,6 +1,6 @@
 /** The list of roles, with their attributes in words. */
 import { execute } from '../queries/run.js';
-import { tableOf } from '../print/types.js';
+import { textTable } from '../print/types.js';
 import type { Session } from '../session.js';
 import type { DescribeOptions } from './columns.js';
 import { patternConditions } from './pattern.js';
@@ -50,11 +50,7 @@ ORDER BY 1;`,
     return [name!, lines.join('\n'), ...(isVerbose ? [comment ?? ''] : [])];
   });
   const headers = ['Role name', 'Attributes', ...(isVerbose ? ['Description'] : [])];
-  const table = tableOf(
-    headers,
-    headers.map(() => 'l'),
-    rows,
-  );
+  const table = textTable(headers, rows);
   await session.printTable({ ...table, title: 'List of roles', defaultFooter: false });
   return true;
 }

@@ -3,6 +3,7 @@
  */
 import { description, fdwOptions, owner, when } from './columns.js';
 import { aclColumn, type MakeListing } from './listing.js';
+import { inSchema } from './pattern.js';
 
 /** By command name. */
 export const SIMPLE_LISTINGS: Record<string, MakeListing> = {
@@ -128,12 +129,7 @@ export const SIMPLE_LISTINGS: Record<string, MakeListing> = {
     ],
     from: `pg_catalog.pg_foreign_table ft JOIN pg_catalog.pg_class c ON c.oid = ft.ftrelid
   JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace JOIN pg_catalog.pg_foreign_server s ON s.oid = ft.ftserver`,
-    name: {
-      schema: 'n.nspname',
-      name: 'c.relname',
-      visible: 'pg_catalog.pg_table_is_visible(c.oid)',
-      maxParts: 3,
-    },
+    name: inSchema('n.nspname', 'c.relname', 'pg_table_is_visible(c.oid)'),
     orderBy: '1, 2',
   }),
   dy: (isVerbose) => ({

@@ -1,22 +1,21 @@
 /** \d NAME: everything about a table, view, index, sequence or composite type. */
 import { execute } from '../queries/run.js';
-import { tableOf } from '../print/types.js';
+import { textTable } from '../print/types.js';
 import { resultTable } from '../print/result.js';
 import type { Session } from '../session.js';
 import { notSystem } from './listing.js';
-import type { DescribeOptions } from './columns.js';
-import { patternConditions } from './pattern.js';
+import { fdwOptions, type DescribeOptions } from './columns.js';
+import { inSchema, patternConditions } from './pattern.js';
 import { TableFooters } from './table-footers.js';
 import type { Relation } from './relation.js';
 
 export async function describeTables(session: Session, options: DescribeOptions): Promise<boolean> {
   const { pattern, isVerbose, withSystem } = options;
-  const named = patternConditions(session, pattern, {
-    schema: 'n.nspname',
-    name: 'c.relname',
-    visible: 'pg_catalog.pg_table_is_visible(c.oid)',
-    maxParts: 3,
-  });
+  const named = patternConditions(
+    session,
+    pattern,
+    inSchema('n.nspname', 'c.relname', 'pg_table_is_visible(c.oid)'),
+  );
   if (!named) return false;
   const where = [...(withSystem || pattern !== null ? [] : notSystem('n.nspname')), ...named];
   const found = await execute(
@@ -184,12 +183,7 @@ function columnSpecs(session: Session, { kind, oid }: Relation, isVerbose: boole
       { header: 'Definition', expression: 'pg_catalog.pg_get_indexdef(a.attrelid, a.attnum, true)' },
     );
   }
-  if (kind === 'f')
-    specs.push({
-      header: 'FDW options',
-      expression:
-        "CASE WHEN attfdwoptions IS NULL THEN '' ELSE '(' || pg_catalog.array_to_string(ARRAY(SELECT pg_catalog.quote_ident(option_name) || ' ' || pg_catalog.quote_literal(option_value) FROM pg_catalog.pg_options_to_table(attfdwoptions)), ', ') || ')' END",
-    });
+  if (kind === 'f') specs.push({ header: 'FDW options', expression: fdwOptions('attfdwoptions')[1] });
   if (!isVerbose) return specs;
   specs.push({ header: 'Storage', expression: 'a.attstorage', show: (value) => STORAGE[value] ?? '???' });
   if ('rpm'.includes(kind) && !session.settings.hideCompression)
@@ -221,11 +215,8 @@ FROM pg_catalog.pg_attribute a WHERE a.attrelid = '${relation.oid}' AND a.attnum
       return show ? show(value ?? '') : (value ?? '');
     }),
   );
-  const table = tableOf(
-    specs.map((spec) => spec.header),
-    specs.map(() => 'l'),
-    rows,
-  );
+  const headers = specs.map((spec) => spec.header);
+  const table = textTable(headers, rows);
   // Records of columns would be hard to read: never expanded.
   await session.printTable(
     {

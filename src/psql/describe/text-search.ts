@@ -3,7 +3,7 @@ import pg from 'pg';
 import { resultTable } from '../print/result.js';
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
-import { patternConditions } from './pattern.js';
+import { inSchema, patternConditions } from './pattern.js';
 
 /** The kind of object that a command lists: its catalog, and its name in singular and plural. */
 interface Kind {
@@ -21,12 +21,7 @@ interface Kind {
  * an error, as in psql. Null when there is nothing to show.
  */
 async function find(session: Session, pattern: string | null, kind: Kind): Promise<string[][] | null> {
-  const matched = patternConditions(session, pattern, {
-    schema: 'n.nspname',
-    name: kind.name,
-    visible: `pg_catalog.${kind.visible}`,
-    maxParts: 3,
-  });
+  const matched = patternConditions(session, pattern, inSchema('n.nspname', kind.name, kind.visible));
   if (!matched) return null;
   const where = matched.length > 0 ? `\nWHERE ${matched.join('\n  AND ')}` : '';
   const result = await execute(

@@ -119,3 +119,9 @@ export function footersOf(table: TableContent, options: PrintOptions): string[] 
   const count = table.priorRows + table.rows.length;
   return [count === 1 ? '(1 row)' : `(${count} rows)`];
 }
+
+/** A whole table of text, aligned to the left. */
+export function textTable(headers: string[], rows: string[][]): TableContent {
+  const aligns = headers.map((): Align => 'l');
+  return tableOf(headers, aligns, rows);
+}
