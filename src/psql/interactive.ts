@@ -7,10 +7,11 @@ import { INTERRUPT, type Answer } from './editor/interrupt.js';
 import type { LineEditor, ReadOptions } from './editor/line-editor.js';
 import { MainLoop, type Lines } from './main-loop.js';
 import { renderPrompt } from './terminal/prompt.js';
-import { PSQL_VERSION, type Session } from './session.js';
+import type { Session } from './session.js';
 import { printNotifications } from './queries/send.js';
 import { editorOf } from './terminal/terminal.js';
 import { decodeText } from '../pgwire/text/text.js';
+import { PSQL_VERSION } from './version.js';
 
 export async function runInteractive(session: Session, useReadline: boolean): Promise<number> {
   greet(session);

@@ -23,17 +23,10 @@ import { openWire } from './reconnect.js';
 import { execute } from './queries/run.js';
 import { ScanInput } from './scan/input.js';
 import { sendQuery } from './queries/send.js';
-import {
-  EXIT_FAILURE,
-  EXIT_LOST,
-  EXIT_SCRIPT,
-  EXIT_SUCCESS,
-  PSQL_VERSION,
-  PsqlExit,
-  Session,
-} from './session.js';
+import { EXIT_FAILURE, EXIT_LOST, EXIT_SCRIPT, EXIT_SUCCESS, PsqlExit, Session } from './session.js';
 import type { ClusterState } from './cluster-state.js';
 import { runSlash } from './run-slash.js';
+import { PSQL_VERSION } from './version.js';
 
 type Action = { kind: 'query' | 'slash' | 'file'; text: string | null };
 
