@@ -83,7 +83,7 @@ export async function whileSessionsEnd(dataDir: string, isDone: () => boolean): 
     return fields[0] === key && fields[1] === id && fields[6] !== '0';
   };
   const areAttached = (): boolean => readIfThere('/proc/sysvipc/shm')?.split('\n').some(isInUse) ?? false;
-  // not our children: there is no event to wait for
+  // They are not our children: there is no event to wait for.
   await pollUntil(() => isDone() || !areAttached(), SESSIONS_MS, ASK_MS);
 }
 
@@ -106,7 +106,7 @@ async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void>
   if (pid === null) return;
   log.info({ pid }, 'waiting for the former PostgreSQL to end');
   signalTo(pid, 'SIGQUIT');
-  // not our child: there is no event to wait for
+  // It is not our child: there is no event to wait for.
   const hasEnded = (): Promise<boolean> =>
     pollUntil(() => postmasterOf(lockFile) !== pid, TIMEOUT_MS, ASK_MS);
   if (await hasEnded()) return;

@@ -16,8 +16,6 @@ import type { Wire } from '../pgwire/client/wire.js';
 import type { DefaultServer, ResolvedConnection } from '../pgwire/client/options.js';
 import type { ClusterState } from './cluster-state.js';
 
-export { PSQL_VERSION };
-
 export const EXIT_SUCCESS = 0;
 export const EXIT_FAILURE = 1;
 export const EXIT_LOST = 2;

@@ -154,6 +154,7 @@ export class DiskCache implements PageSource {
   private notBefore = 0;
   private logged = { why: '', atMs: 0 };
 
+  /** To be called before PostgreSQL starts. */
   constructor(private readonly options: DiskCacheOptions) {
     this.sweeps = createSweepCounter(options.pagein.mapsDir, options.install);
     this.limit = this.wantedLimit = options.limitBytes;

@@ -112,7 +112,7 @@ export interface PageAgentOptions {
   onRefused?: (err: DbError) => void;
 }
 
-/** All but `connections` only grow. Blocks are pages of 8 KiB. */
+/** They only grow. Blocks are pages of 8 KiB. */
 export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePoolCounters> {
   requests: number;
   blocksServed: number;

@@ -54,6 +54,7 @@ export class UnloggedBlocks {
   private seenSince = 0;
   private notBefore = 0;
 
+  /** Must be called before PostgreSQL starts. From then on, writes are recorded. */
   constructor(private readonly options: UnloggedBlocksOptions) {
     this.writtenFile = path.join(options.mapsDir, 'written');
     this.sessions = new VolumeSessions(options);

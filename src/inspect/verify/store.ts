@@ -59,6 +59,7 @@ async function beginning(
   start: Lsn | undefined,
   state: ControlState,
 ): Promise<Lsn | null> {
+  // Start of the checkpoint record that the imported cluster ended with: the volume's pages begin at its end.
   const imported = controlFile(state).checkpointLsn;
   const from = Math.max(start ?? 0, imported, source.start) as Lsn;
   for await (const rec of new WalReader(source, { start: from }).records())
