@@ -8,7 +8,7 @@ import { heldPath } from '../base/held-paths.js';
 import { mustReopen } from '../base/daemon/daemon-log.js';
 import { notWaitedFor } from '../base/time/waiting.js';
 import { crashCause } from './crash-cause.js';
-import { serverCommand, type PgInstall } from './install.js';
+import { serverCommand, settingArguments, type PgInstall } from './install.js';
 import { endLateSenders } from './late-senders.js';
 
 export type StopMode = 'smart' | 'fast' | 'immediate';
@@ -94,15 +94,9 @@ export class PostgresProcess {
    * errors, COMPUTE_STOPPED when `signal` ends the start; nothing runs then.
    */
   static async start(options: PostgresOptions, signal?: AbortSignal): Promise<PostgresProcess> {
-    const args = [
-      '-D',
-      options.dataDir,
-      // In a settings file, data_directory would override -D.
-      ...Object.entries({ ...options.settings, data_directory: options.dataDir }).flatMap(([name, value]) => [
-        '-c',
-        `${name}=${value}`,
-      ]),
-    ];
+    // In a settings file, data_directory would override -D.
+    const settings = { ...options.settings, data_directory: options.dataDir };
+    const args = ['-D', options.dataDir, ...settingArguments(settings)];
     const command = serverCommand(options.install, args, options.env);
     const child = spawn(command.file, command.args, {
       ...command.options,
@@ -181,8 +175,6 @@ function isReady(dataDir: string, pid: number): boolean {
  * grow without limit. If the file cannot be written, only those lines are lost.
  */
 class ServerLog {
-  /** Why the log is not written, if it is not. */
-  problem: string | null = null;
   private fd: number | null = null;
 
   private readonly file: string;
@@ -196,9 +188,8 @@ class ServerLog {
       if (this.fd !== null && mustReopen(this.fd, this.file)) this.close();
       this.fd ??= openSync(this.file, 'a', 0o600);
       writeSync(this.fd, chunk);
-      this.problem = null;
-    } catch (err) {
-      this.problem = errorMessage(err);
+    } catch {
+      // only these lines are lost
     }
   }
 

@@ -2,6 +2,7 @@
  * Pages of the volume as the base of a verification: of a stopped node's page store, or of the running nodes
  * over the network.
  */
+import { inParallel } from '../../base/time/in-parallel.js';
 import { parseControlFile, type ControlFile, type ControlState } from '../../engine/control/index.js';
 import { DbError } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -45,13 +46,6 @@ class ForkSizes {
   }
 }
 
-/**
- * Start of the checkpoint record that the imported cluster ended with: the volume's pages begin at its end.
- */
-function importCheckpoint(state: ControlState): Lsn {
-  return controlFile(state).checkpointLsn;
-}
-
 function controlFile(state: ControlState): ControlFile {
   return parseControlFile(Buffer.from(state.controlImage, 'base64'));
 }
@@ -65,7 +59,8 @@ async function beginning(
   start: Lsn | undefined,
   state: ControlState,
 ): Promise<Lsn | null> {
-  const imported = importCheckpoint(state);
+  // Start of the checkpoint record that the imported cluster ended with: the volume's pages begin at its end.
+  const imported = controlFile(state).checkpointLsn;
   const from = Math.max(start ?? 0, imported, source.start) as Lsn;
   for await (const rec of new WalReader(source, { start: from }).records())
     return rec.startLsn === imported ? rec.endLsn : rec.startLsn;
@@ -162,11 +157,7 @@ class FetchedPages extends ForkSizes implements BasePages {
   }
 
   async prepare(records: readonly WalRecord[]): Promise<void> {
-    const runs = this.runs(records);
-    const next = async (): Promise<void> => {
-      for (let run = runs.pop(); run !== undefined; run = runs.pop()) await this.fetch(run);
-    };
-    await Promise.all(Array.from({ length: PARALLEL }, next));
+    await inParallel(this.runs(records).reverse(), PARALLEL, () => (run) => this.fetch(run));
   }
 
   private async fetch(run: Run): Promise<void> {

@@ -1,15 +1,17 @@
 /** A table to print, and the print options that \pset sets. */
 
-export type OutputFormat =
-  | 'aligned'
-  | 'asciidoc'
-  | 'csv'
-  | 'html'
-  | 'latex'
-  | 'latex-longtable'
-  | 'troff-ms'
-  | 'unaligned'
-  | 'wrapped';
+export const FORMATS = [
+  'aligned',
+  'asciidoc',
+  'csv',
+  'html',
+  'latex',
+  'latex-longtable',
+  'troff-ms',
+  'unaligned',
+  'wrapped',
+] as const;
+export type OutputFormat = (typeof FORMATS)[number];
 export type LineStyle = 'ascii' | 'old-ascii' | 'unicode';
 export type UnicodeLine = 'single' | 'double';
 /**
@@ -116,4 +118,10 @@ export function footersOf(table: TableContent, options: PrintOptions): string[] 
   if (!options.footer || !table.defaultFooter) return [];
   const count = table.priorRows + table.rows.length;
   return [count === 1 ? '(1 row)' : `(${count} rows)`];
+}
+
+/** A whole table of text, aligned to the left. */
+export function textTable(headers: string[], rows: string[][]): TableContent {
+  const aligns = headers.map((): Align => 'l');
+  return tableOf(headers, aligns, rows);
 }
