@@ -60,11 +60,17 @@ export function isDbError(err: unknown, code?: string): err is DbError {
   return err instanceof DbError && (code === undefined || err.code === code);
 }
 
-/** A handler for catch() that passes on all errors but those with one of these codes. */
-export function ignoring(...codes: ErrorCode[]): (err: unknown) => void {
+/** A handler for catch() that gives `instead` for a DbError: for any, or only for those with one of the `codes`. */
+export function fallBackTo<T>(instead: T, ...codes: ErrorCode[]): (err: unknown) => T {
   return (err) => {
-    if (!codes.some((code) => isDbError(err, code))) throw err;
+    if (isDbError(err) && (codes.length === 0 || codes.includes(err.code as ErrorCode))) return instead;
+    throw err;
   };
+}
+
+/** A handler for catch() that passes on all errors but those with one of these codes. */
+export function ignoring(...codes: [ErrorCode, ...ErrorCode[]]): (err: unknown) => void {
+  return fallBackTo(undefined, ...codes);
 }
 
 /** The texts of system errors, as the C library and PostgreSQL's programs print them. */
@@ -78,6 +84,7 @@ export const ERRNO_WORDS: Readonly<Record<string, string>> = {
   EMFILE: 'Too many open files',
   EROFS: 'Read-only file system',
   ENOSPC: 'No space left on device',
+  EPIPE: 'Broken pipe',
 };
 
 /** Returns "Permission denied" for EACCES, and so on; for anything else, the error's own message. */

@@ -11,7 +11,7 @@ import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
-import { DbError } from '../base/errors.js';
+import { DbError, fallBackTo } from '../base/errors.js';
 import { readChoices } from './choices.js';
 import { branchesOf, describe, isTemporary, lookUp, type Found, type Ready } from './database.js';
 import type { Checkout } from './git.js';
@@ -22,7 +22,6 @@ import { clusterOf, prefixOf, type Say } from './project.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
 import { existingProject } from './upkeep.js';
-import { fallBackTo } from '../cluster/operation/fallback.js';
 
 /** Each previous state takes up to a segment of WAL, besides its own changes. */
 const STATES_MAX = 30;

@@ -8,7 +8,7 @@ import { MAIN } from '../cluster/branches/registry/registry.js';
 import { destroyCluster } from '../cluster/destroy.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { unlessAbsent } from '../base/absent-files.js';
-import { DbError, isDbError } from '../base/errors.js';
+import { DbError, fallBackTo, isDbError } from '../base/errors.js';
 import { branchesOf, hasStorage, isTemporary, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
 import { gitBranchOf, isHelper } from './names.js';
@@ -34,7 +34,6 @@ import {
 } from './project.js';
 import { readClaims, writeClaim } from './records.js';
 import { stepsDirectory } from './steps.js';
-import { fallBackTo } from '../cluster/operation/fallback.js';
 import { runsHere } from '../cluster/records/runs-here.js';
 
 export interface DevBranch extends ListedBranch {

@@ -1,6 +1,6 @@
 /** All routes, and those about the project as a whole. */
 import { MAIN } from '../../cluster/branches/registry/registry.js';
-import { DbError } from '../../base/errors.js';
+import { DbError, fallBackTo } from '../../base/errors.js';
 import { Type } from '../../net/framework.js';
 import { MAIN_ID, operationObject, projectObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';
@@ -20,7 +20,6 @@ import { addDatabaseRoutes } from './databases.js';
 import { addEndpointRoutes } from './endpoints.js';
 import { addRoleRoutes } from './roles.js';
 import { PROJECT, type Api } from './route.js';
-import { fallBackTo } from '../../cluster/operation/fallback.js';
 
 const OPERATIONS_A_PAGE = 100;
 

@@ -1,7 +1,7 @@
 /** The computes of a local cluster: adding and removing replicas, starting and stopping one compute. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, isDbError } from '../../base/errors.js';
+import { DbError, fallBackTo, isDbError } from '../../base/errors.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';
@@ -26,7 +26,6 @@ import { removeFromRoster } from '../../compute/failover/roster.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 import { wakeComputes, wakeHere } from './sleep.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { fallBackTo } from '../operation/fallback.js';
 
 const ASK_MS = 10_000;
 const POLL_MS = 100;

@@ -1,7 +1,7 @@
 /** Suggests the least disruptive way to apply settings that need a restart. */
 import { Cluster } from '../records/cluster.js';
 import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
-import { fallBackTo } from '../operation/fallback.js';
+import { fallBackTo } from '../../base/errors.js';
 
 const restartOf = ({ name }: AnyCompute): string =>
   `"aurora compute stop ${name} && aurora compute start ${name}"`;

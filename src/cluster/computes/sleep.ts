@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { activatorSocketPath } from '../../compute/dirs.js';
 import { wakeByConnecting } from '../../compute/sleep/wake.js';
-import { DbError, isDbError } from '../../base/errors.js';
+import { DbError, fallBackTo, isDbError } from '../../base/errors.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { gone } from '../../base/daemon/pid-file.js';
 import { pollUntil } from '../../base/time/waiting.js';
@@ -21,7 +21,6 @@ import {
   type AnyCompute,
   type Computes,
 } from '../status/all-computes.js';
-import { fallBackTo } from '../operation/fallback.js';
 import { pause } from '../../base/timers.js';
 
 const ASK_MS = 30_000;

@@ -4,14 +4,13 @@
  * or when its host went down, is started again.
  */
 import { controlSocketPath } from '../../compute/control/status.js';
-import { ignoring, isDbError, withHint } from '../../base/errors.js';
+import { fallBackTo, ignoring, isDbError, withHint } from '../../base/errors.js';
 import { inParallel } from '../../base/time/in-parallel.js';
 import type { Say } from '../operation/operation.js';
 import { Cluster } from '../records/cluster.js';
 import type { Autostart, Manifest } from '../records/manifest.js';
 import { computePid } from '../directory/running.js';
 import { computeStatus, controlRequest } from './control-client.js';
-import { fallBackTo } from '../operation/fallback.js';
 
 /** More starts at once would only make each one slower, and take more memory. */
 const STARTS_AT_ONCE = 4;

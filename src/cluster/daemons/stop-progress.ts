@@ -1,11 +1,10 @@
 /** Waits for a compute that is stopping, and shows how far it has come with its unlogged relations. */
 import type { ComputeStatus } from '../../compute/control/status.js';
-import { DbError, hasErrno, isDbError } from '../../base/errors.js';
+import { DbError, fallBackTo, hasErrno, isDbError } from '../../base/errors.js';
 import { gone } from '../../base/daemon/pid-file.js';
 import { shortBytes } from '../../terminal/units.js';
 import type { Operation } from '../operation/operation.js';
 import { controlRequest } from './control-client.js';
-import { fallBackTo } from '../operation/fallback.js';
 
 const ASK_EVERY_MS = 2000;
 

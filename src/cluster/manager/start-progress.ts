@@ -2,13 +2,12 @@
  * Progress of a start. A compute begins once a storage node has applied all WAL, which takes a while after a
  * bulk load, and a replica accepts readers once it knows which transactions run.
  */
-import { isDbError, reworded } from '../../base/errors.js';
+import { fallBackTo, isDbError, reworded } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { warnOfStart } from '../computes/start-warning.js';
 import { isHeard, type Operation } from '../operation/operation.js';
 import { clusterStatus, type ClusterReport } from '../status/status.js';
 import { announceBranch } from './operation.js';
-import { fallBackTo } from '../operation/fallback.js';
 import { pause } from '../../base/timers.js';
 
 /** An ordinary start is over by then. A status would take processor time from it, and delay its return. */

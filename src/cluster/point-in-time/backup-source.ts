@@ -5,7 +5,7 @@ import { assertOwner } from '../../archive/ownership.js';
 import { keyOf } from '../../archive/settings.js';
 import { openStore, type StorePlace } from '../../archive/stores/open.js';
 import { volumeGone } from '../../archive/volumes.js';
-import { DbError } from '../../base/errors.js';
+import { DbError, fallBackTo } from '../../base/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { overlapWarning, periodAt, type MainPeriod } from '../../engine/main-periods.js';
 import { isoOfMicros, microsOfIso, type Moment } from '../../engine/moment.js';
@@ -13,7 +13,6 @@ import { backupsInUse } from '../backup/configure.js';
 import { formerStates } from '../branches/create/former.js';
 import { homeOf, nameOfRoot } from '../branches/registry/branch-directory.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
-import { fallBackTo } from '../operation/fallback.js';
 
 export interface BackupSource {
   readonly place: StorePlace;

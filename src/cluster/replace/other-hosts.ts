@@ -10,7 +10,7 @@ import type { Context } from '../operation/context.js';
 import type { ComputeInfo } from '../records/manifest.js';
 import { Computes, withComputes, type AnyCompute } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
-import { fallBackTo } from '../operation/fallback.js';
+import { fallBackTo } from '../../base/errors.js';
 
 const POLL_MS = 100;
 

@@ -4,7 +4,7 @@
  */
 import { mergeReports, primaryOf, type NodeReport } from '../../engine/computes/policy.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
-import { DbError, isDbError } from '../../base/errors.js';
+import { DbError, fallBackTo, isDbError } from '../../base/errors.js';
 import { controlSocketPath } from '../../compute/control/status.js';
 import { readRoster } from '../../compute/failover/roster.js';
 import { pollUntil } from '../../base/time/waiting.js';
@@ -14,7 +14,6 @@ import { controlRequest } from '../daemons/control-client.js';
 import { Cluster } from '../records/cluster.js';
 import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
-import { fallBackTo } from '../operation/fallback.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 
 /** A compute that has been silent for longer than this is considered lost. */

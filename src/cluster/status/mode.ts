@@ -8,7 +8,7 @@ import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { withWriter } from './writer.js';
-import { fallBackTo } from '../operation/fallback.js';
+import { fallBackTo } from '../../base/errors.js';
 
 const APPLIED_MS = 60_000;
 

@@ -1,7 +1,7 @@
 /** Finds the compute that writes a volume, on whichever host. */
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { withComputesIn, type AnyCompute } from './all-computes.js';
-import { fallBackTo } from '../operation/fallback.js';
+import { fallBackTo } from '../../base/errors.js';
 
 /** The compute that is the primary, or the follower. */
 export interface Writer {

@@ -9,7 +9,7 @@ import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';
 import { hostsIn, isRemoved, syncHosts } from '../../cluster/hosts/record/host-list.js';
 import type { Network } from '../../cluster/network.js';
-import { DbError, isDbError } from '../../base/errors.js';
+import { DbError, fallBackTo, isDbError } from '../../base/errors.js';
 import { parseConfiguration, quorumOf } from '../../engine/quorum/index.js';
 import { parseDocument } from '../../engine/register/index.js';
 import { untilStopped } from '../../base/time/waiting.js';
@@ -25,7 +25,6 @@ import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
 import type { PeerMembers, Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from './progress.js';
-import { fallBackTo } from '../../cluster/operation/fallback.js';
 
 const ROUND_MS = 500;
 /** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */

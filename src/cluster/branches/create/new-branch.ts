@@ -1,7 +1,7 @@
 /** The whole of `branch create`: makes the branch or finds the existing one, and starts its server. */
 import { pollUntil } from '../../../base/time/waiting.js';
 import { checkedDestinations } from '../../../compute/outbound.js';
-import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
+import { DbError, errorMessage, fallBackTo, isDbError } from '../../../base/errors.js';
 import { readLogicalSource } from '../../../compute/replication/logical-source.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
@@ -39,7 +39,6 @@ import {
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import { ensureRunning } from '../start.js';
 import type { SetUpOptions } from './set-up.js';
-import { fallBackTo } from '../../operation/fallback.js';
 import { runsHere } from '../../records/runs-here.js';
 
 const POLL_MS = 100;

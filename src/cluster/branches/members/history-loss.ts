@@ -9,7 +9,7 @@ import type { NodeStatus } from '../../../net/node-status.js';
 import { commitTimeAt } from '../../status/history.js';
 import { withNodes } from '../../connections/node-clients.js';
 import { BranchRegistry, MAIN } from '../registry/registry.js';
-import { fallBackTo } from '../../operation/fallback.js';
+import { fallBackTo } from '../../../base/errors.js';
 
 /** A branch, and the statuses of the nodes that have its pages. */
 interface Surveyed {
