@@ -9,7 +9,7 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import path from 'node:path';
 import { nodeFs } from '../../src/engine/log/fs.js';
-import { binding, type NativeBatch, type NativeStore } from '../../src/engine/pages/rocksdb/harper.js';
+import { binding, type NativeBatch, type NativeStore } from '../../src/engine/pages/rocksdb/native-store.js';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { hash, Random } from '../chaos/random.js';
 import { THOROUGH } from './thorough.js';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { mkdirSync, renameSync, watch } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
-import { binding } from '../../src/engine/pages/rocksdb/harper.js';
+import { binding } from '../../src/engine/pages/rocksdb/native-store.js';
 import { exitWithoutWriting, HeldDirectory } from '../../src/base/daemon/held-directory.js';
 
 const [directory, action] = process.argv.slice(2) as [string, 'flush' | 'wait' | 'exit'];

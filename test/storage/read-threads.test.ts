@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, rmSync } from 'node:fs';
 import { pino } from 'pino';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
-import { loadAddon } from '../../src/engine/pages/rocksdb/harper-addon.js';
+import { loadAddon } from '../../src/engine/pages/rocksdb/addon.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { PageRun } from '../../src/net/storage-client.js';
 import { PageRuns } from '../../src/storage/volume/pages/page-runs.js';

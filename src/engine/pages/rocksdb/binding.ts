@@ -1,4 +1,4 @@
-/** The terms that the page store and the adapter of RocksDB's binding (harper.ts) have in common. */
+/** The terms that the page store and the adapter of RocksDB's binding (native-store.ts) have in common. */
 
 /**
  * `rows` fills the block cache. `check` reads the same without doing so, and `keys` also leaves the values

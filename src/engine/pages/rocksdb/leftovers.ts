@@ -6,7 +6,7 @@ import { readdirSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../../base/absent-files.js';
 import { checkPlaces } from '../../../base/held-paths.js';
-import type { Family } from './harper-family.js';
+import type { Family } from './family.js';
 
 const isBlobFile = (name: string): boolean => name.endsWith('.blob');
 

@@ -20,7 +20,7 @@ import {
   type ReadResult,
 } from '../rocksdb/binding.js';
 import type { SharedStore } from '../rocksdb/gate.js';
-import { binding, type NativeBatch, type NativeStore } from '../rocksdb/harper.js';
+import { binding, type NativeBatch, type NativeStore } from '../rocksdb/native-store.js';
 import type { RowMemory } from '../rocksdb/row-memory.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
 import { flushSize, freeBytes, isBulkWrite, memtableBudget } from './memtables.js';
@@ -39,14 +39,7 @@ export class RocksBatch {
   private native: NativeBatch | null = null;
   private opening = 0;
 
-  constructor(
-    private readonly rocks: {
-      readonly openings: number;
-      nativeBatch(): NativeBatch;
-      write(work: () => void): void;
-      written(): void;
-    },
-  ) {}
+  constructor(private readonly rocks: Rocks) {}
 
   put(key: Buffer, value: Buffer): void {
     this.batch.put(key, value);

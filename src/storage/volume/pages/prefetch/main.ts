@@ -12,8 +12,8 @@ import {
   type Gate,
   type SharedStore,
 } from '../../../../engine/pages/rocksdb/gate.js';
-import { joinAddon } from '../../../../engine/pages/rocksdb/harper-addon.js';
-import { Family } from '../../../../engine/pages/rocksdb/harper-family.js';
+import { joinAddon } from '../../../../engine/pages/rocksdb/addon.js';
+import { Family } from '../../../../engine/pages/rocksdb/family.js';
 import { RowMemory } from '../../../../engine/pages/rocksdb/row-memory.js';
 import { OLDEST, PageVersionKey } from '../../../../engine/pages/rows/keys.js';
 import { ChainReader, endsInBase, type RowSource } from '../../../../engine/pages/versions/chain-reader.js';

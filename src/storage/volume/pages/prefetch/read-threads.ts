@@ -6,7 +6,7 @@ import { Worker } from 'node:worker_threads';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../../base/errors.js';
 import { leaveAllGates } from '../../../../engine/pages/rocksdb/gate.js';
-import { addonFile } from '../../../../engine/pages/rocksdb/harper-addon.js';
+import { addonFile } from '../../../../engine/pages/rocksdb/addon.js';
 import { threadSource } from '../../thread-source.js';
 import type { Job, Order, Report, ThreadData } from './job.js';
 

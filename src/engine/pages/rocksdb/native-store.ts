@@ -11,10 +11,10 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { FIRST_KEY, REMOVED, UNLIMITED, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
 import { closeGate, closeGateNow, openGate, type SharedStore } from './gate.js';
-import { loadAddon, type Addon, type Database } from './harper-addon.js';
-import { CollectedBatch, Family, type LiveFile } from './harper-family.js';
-import { HiddenRanges } from './harper-ranges.js';
-import { Rewriter } from './harper-rewrite.js';
+import { loadAddon, type Addon, type Database } from './addon.js';
+import { CollectedBatch, Family, type LiveFile } from './family.js';
+import { HiddenRanges } from './hidden-ranges.js';
+import { Rewriter } from './rewriter.js';
 import { blobFilesIn, findLeftovers, newerThanManifest, removeFiles, unusedOf } from './leftovers.js';
 import type { RowMemory } from './row-memory.js';
 import { makeWithParents } from '../../../base/absent-files.js';
@@ -52,14 +52,14 @@ interface StoreOptions {
 }
 
 /** An open store. It throws RocksDB's errors as they are; the methods of `Rocks` with the same names state the contract. */
-export type NativeStore = Pick<HarperStore, keyof HarperStore>;
+export type NativeStore = Pick<RocksDbStore, keyof RocksDbStore>;
 export type NativeBatch = Pick<CollectedBatch, 'put' | 'delete' | 'clear' | 'write' | 'length'>;
 
 /** An object, so that tests can make its calls fail. */
 export const binding = {
   /** Opens or creates. */
   open: (dir: string, options: StoreOptions): NativeStore =>
-    new HarperStore(loadAddon(), path.resolve(dir), options),
+    new RocksDbStore(loadAddon(), path.resolve(dir), options),
 };
 
 /**
@@ -116,7 +116,7 @@ interface Opened {
   readonly shared: SharedStore;
 }
 
-class HarperStore {
+class RocksDbStore {
   private opened: Opened | null = null;
   /** RocksDB's count of its failed background work, when that was last looked at. */
   private errors = 0;

@@ -1,5 +1,5 @@
 /**
- * Range deletion for Harper's add-on, which can only delete row by row.
+ * Range deletion for RocksDB's add-on, which can only delete row by row.
  *
  * A short range is deleted at once. A long one is recorded in a second column family and hidden from reads,
  * and its rows are deleted in slices, between other work. Both families are flushed together, so the record is
@@ -14,7 +14,7 @@ import {
   type ReadMode,
   type ReadResult,
 } from './binding.js';
-import type { Family } from './harper-family.js';
+import type { Family } from './family.js';
 import type { RowMemory } from './row-memory.js';
 import { StepSize } from './step-size.js';
 

@@ -1,8 +1,8 @@
-/** One column family in Harper's add-on: reads, and atomic writes. */
+/** One column family in RocksDB's add-on: reads, and atomic writes. */
 import { checkPlaces } from '../../../base/held-paths.js';
 import { copyBytes } from '../../page/bytes.js';
 import { AFTER_LAST_KEY, FIRST_KEY, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
-import type { Addon, Database, Slice, Transaction } from './harper-addon.js';
+import type { Addon, Database, Slice, Transaction } from './addon.js';
 import type { RowMemory } from './row-memory.js';
 
 /** Shared by all stores, since every call is synchronous. */

@@ -7,7 +7,7 @@ import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AFTER_LAST_KEY, FIRST_KEY } from './binding.js';
-import type { Family } from './harper-family.js';
+import type { Family } from './family.js';
 import { availableBytes } from '../../../base/block-units.js';
 
 /** A rewrite waits until the store has no more than this many rows for each deleted one, which bounds its cost. */
