@@ -6,18 +6,9 @@ export * from './types.js';
 export { QuorumConfig, defaultQuorum, electQuorumOf, rejoinQuorumOf } from './config.js';
 export type { QuorumOptions } from './config.js';
 export { checkStep, parseConfiguration, quorumOf, sameConfiguration, votersOf } from './membership.js';
-export { checkHistory, commonPoint, formatHistory, historyUpTo, lastLogEpoch } from './history.js';
-export { assertAdmits, hasModes, modeOf, modeSince, newestMode } from './mode.js';
+export { commonPoint, formatHistory } from './history.js';
+export { hasModes, modeOf, modeSince, newestMode } from './mode.js';
 export { Acceptor } from './acceptor.js';
-export type {
-  AcceptorState,
-  AppendStep,
-  IdentityRecord,
-  LogPosition,
-  LogState,
-  PromiseStep,
-  RegisterStep,
-  StartEpochStep,
-} from './steps.js';
+export type { AcceptorState, AppendStep, IdentityRecord, LogPosition, LogState, PromiseStep, StartEpochStep } from './steps.js';
 export { WriterCore } from './writer.js';
 export type { Donor, NodeProgress, WriterPhase } from './writer.js';

@@ -19,14 +19,10 @@ import {
 } from '../page/heap.js';
 import { itemCount, itemFlags, itemLength, itemOffset, LP_NORMAL } from '../page/items.js';
 import { Rmgr } from '../wal/types.js';
-import { maskBrin } from './brin.js';
-import { maskBtree } from './btree.js';
 import { maskGeneric } from './no-effect.js';
-import { maskGin } from './gin.js';
-import { maskGist } from './gist.js';
-import { maskHash } from './hash.js';
-import { maskHintBits, maskLsnAndChecksum, maskUnusedSpace } from './masks.js';
+import { maskBrin, maskBtree, maskGist, maskHash, maskHintBits, maskLsnAndChecksum, maskUnusedSpace } from './masks.js';
 import { maskSpgist } from './spgist.js';
+import { maskGin } from './gin-pages.js';
 
 /**
  * heap_mask. Serves visibility map pages too: to it they are pages whose map lies in the hole, so their bits

@@ -12,4 +12,3 @@ export {
   type MembersDocument,
   type PassingVote,
 } from './document.js';
-export { TEXT_BYTES_MAX, parseAccepted, parseBallot, parseDiskGenerations, parseValue } from './value.js';

@@ -12,13 +12,6 @@ export function forkKey(rel: RelFileLocator, fork: number): string {
   return `${rel.spcOid}/${rel.dbOid}/${rel.relNumber}/${fork}`;
 }
 
-/** A base that is known to be empty: every page starts as zeros. */
-export const EMPTY_BASE: BasePages = {
-  size: () => null,
-  read: () => Buffer.alloc(BLCKSZ),
-  list: () => [],
-};
-
 export class MemoryPages implements VerifyPages {
   /**
    * By forkKey(). A hole in an array is a page still in the base or, without one, a page of unknown content.

@@ -34,7 +34,6 @@ import { shareOf } from '../../engine/placement/placement.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
 import { unloggedFile } from '../../engine/copies/unlogged-file.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
-import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
 import { replayBackup } from './base-backup.js';
 import {
@@ -309,7 +308,6 @@ async function fill(handle: fs.FileHandle, buffer: Buffer, position: number): Pr
   return have;
 }
 
-export { LOG_DIRECTORY, PAGES_DIRECTORY };
 
 /**
  * Creates the directory of a new storage node from a cleanly stopped data directory: pages and WAL as of its

@@ -22,7 +22,7 @@ import { transactionEffects } from './xact.js';
 import { type SlruName, slruMaxPage, slruPageOf } from '../../page/slru.js';
 
 export * from './types.js';
-export { applySlruDelta, slruDeltaIsWhole, slruPagePrecedes, slruSegmentPrecedes } from './slru.js';
+export { applySlruDelta, slruSegmentPrecedes } from './slru.js';
 
 const XLOG_PARAMETER_CHANGE = 0x60;
 const ZEROPAGE = 0x00;

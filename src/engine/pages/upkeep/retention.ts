@@ -66,7 +66,6 @@ export class RunningTime {
   }
 }
 
-export { TransactionEnds, SAMPLE_BYTES, shiftAfter, type RecordEnd, type TimeSample } from '../rows/times.js';
 
 /** Samples removed at a time. */
 const TRIM_MAX = 1000;

@@ -8,7 +8,7 @@ import { lastSegmentAt } from '../../../engine/control/state.js';
 import { LogStore, type Recovered } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { DbError } from '../../../base/errors.js';
-import { retainPoint, shareFrom, type Point } from '../../../engine/pages/upkeep/share.js';
+import { retainPoint, shareFrom } from '../../../engine/pages/upkeep/share.js';
 import { PageStore } from '../../../engine/pages/store.js';
 import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { LOG_DIRECTORY, logDirectory, PAGES_DIRECTORY } from '../../directories.js';
@@ -19,6 +19,7 @@ import { assertWalPresent } from '../../wal-directory.js';
 import { SMALL_STORE } from './open-branch.js';
 import type { Volume } from '../../volume/volume.js';
 import { syncPath } from '../../../base/sync-path.js';
+import type { Point } from '../../../engine/pages/rows/points.js';
 
 const READ_BYTES = 4 * 1024 * 1024;
 

@@ -15,19 +15,13 @@ import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
 import { StateEnd } from '../../../engine/pages/effects/record-times.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
-import {
-  LsnSamples,
-  SAMPLE_BYTES,
-  shiftAfter,
-  TransactionEnds,
-  type RecordEnd,
-  type TimeSample,
-} from '../../../engine/pages/upkeep/retention.js';
+import { LsnSamples } from '../../../engine/pages/upkeep/retention.js';
 import { pageHeaderSize } from '../../../engine/wal/page-header.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import { orAfter } from '../../../base/time/waiting.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
 import { firstWithLog } from './start-log.js';
+import { SAMPLE_BYTES, shiftAfter, TransactionEnds, type RecordEnd, type TimeSample } from '../../../engine/pages/rows/times.js';
 
 export interface MomentParts {
   readonly pages: PageReader & Pick<PageStore, 'watchReopening'>;

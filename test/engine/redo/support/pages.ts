@@ -5,7 +5,14 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { BLCKSZ } from '../../../../src/engine/page/constants.js';
-import { EMPTY_BASE, forkKey, MemoryPages } from '../../../../src/engine/verify/index.js';
+import { forkKey, MemoryPages, type BasePages } from '../../../../src/engine/verify/index.js';
+
+/** A base that is known to be empty: every page starts as zeros. */
+export const EMPTY_BASE: BasePages = {
+  size: () => null,
+  read: () => Buffer.alloc(BLCKSZ),
+  list: () => [],
+};
 
 export { forkKey } from '../../../../src/engine/verify/index.js';
 
