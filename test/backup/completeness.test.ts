@@ -14,10 +14,10 @@ import { Ingester } from '../../src/engine/pages/ingest.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import { basePages, baseRowsInSteps, baseSlruPages } from '../../src/engine/pages/upkeep/base.js';
-import { partsInSteps } from '../../src/engine/pages/upkeep/rebuild.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { controlAt, rel, START, WrittenLog } from '../engine/pages/written-log.js';
 import { writeOldBase } from './old-base.js';
+import { partsInSteps } from '../helpers/store-parts.js';
 
 const FORM = { timeline: 1, segmentSize: 1024 * 1024 };
 const table = (number: number): typeof rel => ({ ...rel, relNumber: rel.relNumber + number });

@@ -29,12 +29,7 @@ import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import { Pace } from '../../src/base/time/pace.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import { Identity } from '../../src/storage/identity.js';
-import {
-  createNode,
-  createNodes,
-  openSourceCluster,
-  type SourceCluster,
-} from '../../src/storage/import/import.js';
+import { createNodes, openSourceCluster, type SourceCluster } from '../../src/storage/import/import.js';
 import { restoreNodes } from '../../src/storage/import/restore-node.js';
 import { BackupRun, type RunParts } from '../../src/storage/volume/archive/backup-run.js';
 import type { Peers } from '../../src/storage/volume/members/peers.js';
@@ -46,6 +41,7 @@ import { TEST_MAJOR } from '../helpers/major.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { useDirectory } from '../helpers/fixture.js';
+import { createNode } from '../helpers/create-node.js';
 
 const run = promisify(execFile);
 const OWNER = { volumeId: 'volume', nodeId: '1' };

@@ -23,7 +23,6 @@ import {
   type BaseImage,
 } from '../../src/engine/pages/upkeep/base.js';
 import { GarbageCollector } from '../../src/engine/pages/upkeep/garbage-collector.js';
-import { partsInSteps } from '../../src/engine/pages/upkeep/rebuild.js';
 import { releasePoint, retainPoint, shareFrom } from '../../src/engine/pages/upkeep/share.js';
 import { PageFetcher } from '../../src/storage/fetch/page-fetcher.js';
 import { BackupLink } from '../../src/storage/import/link-pages.js';
@@ -33,6 +32,7 @@ import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { difference, pagesOf } from '../engine/pages/volume-state.js';
 import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { partsInSteps } from '../helpers/store-parts.js';
 
 const SEEDS = THOROUGH ? 100 : 4;
 const ROUNDS = 25;

@@ -14,7 +14,6 @@ import type { PageStore } from '../../src/engine/pages/store.js';
 import { basePages } from '../../src/engine/pages/upkeep/base.js';
 import { dropGroups } from '../../src/engine/pages/upkeep/drop.js';
 import { GroupFill } from '../../src/engine/pages/upkeep/fill.js';
-import { partsInSteps } from '../../src/engine/pages/upkeep/rebuild.js';
 import { firstPlacement, namedNodes, shareOf } from '../../src/engine/placement/placement.js';
 import { HolderPages, type HolderPeer } from '../../src/storage/volume/archive/holder-pages.js';
 import { NodeState } from '../../src/storage/volume/archive/node-state.js';
@@ -22,6 +21,7 @@ import type { IngestLoop } from '../../src/storage/volume/pages/ingest-loop.js';
 import { BaseService } from '../../src/storage/volume/pages/page-service.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { controlAt, importNothing, rel, START, WrittenLog } from '../engine/pages/written-log.js';
+import { partsInSteps } from '../helpers/store-parts.js';
 
 const IDS = ['1', '2', '3', '4', '5', '6'];
 const PLACEMENT = firstPlacement(

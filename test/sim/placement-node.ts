@@ -20,7 +20,6 @@ import {
 import type { Placement } from '../../src/engine/placement/placement.js';
 import { DeadTime } from '../../src/engine/placement/plan-dead-time.js';
 import { isOverdue, type PlanMember } from '../../src/engine/placement/plan-members.js';
-import { plan } from '../../src/engine/placement/plan.js';
 import type { Striping } from '../../src/engine/placement/striping.js';
 import { walNeededByHolders } from '../../src/engine/placement/wal-need.js';
 import { quorumOf } from '../../src/engine/quorum/membership.js';
@@ -35,6 +34,7 @@ import { isUnannounced, placementChange, type Planned } from '../../src/storage/
 import { propose } from './placement-proposal.js';
 import { RegisterNode } from './register-node.js';
 import type { World } from './world.js';
+import { plan } from '../helpers/plan.js';
 
 /** A rule that all nodes break, to see that the simulation finds out. */
 export type BrokenMoveRule =

@@ -10,10 +10,10 @@ import { formatLsn } from '../../src/engine/lsn.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import { modeOf } from '../../src/engine/quorum/index.js';
 import { openBaseBackup } from '../../src/storage/import/base-backup.js';
-import { createNode } from '../../src/storage/import/import.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { useDirectory } from '../helpers/fixture.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../../src/storage/directories.js';
+import { createNode } from '../helpers/create-node.js';
 
 const OWNER = { nodeId: 'n1', volumeId: 'v1' };
 const FIRST_USER_OID = 16384;

@@ -16,10 +16,11 @@ import type { DataDirManifest, RelationFork } from '../../src/engine/pages/types
 import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../src/engine/wal/types.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';
-import { createNode, openSourceCluster } from '../../src/storage/import/import.js';
+import { openSourceCluster } from '../../src/storage/import/import.js';
 import type { StorageNode } from '../../src/storage/node/node.js';
 import { FailingWrites, type Failure } from '../helpers/failing-writes.js';
 import { MiniWriter, TestVolume } from './volume.js';
+import { createNode } from '../helpers/create-node.js';
 
 export const IDS = ['n1', 'n2', 'n3'];
 /** The node whose writes fail. */

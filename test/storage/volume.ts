@@ -20,13 +20,14 @@ import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import { StorageClient, type Endpoint } from '../../src/net/storage-client.js';
 import type { Role } from '../../src/net/node-status.js';
 import { storageConfig, type StorageConfigInput } from '../../src/storage/config.js';
-import { createNode, openSourceCluster } from '../../src/storage/import/import.js';
+import { openSourceCluster } from '../../src/storage/import/import.js';
 import { StorageNode } from '../../src/storage/node/node.js';
 import { permanentRelations, type ComparedRelation } from '../engine/redo/support/files.js';
 import { PageMap } from '../engine/redo/support/pages.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { template, TEMPLATES } from '../helpers/templates.js';
+import { createNode } from '../helpers/create-node.js';
 
 const WAL_SEGMENT = 16 * 1024 * 1024;
 const VOLUME_ID = 'test-volume';

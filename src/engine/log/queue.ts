@@ -61,10 +61,6 @@ export class WriteQueue {
     return this.total;
   }
 
-  get bytes(): number {
-    return this.ops.reduce((sum, op) => sum + (op.kind === 'data' ? op.end - op.begin : 0), 0);
-  }
-
   data(begin: Lsn, length: number): void {
     this.total += length;
     const end = lsn(begin + length);

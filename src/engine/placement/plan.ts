@@ -36,14 +36,6 @@ export interface Plan {
 
 const GROUPS_PER_STEP = 32;
 
-export function plan(input: PlanInput): Plan {
-  const steps = planInSteps(input);
-  for (;;) {
-    const step = steps.next();
-    if (step.done) return step.value;
-  }
-}
-
 export function* planInSteps({ placement, members, groupBytes }: PlanInput): Generator<void, Plan> {
   const outage = outageOf(placement, members);
   const isLost = (member: PlanMember): boolean => outage === null && isOverdue(member, placement);

@@ -58,10 +58,6 @@ export class UnauthenticatedConnections {
     private readonly onRefused: (remote: string, err: DbError) => void,
   ) {}
 
-  get size(): number {
-    return this.waiting.size;
-  }
-
   admit(socket: Socket): Stranger {
     const remote = remoteOf(socket);
     for (const [, eldest] of this.waiting) {

@@ -29,7 +29,7 @@ import {
   slruPageOf,
   type SlruName,
 } from '../../engine/page/slru.js';
-import type { BaseImport, PageStoreOptions } from '../../engine/pages/types.js';
+import type { BaseImport } from '../../engine/pages/types.js';
 import { shareOf } from '../../engine/placement/placement.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
 import { unloggedFile } from '../../engine/copies/unlogged-file.js';
@@ -310,21 +310,9 @@ async function fill(handle: fs.FileHandle, buffer: Buffer, position: number): Pr
 
 
 /**
- * Creates the directory of a new storage node from a cleanly stopped data directory: pages and WAL as of its
- * last checkpoint, and an identity that has promised nothing. `dir` is created atomically. Throws IMPORT_*,
- * LOG_WRITE_FAILED.
- */
-export function createNode(
-  { dir, nodeId, ...volume }: { dir: string; nodeId: string; volumeId: string; pages?: PageStoreOptions },
-  cluster: SourceCluster,
-  onProgress?: (progress: ImportProgress) => void,
-): Promise<ImportResult> {
-  return createNodes({ ...volume, nodes: [{ dir, nodeId }] }, cluster, onProgress);
-}
-
-/**
- * Like createNode(), for several nodes with one pass over the data directory. With a placement, each keeps only its
- * share of the pages.
+ * Creates the directories of new storage nodes, with one pass over a cleanly stopped data directory: pages and WAL as
+ * of its last checkpoint, and an identity that has promised nothing. With a placement, each keeps only its share of
+ * the pages. Each directory is created atomically. Throws IMPORT_*, LOG_WRITE_FAILED.
  */
 export function createNodes(
   wanted: NewNodes,

@@ -7,11 +7,11 @@ import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import { basePages, baseRowsInSteps, baseSlruPages } from '../../../src/engine/pages/upkeep/base.js';
 import { groupBlocksInSteps } from '../../../src/engine/pages/upkeep/group-sizes.js';
-import { partsInSteps } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
 import { retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { StoreDirectory } from './recorded-log.js';
 import { controlAt, importNothing, rel, WrittenLog } from './written-log.js';
+import { partsInSteps } from '../../helpers/store-parts.js';
 
 const RELATIONS = 40;
 const PAGE = { ...rel, fork: 0, blkno: 1 };

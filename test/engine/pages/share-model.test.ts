@@ -16,7 +16,7 @@ import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
 import { basePages, baseRowsInSteps, baseSlruPages } from '../../../src/engine/pages/upkeep/base.js';
-import { PageRebuild, partsInSteps } from '../../../src/engine/pages/upkeep/rebuild.js';
+import { PageRebuild } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { pointAgain, releasePoint, retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
@@ -26,6 +26,7 @@ import { ASKED, DATABASES, IS_LONG, optionsOf, Oracle, seedsOf } from './oracle.
 import { StoreDirectory } from './recorded-log.js';
 import { difference, pagesOf, stateOf } from './volume-state.js';
 import { importNothing } from './written-log.js';
+import { partsInSteps } from '../../helpers/store-parts.js';
 
 const VOLUMES_MAX = 5;
 const ROUNDS = IS_LONG ? 40 : 20;

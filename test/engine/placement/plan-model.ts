@@ -10,8 +10,9 @@ import {
   type Placement,
 } from '../../../src/engine/placement/placement.js';
 import type { PlanDisk, PlanMember } from '../../../src/engine/placement/plan-members.js';
-import { plan, type Plan } from '../../../src/engine/placement/plan.js';
+import { type Plan } from '../../../src/engine/placement/plan.js';
 import { DEFAULT_STRIPING, stripesOf, type Striping } from '../../../src/engine/placement/striping.js';
+import { plan } from '../../helpers/plan.js';
 
 export const MB = 2 ** 20;
 export const GB = 2 ** 30;

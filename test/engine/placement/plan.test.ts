@@ -5,10 +5,10 @@ import { allGroups, hasGroup, maskOf } from '../../../src/engine/placement/group
 import { namedNodes, nodesFrom } from '../../../src/engine/placement/placement.js';
 import { DeadTime } from '../../../src/engine/placement/plan-dead-time.js';
 import { sharesOf, zonesOf } from '../../../src/engine/placement/plan-shares.js';
-import { plan } from '../../../src/engine/placement/plan.js';
 import { THOROUGH } from '../../helpers/thorough.js';
 import { Random } from '../../chaos/random.js';
 import { disk, GB, HOUR_MS, MB, pgbenchBytes, PlanModel } from './plan-model.js';
+import { plan } from '../../helpers/plan.js';
 
 const ABC = ['a', 'b', 'c'];
 

@@ -17,7 +17,7 @@ export interface DatedFork {
 }
 
 export interface BaseContents {
-  /** As partsInSteps() lists them. */
+  /** As listPartsInSteps() lists them. */
   readonly parts: readonly RebuildStep[];
   readonly forks: readonly DatedFork[];
 }

@@ -64,15 +64,8 @@ const CURSOR_KEY = subKey(1);
 /** Rows written at a time. */
 const ROWS_PER_WRITE = 1000;
 
-/**
- * Lists the parts to copy: each range of SLRU pages and each fork that has pages, whole. Throws like
- * PageStore.readInSteps().
- */
-export function partsInSteps(store: PageStore, at: Lsn): Generator<void, RebuildStep[]> {
-  return store.readInSteps(at, 'the list of relations', (parts) => listInSteps(parts, at));
-}
-
-function* listInSteps({ forks, facts }: StoreParts, at: Lsn): Generator<void, RebuildStep[]> {
+/** Lists the parts to copy: each range of SLRU pages and each fork that has pages, whole. */
+export function* listPartsInSteps({ forks, facts }: StoreParts, at: Lsn): Generator<void, RebuildStep[]> {
   const parts = facts
     .allSlruPages(at)
     .flatMap(({ slru, ranges }) =>
@@ -88,12 +81,12 @@ function* listInSteps({ forks, facts }: StoreParts, at: Lsn): Generator<void, Re
 }
 
 /**
- * Like partsInSteps(), for a store that is being filled, and without the stripes that it leaves out. A cursor indexes
+ * Like listPartsInSteps(), for a store that is being filled, and without the stripes that it leaves out. A cursor indexes
  * this list.
  */
 function* heldPartsInSteps(store: PageStore, at: Lsn): Generator<void, RebuildStep[]> {
   const parts: RebuildStep[] = [];
-  for (const [i, part] of (yield* listInSteps(store.parts, at)).entries()) {
+  for (const [i, part] of (yield* listPartsInSteps(store.parts, at)).entries()) {
     if (part.kind === 'slru') parts.push(part);
     else
       for (const [first, count] of store.holdings.storedRanges(part.rel.relNumber, part.rel.fork, part.count))

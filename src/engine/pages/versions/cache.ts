@@ -28,10 +28,6 @@ export class PageCache {
 
   constructor(private readonly maxPages: number) {}
 
-  get size(): number {
-    return this.entries.size;
-  }
-
   /** Returns a zeroed buffer for a new page. It may be a buffer that an earlier read returned. */
   blank(): Buffer {
     const { spare } = this;
