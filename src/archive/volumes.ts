@@ -184,12 +184,8 @@ export async function readableFacts(store: ObjectStore, volumeId: string): Promi
   }
 }
 
-export async function firstObject(
-  store: ObjectStore,
-  prefix: string,
-  after?: string,
-): Promise<StoredObject | null> {
-  return (await firstPage(store, prefix, after))[0] ?? null;
+export async function firstObject(store: ObjectStore, prefix: string): Promise<StoredObject | null> {
+  return (await firstPage(store, prefix))[0] ?? null;
 }
 
 /** Skips empty pages, which a versioned bucket returns where many objects were deleted. */

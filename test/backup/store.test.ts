@@ -51,7 +51,6 @@ describe('with backup destinations,', () => {
       assert.deepEqual(await names('b/', 'b/10'), ['b/2']);
       assert.equal(await store.put('c', Buffer.from('other'), { ifAbsent: true }), false);
       assert.equal(String(await store.get('c')), '<c>');
-      assert.equal(String(await store.get('b/10', { begin: 1, end: 3 })), 'b/');
       await store.put('c', Buffer.from('other'));
       assert.equal((await store.head('c'))?.bytes, 5);
       await store.delete('c');

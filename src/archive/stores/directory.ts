@@ -57,17 +57,9 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  async get(name: string, range?: { begin: number; end: number }): Promise<Buffer> {
+  async get(name: string): Promise<Buffer> {
     try {
-      if (!range) return await fs.readFile(this.fileOf(name));
-      const handle = await fs.open(this.fileOf(name), 'r');
-      try {
-        const bytes = Buffer.alloc(range.end - range.begin);
-        const { bytesRead } = await handle.read(bytes, 0, bytes.length, range.begin);
-        return bytes.subarray(0, bytesRead);
-      } finally {
-        await handle.close();
-      }
+      return await fs.readFile(this.fileOf(name));
     } catch (err) {
       throw isAbsent(err) ? noObject(this.url, name) : this.failed(err, name);
     }

@@ -33,8 +33,8 @@ export interface ObjectStore {
    * false; a store without conditional writes replaces it. `checksum`: sha256() of the bytes, if the caller has it.
    */
   put(name: string, bytes: Buffer, options?: PutOptions): Promise<boolean>;
-  /** Throws BACKUP_NO_OBJECT. `range`: `end` is exclusive. */
-  get(name: string, range?: { begin: number; end: number }): Promise<Buffer>;
+  /** Throws BACKUP_NO_OBJECT. */
+  get(name: string): Promise<Buffer>;
   /** Null when the object does not exist. */
   head(name: string): Promise<StoredObject | null>;
   /** Lists the objects that begin with `prefix` and sort after `after`, by name, in pages. */
@@ -75,7 +75,7 @@ export function below(store: ObjectStore, directory: string): ObjectStore {
   return {
     url: `${store.url.replace(/\/$/, '')}/${directory}`,
     put: (name, bytes, options) => store.put(prefix + name, bytes, options),
-    get: (name, range) => store.get(prefix + name, range),
+    get: (name) => store.get(prefix + name),
     head: async (name) => {
       const found = await store.head(prefix + name);
       return found && own(found);

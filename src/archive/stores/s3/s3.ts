@@ -105,11 +105,10 @@ export class S3Store implements ObjectStore {
     return status !== 412;
   }
 
-  async get(name: string, range?: { begin: number; end: number }): Promise<Buffer> {
-    const headers: Record<string, string> = range ? { range: `bytes=${range.begin}-${range.end - 1}` } : {};
-    const { status, body } = await this.ask({ method: 'GET', name, headers }, [404]);
+  async get(name: string): Promise<Buffer> {
+    const { status, body } = await this.ask({ method: 'GET', name }, [404]);
     if (status === 404) throw this.absent(body, name);
-    return range && status === 200 ? body.subarray(range.begin, range.end) : body;
+    return body;
   }
 
   async head(name: string): Promise<StoredObject | null> {
