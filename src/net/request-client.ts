@@ -15,6 +15,7 @@ import type { NodeStatus } from './node-status.js';
 import { Deadline } from '../base/time/deadline.js';
 import type { Pace } from '../base/time/pace.js';
 import type { Of, Shape } from './wire.js';
+import type { PageKey } from '../engine/pages/types.js';
 
 interface Waiting {
   answer: m.Message<Shape>;
@@ -168,13 +169,8 @@ function closedHere(nodeId: string): DbError {
   return new DbError('NET_CLOSED', `the connection to node ${nodeId} was closed`);
 }
 
-export interface PageRun {
-  spcOid: number;
-  dbOid: number;
-  relNumber: number;
-  fork: number;
-  /** First block. */
-  blkno: number;
+/** Consecutive pages, from `blkno` on. */
+export interface PageRun extends PageKey {
   count: number;
   /** As of this LSN: the node waits until it has applied that far. */
   lsn: Lsn;

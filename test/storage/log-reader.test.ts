@@ -5,11 +5,11 @@ import { appendRecord } from '../../src/engine/control/append.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { MAJORS } from '../../src/engine/majors.js';
-import type { PageReader } from '../../src/engine/pages/types.js';
 import { Rmgr } from '../../src/engine/wal/types.js';
 import { CommittedLogReader } from '../../src/storage/volume/log/log-reader.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { controlAt, START } from '../engine/pages/written-log.js';
+import type { PageStore } from '../../src/engine/pages/store.js';
 
 const COMMIT_WITH_INFO = 0x80;
 const HAS_DROPPED_STATISTICS = 1 << 8;
@@ -55,7 +55,7 @@ describe("the control state from a node's WAL", () => {
       horizon: at,
       appliedLsn: upgraded.lsn,
       controlSnapshot: (asOf: Lsn) => (asOf < upgraded.lsn ? { lsn: at, state } : upgraded),
-    } as PageReader;
+    } as PageStore;
     const dir = path.join(directory.root, 'upgraded');
     const log = await LogStore.create(dir, { volumeId: 'v', nodeId: 'n' }, at, [{ epoch: 0, startLsn: at }]);
     try {

@@ -58,20 +58,7 @@ import { REMOVED } from './rocksdb/binding.js';
 import { Rocks, type RocksBatch } from './rows/rocks.js';
 import { CommitTimes } from './rows/times.js';
 import { Unfetched } from './rows/unfetched.js';
-import {
-  newCounters,
-  type BaseImport,
-  type CoalescePolicy,
-  type ControlSnapshot,
-  type DataDirManifest,
-  type PackedManifest,
-  type PageKey,
-  type PageReader,
-  type PageStoreOptions,
-  type PageStoreStats,
-  type ReplayPolicy,
-  type VersionInfo,
-} from './types.js';
+import { Counters, type BaseImport, type CoalescePolicy, type ControlSnapshot, type DataDirManifest, type PackedManifest, type PageKey, type PageStoreOptions, type PageStoreStats, type ReplayPolicy, type VersionInfo } from './types.js';
 import type { SlruName } from '../page/slru.js';
 
 const MIB = 1024 * 1024;
@@ -93,7 +80,7 @@ export interface PooledRead {
   readonly versions: Lsn[];
 }
 
-export class PageStore implements PageReader {
+export class PageStore {
   private readonly major: { at: Lsn; version?: number | undefined } = { at: INVALID_LSN };
   /** Counts resets and reopenings of the store. */
   replacements = 0;
@@ -153,7 +140,7 @@ export class PageStore implements PageReader {
     try {
       checkFormat(db);
       await db.hasAllFiles();
-      const counters = newCounters();
+      const counters = new Counters();
       const cache = new PageCache(options.pageCachePages ?? 4096);
       const changes = new ChangeList();
       const redo = options.redoContext ?? { walLogHints: false, checksums: false };
@@ -173,7 +160,7 @@ export class PageStore implements PageReader {
         times: new CommitTimes(db),
         cache,
         builder: new PageBuilder(db, cache, redo, counters, elsewhere, 'builder'),
-        uncached: new PageBuilder(db, new PageCache(0), redo, newCounters(), elsewhere, 'uncached'),
+        uncached: new PageBuilder(db, new PageCache(0), redo, new Counters(), elsewhere, 'uncached'),
         points: new Points(db),
         ...elsewhere,
         names: pool && new PageNames(pool, new LastChanges(), { db, forks, origin, holdings }, applied),
@@ -196,6 +183,7 @@ export class PageStore implements PageReader {
     return this.parts.db.dir;
   }
 
+  /** End of the last record that has been ingested; 0 in an empty store. */
   get appliedLsn(): Lsn {
     return this.marker.appliedLsn;
   }
@@ -209,6 +197,7 @@ export class PageStore implements PageReader {
     return Math.max(this.appliedLsn, Math.min(this.former, this.flushed.appliedLsn + unflushedMax)) as Lsn;
   }
 
+  /** Start of the last record that has been ingested; 0 if unknown. */
   get lastRecordLsn(): Lsn {
     return this.marker.lastRecordLsn;
   }
@@ -275,10 +264,16 @@ export class PageStore implements PageReader {
     return { ...this.parts.counters };
   }
 
+  /**
+   * 8192 bytes, the caller's own copy. Zeros for a block that was never logged or lies beyond the relation's
+   * size. Throws PAGE_NOT_APPLIED when lsn > appliedLsn, PAGE_NO_RELATION when the fork does not exist at
+   * lsn, PAGE_NOT_HERE when the store does not hold the page's group, REDO_* on damage.
+   */
   getPage(key: PageKey, lsn: Lsn): Buffer {
     return this.getPages(key, key.fork, key.blkno, 1, lsn);
   }
 
+  /** `count` consecutive pages in one buffer, in `given` if there is one; errors as getPage. */
   getPages(
     rel: RelFileLocator,
     fork: number,
@@ -371,12 +366,14 @@ export class PageStore implements PageReader {
     return out;
   }
 
+  /** Blocks of a fork, null if it does not exist. Throws PAGE_NOT_APPLIED. */
   relationSize(rel: RelFileLocator, fork: number, lsn: Lsn): number | null {
     this.assertApplied(lsn);
     if (this.isPast(lsn)) return sizeBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
     return this.parts.forks.asOf(rel, fork, lsn)?.nblocks ?? null;
   }
 
+  /** 8192 bytes, or null if the page does not exist at lsn (never written, or truncated). */
   getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null {
     this.assertApplied(lsn);
     const key = this.slruKey.setPage(slru, pageno);
@@ -390,6 +387,10 @@ export class PageStore implements PageReader {
     return Buffer.from(page as Buffer);
   }
 
+  /**
+   * The newest control state at or before lsn, null if there is none. One is kept at the end of each ingested
+   * batch: for an LSN inside a batch, fold the records between snapshot and lsn from the WAL over it.
+   */
   controlSnapshot(lsn: Lsn): ControlSnapshot | null {
     const fact = this.partsAsOf(lsn, 'the control state').facts.get(FactClass.control, EMPTY_ID, lsn);
     return fact && { lsn: fact.since, state: JSON.parse(fact.data.toString()) as ControlState };
@@ -407,12 +408,17 @@ export class PageStore implements PageReader {
     return { ...manifest, relations: unpackForks(manifest.relations) };
   }
 
+  /** Like manifest(), in steps of at most a few milliseconds, between which other work can run. */
   manifestInSteps(lsn: Lsn, hasRelations = true): Generator<void, PackedManifest> {
     return this.readInSteps(lsn, RELATIONS, (parts) =>
       readManifest(parts, lsn, hasRelations ? () => this.appliedLsn : null),
     );
   }
 
+  /**
+   * Packed forks of one database in one tablespace, also in steps. An LSN before the horizon is accepted if
+   * nothing has changed there since. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC.
+   */
   *relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
     const { kept } = this;
     if (!this.isPast(lsn))
@@ -470,6 +476,7 @@ export class PageStore implements PageReader {
     };
   }
 
+  /** Newest first, from lsn back to the version that the page at lsn is built from. */
   versions(key: PageKey, lsn: Lsn): VersionInfo[] {
     const { builder } = this.partsAsOf(lsn, 'a version chain');
     const fork = this.forkAt(key, key.fork, lsn);

@@ -183,90 +183,25 @@ export interface BaseImport {
 }
 
 /** Counters for metrics; all since open. */
-export interface PageStoreStats {
-  readonly recordsIngested: number;
-  readonly batchesWritten: number;
-  readonly versionsWritten: number;
-  readonly imagesCoalesced: number;
+export class Counters {
+  recordsIngested = 0;
+  batchesWritten = 0;
+  versionsWritten = 0;
+  imagesCoalesced = 0;
   /** Pages whose chain is over the threshold and waits for an image. */
-  readonly coalesceBacklog: number;
+  coalesceBacklog = 0;
   /** Pages that could not be rebuilt when an image was due; reading them fails with the reason. */
-  readonly coalesceFailures: number;
-  readonly pagesRead: number;
-  readonly pageCacheHits: number;
-  readonly deltasApplied: number;
+  coalesceFailures = 0;
+  pagesRead = 0;
+  pageCacheHits = 0;
+  deltasApplied = 0;
   /**
    * Deltas for a page that was never written (xlogutils' invalid page); legal only if it is dropped or
    * truncated later.
    */
-  readonly deltasWithoutPage: number;
+  deltasWithoutPage = 0;
   /** Files in the WAL that were rejected for a wrong authentication code. */
-  readonly filesRefused: number;
+  filesRefused = 0;
 }
 
-/**
- * Reading pages and metadata at an LSN, as the storage daemon and the tools use it. All calls are
- * synchronous.
- */
-export interface PageReader {
-  /** End of the last record that has been ingested; 0 in an empty store. */
-  readonly appliedLsn: Lsn;
-  /** Start of that record, 0 if unknown. */
-  readonly lastRecordLsn: Lsn;
-  /** History before it is gone. */
-  readonly horizon: Lsn;
-  /**
-   * 8192 bytes, the caller's own copy. Zeros for a block that was never logged or lies beyond the relation's
-   * size. Throws PAGE_NOT_APPLIED when lsn > appliedLsn, PAGE_NO_RELATION when the fork does not exist at
-   * lsn, PAGE_NOT_HERE when the store does not hold the page's group, REDO_* on damage.
-   */
-  getPage(key: PageKey, lsn: Lsn): Buffer;
-  /** `count` consecutive pages in one buffer, in `out` if that is given; errors as getPage. */
-  getPages(
-    rel: RelFileLocator,
-    fork: number,
-    first: number,
-    count: number,
-    lsn: Lsn,
-
-    out?: Buffer,
-  ): Buffer;
-  /** Blocks of a fork, null if it does not exist. Throws PAGE_NOT_APPLIED. */
-  relationSize(rel: RelFileLocator, fork: number, lsn: Lsn): number | null;
-  /** 8192 bytes, or null if the page does not exist at lsn (never written, or truncated). */
-  getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null;
-  /**
-   * The newest control state at or before lsn, null if there is none. One is kept at the end of each ingested
-   * batch: for an LSN inside a batch, fold the records between snapshot and lsn from the WAL over it.
-   */
-  controlSnapshot(lsn: Lsn): ControlSnapshot | null;
-  manifest(lsn: Lsn): DataDirManifest;
-  /** Like manifest(), in steps of at most a few milliseconds, between which other work can run. */
-  manifestInSteps(lsn: Lsn, hasRelations?: boolean): Generator<void, PackedManifest>;
-  /**
-   * Packed forks of one database in one tablespace, also in steps. An LSN before the horizon is accepted if
-   * nothing has changed there since. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC.
-   */
-  relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer>;
-  /** Newest first, from lsn back to the version that the page at lsn is built from. */
-  versions(key: PageKey, lsn: Lsn): VersionInfo[];
-}
-
-/** The writable form of the statistics, for the store's parts. */
-export type Counters = { -readonly [K in keyof PageStoreStats]: PageStoreStats[K] };
-
-export function newCounters(): Counters {
-  return {
-    recordsIngested: 0,
-    batchesWritten: 0,
-    versionsWritten: 0,
-    imagesCoalesced: 0,
-    coalesceBacklog: 0,
-    coalesceFailures: 0,
-    pagesRead: 0,
-    pageCacheHits: 0,
-    deltasApplied: 0,
-    deltasWithoutPage: 0,
-    filesRefused: 0,
-  };
-}
+export type PageStoreStats = Readonly<Counters>;

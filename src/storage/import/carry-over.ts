@@ -4,15 +4,10 @@
 import { nextStamp } from '../../archive/settings.js';
 import { Identity } from '../identity.js';
 import { loadBackupSettings, saveBackupSettings } from '../volume/archive/backup-service.js';
-
-export interface NodeDirectory {
-  readonly dir: string;
-  readonly nodeId: string;
-  readonly volumeId: string;
-}
+import type { NodeAt } from '../wal-directory.js';
 
 /** Copies the history window and the backup settings. Throws NODE_*. */
-export function carryOver(from: NodeDirectory, to: NodeDirectory): void {
+export function carryOver(from: NodeAt, to: NodeAt): void {
   const before = Identity.open(from.dir, from);
   const after = Identity.open(to.dir, to);
   try {

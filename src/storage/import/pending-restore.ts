@@ -8,22 +8,17 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, isAbsent } from '../../base/errors.js';
-import type { Lsn } from '../../engine/lsn.js';
 import { parsePlacement, type Placement } from '../../engine/placement/placement.js';
 import { replaceFileNow } from '../../base/replace-file.js';
+import type { RestoreEnd } from './restore-node.js';
 
 export interface PendingRestore {
   /** The volume's directory in the backup store. Each host reads it with its own credentials. */
   readonly url: string;
   /** The id of the base backup. */
   readonly base: string;
-  /** See RestoreEnd; `newWal` is in base64. */
-  readonly end: {
-    readonly lsn: Lsn;
-    readonly timeline: number;
-    readonly newWal: string;
-    readonly lastMarkedLsn: Lsn;
-  };
+  /** `newWal` is in base64. */
+  readonly end: Omit<RestoreEnd, 'newWal'> & { readonly newWal: string };
   /** The nodes fetch their pages after they have started. */
   readonly isInstant?: true;
   /** The cluster's first placement. */

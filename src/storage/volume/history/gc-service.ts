@@ -10,7 +10,6 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import { StepSize } from '../../../engine/pages/rocksdb/step-size.js';
 import type { PageStore } from '../../../engine/pages/store.js';
-import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector, STEP_KEYS } from '../../../engine/pages/upkeep/garbage-collector.js';
 import { modeOf } from '../../../engine/quorum/index.js';
@@ -635,7 +634,7 @@ export class LogRetention {
  */
 export interface StartHorizonParts {
   readonly log: Pick<LogStore, 'startLsn'>;
-  readonly pages: Pick<PageReader, 'horizon' | 'appliedLsn' | 'controlSnapshot'>;
+  readonly pages: Pick<PageStore, 'horizon' | 'appliedLsn' | 'controlSnapshot'>;
   readonly times: Pick<LogTimes, 'neededFrom' | 'begun'>;
 }
 

@@ -14,7 +14,6 @@ import { formatMicros, IN_BACKUPS, type Moment } from '../../../engine/moment.js
 import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
 import { StateEnd } from '../../../engine/pages/effects/record-times.js';
 import type { PageStore } from '../../../engine/pages/store.js';
-import type { PageReader } from '../../../engine/pages/types.js';
 import { LsnSamples } from '../../../engine/pages/upkeep/retention.js';
 import { pageHeaderSize } from '../../../engine/wal/page-header.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
@@ -24,7 +23,7 @@ import { firstWithLog } from './start-log.js';
 import { SAMPLE_BYTES, shiftAfter, TransactionEnds, type RecordEnd, type TimeSample } from '../../../engine/pages/rows/times.js';
 
 export interface MomentParts {
-  readonly pages: PageReader & Pick<PageStore, 'watchReopening'>;
+  readonly pages: PageStore;
   readonly times: LogTimes;
   /** The start of the history that computes can start in. */
   horizon(): Lsn;

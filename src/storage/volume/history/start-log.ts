@@ -1,9 +1,9 @@
 /** The WAL that a start in the history needs. */
 import { lastSegmentAt } from '../../../engine/control/state.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
-import type { PageReader } from '../../../engine/pages/types.js';
+import type { PageStore } from '../../../engine/pages/store.js';
 
-type Pages = Pick<PageReader, 'appliedLsn' | 'controlSnapshot'>;
+type Pages = Pick<PageStore, 'appliedLsn' | 'controlSnapshot'>;
 
 /** Returns the WAL that a start at `at` needs: from the control state kept before it on, in whole WAL segments. */
 export function logOfStart(pages: Pages, at: Lsn): Lsn {

@@ -10,13 +10,14 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
-import type { ControlSnapshot, PageReader } from '../../../engine/pages/types.js';
+import type { ControlSnapshot } from '../../../engine/pages/types.js';
 import { historyUpTo } from '../../../engine/quorum/history.js';
 import type { EpochHistory } from '../../../engine/quorum/types.js';
 import { isUnusedPage, pageHeaderSize, parsePageHeader } from '../../../engine/wal/page-header.js';
 import { WalStreamDecoder } from '../../../engine/wal/stream.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import { LsnWaiters } from '../pages/ingest-loop.js';
+import type { PageStore } from '../../../engine/pages/store.js';
 
 const READ_BYTES = 1024 * 1024;
 /** Records decoded before other work gets its turn. */
@@ -34,7 +35,7 @@ export interface LogTail {
 export class CommittedLogReader {
   constructor(
     private readonly log: LogStore,
-    private readonly pages: PageReader,
+    private readonly pages: PageStore,
   ) {}
 
   /**

@@ -12,7 +12,6 @@ import { majorOf } from '../../../engine/majors.js';
 import { Ingester, type PutRecords } from '../../../engine/pages/ingest.js';
 import type { NotFetched } from '../../../engine/pages/rows/unfetched.js';
 import type { PageStore } from '../../../engine/pages/store.js';
-import type { PageReader } from '../../../engine/pages/types.js';
 import { LiveVerifier } from '../../../engine/verify/index.js';
 import { WalStreamDecoder } from '../../../engine/wal/stream.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
@@ -128,7 +127,7 @@ export class IngestLoop {
 
   constructor(
     private readonly log: LogStore,
-    private readonly pages: PageReader,
+    private readonly pages: PageStore,
     private readonly ingester: Ingester,
     private readonly options: IngestOptions,
     private readonly logger: Logger,

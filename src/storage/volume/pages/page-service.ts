@@ -30,19 +30,14 @@ import type { IngestLoop } from './ingest-loop.js';
 import { PageRuns, SHORT_PAGES, TURN_MS, type UsePages } from './page-runs.js';
 import type { Prefetcher } from './prefetch/prefetcher.js';
 import type { ReadCost } from './read-cost.js';
+import type { PageRun } from '../../../net/storage-client.js';
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
 /** A timer takes at least a millisecond, so short steps share a rest. */
 const REST_MS_MIN = 2;
 
-interface ForkAt {
-  spcOid: number;
-  dbOid: number;
-  relNumber: number;
-  fork: number;
-  lsn: Lsn;
-}
+type ForkAt = Omit<PageRun, 'blkno' | 'count'>;
 
 /**
  * Pages and metadata at an LSN. Every call waits, for a bounded time, until the node has applied that far.
@@ -69,7 +64,7 @@ export class PageService {
    * `use` has not been called yet.
    */
   getPages(
-    run: ForkAt & { blkno: number; count: number },
+    run: PageRun,
     makesImages: boolean,
     use: UsePages,
     cost?: ReadCost,
@@ -181,21 +176,21 @@ export class PageService {
 /** Numbers of pages are 32 bits long. */
 const PAGE_NUMBERS = 2 ** 32;
 
-function checkRange(first: number, count: number): void {
+function checkCount(count: number): void {
   if (count < 1 || count > PAGES_MAX)
     throw new DbError(
       'USAGE_PAGE_COUNT',
       `${count} pages requested at once; the allowed range is 1 to ${PAGES_MAX}`,
     );
+}
+
+function checkRange(first: number, count: number): void {
+  checkCount(count);
   if (first + count > PAGE_NUMBERS)
     throw new DbError('USAGE_PAGE_COUNT', `there are no ${count} pages from page ${first} on`);
 }
 
-interface Run {
-  blkno: number;
-  count: number;
-  lsn: Lsn;
-}
+type Run = Pick<PageRun, 'blkno' | 'count' | 'lsn'>;
 
 /**
  * Serves the state that a peer is rebuilt from. Every call waits, for a bounded time, until the node has
@@ -220,7 +215,7 @@ export class BaseService {
 
   /** `known`: versions of the run's pages that need not be sent; see basePages(). */
   relation(
-    run: Run & { spcOid: number; dbOid: number; relNumber: number; fork: number },
+    run: PageRun,
     known: readonly Lsn[] = [],
   ): Promise<BaseImage[]> {
     const { pages, prefetcher } = this;
@@ -262,11 +257,7 @@ export class BaseService {
     run: Run,
     build: (first: number, count: number) => BaseImage[] | Promise<BaseImage[]>,
   ): Promise<BaseImage[]> {
-    if (run.count < 1 || run.count > PAGES_MAX)
-      throw new DbError(
-        'USAGE_PAGE_COUNT',
-        `${run.count} pages requested at once; the allowed range is 1 to ${PAGES_MAX}`,
-      );
+    checkCount(run.count);
     await this.ingest.waitApplied(run.lsn, this.waitMs);
     const images: BaseImage[] = [];
     for (let done = 0; done < run.count; done += PAGES_PER_TURN) {
