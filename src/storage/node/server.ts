@@ -2,13 +2,7 @@
  * A storage node's two ports: one for its protocol and HTTP, and an optional one for /metrics and /healthz
  * alone.
  */
-import {
-  createServer,
-  type IncomingMessage,
-  type RequestListener,
-  type Server,
-  type ServerResponse,
-} from 'node:http';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { DbError, errorMessage } from '../../base/errors.js';
@@ -42,7 +36,8 @@ export class NodeServer {
   /** Connections that failed to authenticate, or to speak the protocol. */
   refused = 0;
   private readonly server: FrameServer;
-  private readonly httpPort: HttpPort;
+  /** /metrics and /healthz on a loopback port of their own, for health checks and collectors without a certificate. */
+  private readonly metricsServer: Server;
 
   constructor(
     private readonly parts: NodeServerParts,
@@ -70,63 +65,55 @@ export class NodeServer {
       onTlsProblem: (err) =>
         logger.error({ err }, `the renewed certificate is not used: ${errorMessage(err)}`),
     });
-    this.httpPort = new HttpPort((request, response) => this.http(request, response));
+    const limits = { headersTimeout: 5000, requestTimeout: 5000, connectionsCheckingInterval: 1000 };
+    this.metricsServer = createServer(limits, (request, response) => this.http(request, response));
+    this.metricsServer.maxConnections = 64;
   }
 
-  /** Returns the port. Throws NET_PORT_IN_USE. */
+  /** Returns the port. Throws NET_PORT_IN_USE, NET_LISTEN. */
   async listen(): Promise<number> {
     const port = await this.server.listen();
     const { metricsPort, metricsHost } = this.parts.config;
-    if (metricsPort !== null) await this.httpPort.listen(metricsPort, metricsHost);
+    if (metricsPort !== null) await listenOn(this.metricsServer, { port: metricsPort, host: metricsHost }, (cause) => {
+      const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
+      return new DbError(code, `metrics port ${metricsPort}: ${cause.message}`, { reaction: 'usage', cause });
+    });
     return port;
   }
 
   /** Stops accepting connections; the open ones stay. */
   drain(): void {
     this.server.drain();
-    this.httpPort.close();
+    this.metricsServer.close();
+    this.metricsServer.closeAllConnections();
   }
 
   closeAll(): Promise<void> {
     return this.server.closeAll();
   }
 
-  private http(request: IncomingMessage, response: ServerResponse): void {
-    serveHttp(
-      request,
-      response,
-      { metrics: this.parts.metrics(), status: () => this.parts.status() },
-      this.logger,
-    );
-  }
-}
-
 /**
  * GET /metrics (Prometheus text) and GET /healthz: 200 while the node serves, also when it does less than it
  * should ("degraded", with the reasons); 503 while it stops or cannot write.
  */
-function serveHttp(
-  request: IncomingMessage,
-  response: ServerResponse,
-  node: { metrics: Registry; status(): NodeStatus },
-  logger: Logger,
-): void {
+private http(request: IncomingMessage, response: ServerResponse): void {
+const metrics = this.parts.metrics();
   const url = request.url?.split('?')[0];
   if (request.method !== 'GET' || (url !== '/metrics' && url !== '/healthz')) {
     response.writeHead(404, { 'content-type': 'text/plain' }).end('GET /metrics or /healthz\n');
     return;
   }
   if (url === '/metrics') {
-    metricsPage(node.metrics).then(
-      (text) => response.writeHead(200, { 'content-type': node.metrics.contentType }).end(text),
+    metricsPage(metrics).then(
+      (text) => response.writeHead(200, { 'content-type': metrics.contentType }).end(text),
       (err: unknown) => {
-        logger.error({ err }, 'metrics failed');
+        this.logger.error({ err }, 'metrics failed');
         response.writeHead(500).end();
       },
     );
     return;
   }
-  const status = node.status();
+  const status = this.parts.status();
   const { id, state, voter, learnerReason, ingestError, writeError, disk } = status;
   const problems = nodeProblems(status);
   const health = nodeHealth(problems);
@@ -137,30 +124,4 @@ function serveHttp(
       `${jsonWithDirectoryNames(JSON.stringify({ status: health, reasons, id, state, voter, learnerReason, ingestError, writeError, disk }))}\n`,
     );
 }
-
-/**
- * /metrics and /healthz on a loopback port of their own, for health checks and collectors without a
- * certificate.
- */
-class HttpPort {
-  private readonly server: Server;
-
-  constructor(listener: RequestListener) {
-    const limits = { headersTimeout: 5000, requestTimeout: 5000, connectionsCheckingInterval: 1000 };
-    this.server = createServer(limits, listener);
-    this.server.maxConnections = 64;
-  }
-
-  /** Throws NET_PORT_IN_USE, NET_LISTEN. */
-  async listen(port: number, host: string): Promise<void> {
-    await listenOn(this.server, { port, host }, (cause) => {
-      const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
-      return new DbError(code, `metrics port ${port}: ${cause.message}`, { reaction: 'usage', cause });
-    });
-  }
-
-  close(): void {
-    this.server.close();
-    this.server.closeAllConnections();
-  }
 }
