@@ -17,7 +17,11 @@ import { PageStore } from '../../src/engine/pages/store.js';
 import type { DataDirManifest } from '../../src/engine/pages/types.js';
 import { crc32c } from '../../src/engine/wal/crc32c.js';
 import { buildDirectory } from '../../src/storage/import/build-directory.js';
-import { openSourceCluster, type ImportProgress, type ImportResult } from '../../src/storage/import/import.js';
+import {
+  openSourceCluster,
+  type ImportProgress,
+  type ImportResult,
+} from '../../src/storage/import/import.js';
 import { readSlrus } from '../engine/control/fold.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { useDirectory } from '../helpers/fixture.js';

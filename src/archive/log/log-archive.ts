@@ -161,7 +161,7 @@ export class LogArchive {
     if (!this.isDue(nowMs, tailMs)) return false;
     const { piece, replaced, written } = this.pieces.next(this.reached, end);
     const bytes = await this.source.read(piece.begin, piece.end);
-    await this.store.write(this.pieceName(begin, piece), bytes, { ifAbsent: true });
+    await this.store.write(pieceName(begin, piece, this.form), bytes, { ifAbsent: true });
     written();
     this.reached = end;
     this.pushedMs = nowMs;
@@ -185,7 +185,7 @@ export class LogArchive {
       const next = lsn(begin + form.segmentSize);
       const stretch = { begin, end: lsn(Math.min(next, reached)) };
       if (begin >= source.begin()) {
-        const name = next <= reached ? walName(begin, form) : this.pieceName(begin, stretch);
+        const name = next <= reached ? walName(begin, form) : pieceName(begin, stretch, this.form);
         await store.write(name, await source.read(begin, stretch.end));
         written.push(stretch);
       }
@@ -233,11 +233,7 @@ export class LogArchive {
    * their segment.
    */
   private async remove(segment: Lsn, pieces: readonly Stretch[]): Promise<void> {
-    for (const piece of pieces) await this.store.delete(this.pieceName(segment, piece));
-  }
-
-  private pieceName(segment: Lsn, piece: Stretch): string {
-    return `${TAIL}${segmentName(segment, this.form)}/${stretchName(piece)}`;
+    for (const piece of pieces) await this.store.delete(pieceName(segment, piece, this.form));
   }
 
   /** The first segment whose beginning this node has. */
@@ -480,9 +476,12 @@ export class ArchivedLog {
         'BACKUP_LOG_GONE',
         `the archived WAL ends at ${formatLsn(this.end)}, before ${formatLsn(at)}`,
       );
-    const name = `${TAIL}${segmentName(at, this.form)}/${stretchName(piece)}`;
-    return this.readObject(name, at - piece.begin);
+    return this.readObject(pieceName(at, piece, this.form), at - piece.begin);
   }
+}
+
+function pieceName(segment: Lsn, piece: Stretch, form: SegmentForm): string {
+  return `${TAIL}${segmentName(segment, form)}/${stretchName(piece)}`;
 }
 
 /** Pieces of the segment that begins at `segment`. */

@@ -58,7 +58,19 @@ import { REMOVED } from './rocksdb/binding.js';
 import { Rocks, type RocksBatch } from './rows/rocks.js';
 import { CommitTimes } from './rows/times.js';
 import { Unfetched } from './rows/unfetched.js';
-import { Counters, type BaseImport, type CoalescePolicy, type ControlSnapshot, type DataDirManifest, type PackedManifest, type PageKey, type PageStoreOptions, type PageStoreStats, type ReplayPolicy, type VersionInfo } from './types.js';
+import {
+  Counters,
+  type BaseImport,
+  type CoalescePolicy,
+  type ControlSnapshot,
+  type DataDirManifest,
+  type PackedManifest,
+  type PageKey,
+  type PageStoreOptions,
+  type PageStoreStats,
+  type ReplayPolicy,
+  type VersionInfo,
+} from './types.js';
 import type { SlruName } from '../page/slru.js';
 
 const MIB = 1024 * 1024;

@@ -9,6 +9,14 @@ export { checkStep, parseConfiguration, quorumOf, sameConfiguration, votersOf } 
 export { commonPoint, formatHistory } from './history.js';
 export { hasModes, modeOf, modeSince, newestMode } from './mode.js';
 export { Acceptor } from './acceptor.js';
-export type { AcceptorState, AppendStep, IdentityRecord, LogPosition, LogState, PromiseStep, StartEpochStep } from './steps.js';
+export type {
+  AcceptorState,
+  AppendStep,
+  IdentityRecord,
+  LogPosition,
+  LogState,
+  PromiseStep,
+  StartEpochStep,
+} from './steps.js';
 export { WriterCore } from './writer.js';
 export type { Donor, NodeProgress, WriterPhase } from './writer.js';

@@ -23,7 +23,6 @@ import { B0, B1, B2, formedOp } from './record-form.js';
 import { redoError, type PageRedo, type RmgrTable } from './types.js';
 import { INVALID_BLOCK } from '../page/constants.js';
 
-
 /** xl_brin_createidx { pagesPerRange u32, version u16 }. Block 0: the metapage. */
 const redoCreateIndex: PageRedo = (page, rec) =>
   brinMetaInit(page, rec.mainData.readUInt32LE(0), rec.mainData.readUInt16LE(4));

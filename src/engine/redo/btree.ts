@@ -21,7 +21,6 @@ import { redoDedup, redoSplitLeft, redoSplitRight } from './btree-split.js';
 import { B0, B1, B2, B3, B4, formedOp, type RecordForm } from './record-form.js';
 import { noPageEffect, redoError, type PageRedo, type RmgrTable } from './types.js';
 
-
 /**
  * btree_xlog_insert: xl_btree_insert { offnum u16 }. Blocks: 0 the page, its data the tuple; 1 the child
  * whose split the new downlink completes; 2 the metapage.

@@ -33,7 +33,6 @@ import { clearIncompleteSplit, expectDataPage, expectKind } from './gin-pages.js
 import { B0, B1, B2, B3, formedOp, type RecordForm } from './record-form.js';
 import { redoError, type PageRedo, type RmgrTable } from './types.js';
 
-
 /** Flags of INSERT and SPLIT. */
 const INSERT_ISDATA = 0x1;
 const INSERT_ISLEAF = 0x2;

@@ -16,7 +16,6 @@ import { appendTuples, checkPageSplit, clearFollowRight, redoPageSplit, tupleEnd
 import { B0, B1, formedOp, type RecordForm } from './record-form.js';
 import { noPageEffect, redoError, type PageRedo, type RmgrTable } from './types.js';
 
-
 /**
  * gistxlogPageUpdate { ntodelete u16, ntoinsert u16 }. Blocks: 0 the page, its data u16[ntodelete] items to
  * remove and then ntoinsert tuples; 1 the left half of a split that the new downlink completes.

@@ -33,7 +33,6 @@ import { B0, B1, B2, B3, B4 } from './record-form.js';
 import { redoError, type PageRedo, type RmgrTable } from './types.js';
 import { INVALID_BLOCK } from '../page/constants.js';
 
-
 /**
  * xl_hash_init_meta_page { num_tuples f64, procid u32, ffactor u16 }. Block 0: the metapage, of the main or
  * the init fork.

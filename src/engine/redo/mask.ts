@@ -20,7 +20,15 @@ import {
 import { itemCount, itemFlags, itemLength, itemOffset, LP_NORMAL } from '../page/items.js';
 import { Rmgr } from '../wal/types.js';
 import { maskGeneric } from './no-effect.js';
-import { maskBrin, maskBtree, maskGist, maskHash, maskHintBits, maskLsnAndChecksum, maskUnusedSpace } from './masks.js';
+import {
+  maskBrin,
+  maskBtree,
+  maskGist,
+  maskHash,
+  maskHintBits,
+  maskLsnAndChecksum,
+  maskUnusedSpace,
+} from './masks.js';
 import { maskSpgist } from './spgist.js';
 import { maskGin } from './gin-pages.js';
 

@@ -308,7 +308,6 @@ async function fill(handle: fs.FileHandle, buffer: Buffer, position: number): Pr
   return have;
 }
 
-
 /**
  * Creates the directories of new storage nodes, with one pass over a cleanly stopped data directory: pages and WAL as
  * of its last checkpoint, and an identity that has promised nothing. With a placement, each keeps only its share of

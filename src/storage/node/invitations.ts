@@ -3,6 +3,7 @@
  * only, each given up once. A restarted node has none, but the token's other nodes do (guests.ts).
  */
 import { DbError } from '../../base/errors.js';
+import type { PeerConfig } from '../config.js';
 
 const INVITATIONS_MAX = 64;
 const TTL_MS_MAX = 7 * 24 * 3_600_000;
@@ -10,11 +11,7 @@ const TTL_MS_MAX = 7 * 24 * 3_600_000;
 /** An offer whose id ends with this lists the nodes that are about to get the invitation. */
 export const HOLDERS_SUFFIX = '/holders';
 
-export interface Holder {
-  readonly id: string;
-  readonly host: string;
-  readonly port: number;
-}
+export type Holder = Readonly<PeerConfig>;
 
 interface Offered {
   /** Null while only its holders are known. */

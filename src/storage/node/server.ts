@@ -74,10 +74,14 @@ export class NodeServer {
   async listen(): Promise<number> {
     const port = await this.server.listen();
     const { metricsPort, metricsHost } = this.parts.config;
-    if (metricsPort !== null) await listenOn(this.metricsServer, { port: metricsPort, host: metricsHost }, (cause) => {
-      const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
-      return new DbError(code, `metrics port ${metricsPort}: ${cause.message}`, { reaction: 'usage', cause });
-    });
+    if (metricsPort !== null)
+      await listenOn(this.metricsServer, { port: metricsPort, host: metricsHost }, (cause) => {
+        const code = cause.code === 'EADDRINUSE' ? 'NET_PORT_IN_USE' : 'NET_LISTEN';
+        return new DbError(code, `metrics port ${metricsPort}: ${cause.message}`, {
+          reaction: 'usage',
+          cause,
+        });
+      });
     return port;
   }
 
@@ -92,36 +96,36 @@ export class NodeServer {
     return this.server.closeAll();
   }
 
-/**
- * GET /metrics (Prometheus text) and GET /healthz: 200 while the node serves, also when it does less than it
- * should ("degraded", with the reasons); 503 while it stops or cannot write.
- */
-private http(request: IncomingMessage, response: ServerResponse): void {
-const metrics = this.parts.metrics();
-  const url = request.url?.split('?')[0];
-  if (request.method !== 'GET' || (url !== '/metrics' && url !== '/healthz')) {
-    response.writeHead(404, { 'content-type': 'text/plain' }).end('GET /metrics or /healthz\n');
-    return;
+  /**
+   * GET /metrics (Prometheus text) and GET /healthz: 200 while the node serves, also when it does less than it
+   * should ("degraded", with the reasons); 503 while it stops or cannot write.
+   */
+  private http(request: IncomingMessage, response: ServerResponse): void {
+    const metrics = this.parts.metrics();
+    const url = request.url?.split('?')[0];
+    if (request.method !== 'GET' || (url !== '/metrics' && url !== '/healthz')) {
+      response.writeHead(404, { 'content-type': 'text/plain' }).end('GET /metrics or /healthz\n');
+      return;
+    }
+    if (url === '/metrics') {
+      metricsPage(metrics).then(
+        (text) => response.writeHead(200, { 'content-type': metrics.contentType }).end(text),
+        (err: unknown) => {
+          this.logger.error({ err }, 'metrics failed');
+          response.writeHead(500).end();
+        },
+      );
+      return;
+    }
+    const status = this.parts.status();
+    const { id, state, voter, learnerReason, ingestError, writeError, disk } = status;
+    const problems = nodeProblems(status);
+    const health = nodeHealth(problems);
+    const reasons = problems.map(({ text }) => text);
+    response
+      .writeHead(health === 'unavailable' ? 503 : 200, { 'content-type': 'application/json' })
+      .end(
+        `${jsonWithDirectoryNames(JSON.stringify({ status: health, reasons, id, state, voter, learnerReason, ingestError, writeError, disk }))}\n`,
+      );
   }
-  if (url === '/metrics') {
-    metricsPage(metrics).then(
-      (text) => response.writeHead(200, { 'content-type': metrics.contentType }).end(text),
-      (err: unknown) => {
-        this.logger.error({ err }, 'metrics failed');
-        response.writeHead(500).end();
-      },
-    );
-    return;
-  }
-  const status = this.parts.status();
-  const { id, state, voter, learnerReason, ingestError, writeError, disk } = status;
-  const problems = nodeProblems(status);
-  const health = nodeHealth(problems);
-  const reasons = problems.map(({ text }) => text);
-  response
-    .writeHead(health === 'unavailable' ? 503 : 200, { 'content-type': 'application/json' })
-    .end(
-      `${jsonWithDirectoryNames(JSON.stringify({ status: health, reasons, id, state, voter, learnerReason, ingestError, writeError, disk }))}\n`,
-    );
-}
 }

@@ -7,7 +7,14 @@ import type { DbError } from '../../../src/base/errors.js';
 import { lsn, writePageLsn } from '../../../src/engine/lsn.js';
 import { pageInit } from '../../../src/engine/page/header.js';
 import { applyRecord } from '../../../src/engine/redo/index.js';
-import { formatMismatch, MemoryPages, RedoVerifier, type BasePages, type Mismatch, type TypeCount } from '../../../src/engine/verify/index.js';
+import {
+  formatMismatch,
+  MemoryPages,
+  RedoVerifier,
+  type BasePages,
+  type Mismatch,
+  type TypeCount,
+} from '../../../src/engine/verify/index.js';
 import { Rmgr, type RelFileLocator, type WalRecord } from '../../../src/engine/wal/types.js';
 import { insertedRowAt, withAlteredImage } from '../redo/support/alter.js';
 import { CTX, heapPage, record, REL, rowData, u16s, u32s } from '../redo/support/records.js';

@@ -66,7 +66,6 @@ export class RunningTime {
   }
 }
 
-
 /** Samples removed at a time. */
 const TRIM_MAX = 1000;
 

@@ -33,7 +33,6 @@ import { oldestVisible } from '../versions/forks.js';
 import { parentGone, type SharedPoint } from '../versions/origin.js';
 import { isControl } from './base.js';
 
-
 /**
  * Creates a point: from now on, everything that a read at exactly `at` needs is kept, however far the horizon
  * advances. Durable on return; safe to repeat. `control`: the control state as of `at`, which the store

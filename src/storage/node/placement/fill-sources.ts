@@ -10,6 +10,7 @@ import type { HoldingsAnswer } from '../../../engine/placement/moves.js';
 import type { StorageClient } from '../../../net/storage-client.js';
 import type { Volume } from '../../volume/volume.js';
 import { ASK_MS, askHoldings, assertOpen, livePeers, type MoveParts } from './move-parts.js';
+import { pause } from '../../../base/timers.js';
 
 export interface Source {
   readonly id: string;
@@ -63,7 +64,7 @@ export class FillSources {
 
   /** Repeats find() until the signal fires. */
   async keep(groups: readonly number[], at: Lsn, signal: AbortSignal): Promise<void> {
-    while (await sleep(this.renewMs, true, { signal }).catch(() => false)) await this.find(groups, at);
+    while (await pause(this.renewMs, signal)) await this.find(groups, at);
   }
 
   /** Releases the leases. One that is missed expires. */

@@ -2,7 +2,6 @@
  * The retention of a volume's history: the window that is kept, the horizon, and the removal of older pages
  * and WAL.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { lastSegmentAt } from '../../../engine/control/state.js';
 import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
@@ -424,7 +423,7 @@ export class GcService {
     const wasUrgent = this.isUrgent;
     for (let done = false; !done && !signal.aborted;) {
       if (this.parts.isHeld()) {
-        await sleep(HELD_MS, undefined, { signal }).catch(() => undefined);
+        await pause(HELD_MS, signal);
         continue;
       }
       if (!this.vacuum.running) {
@@ -439,7 +438,7 @@ export class GcService {
       this.stepKeys.took(tookMs - this.config.sliceMs);
       const duty = Math.max(this.config.dutyPercent, wasUrgent || this.isUrgent ? URGENT.dutyPercent : 0);
       const restMs = this.rests.lengthMs(tookMs * (100 / duty - 1));
-      await sleep(restMs, undefined, { signal }).catch(() => undefined);
+      await pause(restMs, signal);
     }
     if (signal.aborted) return;
     const { versionsRemoved, forksRemoved, imagesWritten, keysVisited } = this.vacuum.counters;

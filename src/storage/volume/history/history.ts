@@ -10,7 +10,7 @@ import type { StorageConfig } from '../../config.js';
 import type { Disk } from '../disk.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
 import type { MembershipService } from '../members/membership-service.js';
-import { latestTimeOf, newestLog, type VolumeNodes } from '../members/newest-log.js';
+import { latestTimeOf, newestLog } from '../members/newest-log.js';
 import type { Peers } from '../members/peers.js';
 import type { IngestLoop } from '../pages/ingest-loop.js';
 import type { VolumeStores } from '../stores.js';
@@ -107,7 +107,11 @@ export class History {
 
   /** See newestLog(). */
   newestLsn(): Promise<Lsn> {
-    return newestLog({ ...this.volumeNodes(), durableEnd: this.parts.stores.log.durableEnd });
+    const { nodeId, quorum } = this.parts.config;
+    const { configuration, voters } = this.parts.membership;
+    const writeQuorum = configuration?.writeQuorum ?? quorum.write;
+    const { durableEnd } = this.parts.stores.log;
+    return newestLog({ nodeId, peers: this.parts.peers().all, voters, writeQuorum, durableEnd });
   }
 
   /** Where the WAL should begin for the history and the slots, if it can be had from `available` on. */
@@ -122,12 +126,5 @@ export class History {
   async stop(): Promise<void> {
     await this.gc.stop();
     await this.times.stop();
-  }
-
-  private volumeNodes(): Omit<VolumeNodes, 'durableEnd'> {
-    const { nodeId, quorum } = this.parts.config;
-    const { configuration, voters } = this.parts.membership;
-    const writeQuorum = configuration?.writeQuorum ?? quorum.write;
-    return { nodeId, peers: this.parts.peers().all, voters, writeQuorum };
   }
 }

@@ -20,7 +20,13 @@ import type { WalRecord } from '../../../engine/wal/types.js';
 import { orAfter } from '../../../base/time/waiting.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
 import { firstWithLog } from './start-log.js';
-import { SAMPLE_BYTES, shiftAfter, TransactionEnds, type RecordEnd, type TimeSample } from '../../../engine/pages/rows/times.js';
+import {
+  SAMPLE_BYTES,
+  shiftAfter,
+  TransactionEnds,
+  type RecordEnd,
+  type TimeSample,
+} from '../../../engine/pages/rows/times.js';
 
 export interface MomentParts {
   readonly pages: PageStore;

@@ -1,5 +1,4 @@
 /** The volume's configuration on one storage node: the members, and whether this node is one of them. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../base/backoff.js';
 import { errorMessage } from '../../../base/errors.js';
@@ -18,6 +17,7 @@ import type { LogService } from '../log/log-service.js';
 import { routed, type Routes } from '../../../net/routes.js';
 import type { Peers } from './peers.js';
 import type { TlsCredentials } from '../../../net/security/tls.js';
+import { pause } from '../../../base/timers.js';
 
 const JOIN_MS_MIN = 200;
 const JOIN_MS_MAX = 5000;
@@ -148,7 +148,7 @@ export class MembershipService {
       }
       if (this.configuration !== null) return;
       const pauseMs = backoffMs(failures, JOIN_MS_MIN, JOIN_MS_MAX);
-      await sleep(pauseMs, undefined, { signal }).catch(() => undefined);
+      await pause(pauseMs, signal);
     }
   }
 }

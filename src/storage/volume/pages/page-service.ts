@@ -63,12 +63,7 @@ export class PageService {
    * `makesImages`: the pages may be read again, so long chains should get images. Returns a promise only if
    * `use` has not been called yet.
    */
-  getPages(
-    run: PageRun,
-    makesImages: boolean,
-    use: UsePages,
-    cost?: ReadCost,
-  ): Promise<void> | void {
+  getPages(run: PageRun, makesImages: boolean, use: UsePages, cost?: ReadCost): Promise<void> | void {
     checkRange(run.blkno, run.count);
     if (makesImages) clientReads.note();
     const build = (): Promise<void> | void => {
@@ -214,10 +209,7 @@ export class BaseService {
   }
 
   /** `known`: versions of the run's pages that need not be sent; see basePages(). */
-  relation(
-    run: PageRun,
-    known: readonly Lsn[] = [],
-  ): Promise<BaseImage[]> {
+  relation(run: PageRun, known: readonly Lsn[] = []): Promise<BaseImage[]> {
     const { pages, prefetcher } = this;
     return this.inTurns(run, (blkno, count) => {
       const build = (): BaseImage[] =>

@@ -3,7 +3,6 @@
  * memory.
  */
 import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../base/backoff.js';
 import { DbError, errorMessage } from '../../../base/errors.js';
@@ -16,6 +15,7 @@ import type { CatchUpStatus } from '../../../net/node-status.js';
 import type { LogService } from '../log/log-service.js';
 import { checkWalPages } from '../log/log-reader.js';
 import type { Peer, Peers } from '../members/peers.js';
+import { pause } from '../../../base/timers.js';
 
 const FETCH_BYTES = 4 * 1024 * 1024;
 const BACKOFF_MS_MIN = 100;
@@ -32,7 +32,6 @@ export interface CatchUpOptions {
   isFull(): boolean;
   /** Called when all damaged ranges are repaired. */
   onHealed(): void;
-  random?: () => number;
 }
 
 /**
@@ -102,7 +101,6 @@ export class CatchUp {
 
   private async run(): Promise<void> {
     const { signal } = this.stopping;
-    const random = this.options.random ?? Math.random;
     for (let failures = 0; !signal.aborted;) {
       try {
         if (!(await this.step())) break;
@@ -117,7 +115,7 @@ export class CatchUp {
         this.status.state = 'waiting';
         this.logger.warn({ err, failures }, `catch-up: ${errorMessage(err)}`);
         const ceiling = backoffMs(failures, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
-        await sleep(ceiling / 2 + (random() * ceiling) / 2, undefined, { signal }).catch(() => undefined);
+        await pause(ceiling / 2 + (Math.random() * ceiling) / 2, signal);
         if (failures >= 8) break; // until the next round of gossip wakes us
       }
     }

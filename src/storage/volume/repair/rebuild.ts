@@ -26,7 +26,7 @@
  * Each step is durable before the next one relies on it, so a node that is killed resumes where it was, with
  * the same R as long as any peer still serves it. After a failed write it likewise resumes from what is stored.
  */
-import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../base/backoff.js';
 import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
@@ -57,6 +57,7 @@ import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
 import { RescuedGroups } from './rescued-groups.js';
+import { pause } from '../../../base/timers.js';
 
 export interface RebuildOptions extends PageCopyOptions {
   nodeId: string;
@@ -279,7 +280,7 @@ export class Rebuild {
           this.logger.error({ err: again }, `rebuild: ${errorMessage(again)}`),
         );
         const ceiling = backoffMs(failures, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
-        await sleep(ceiling, undefined, { signal }).catch(() => undefined);
+        await pause(ceiling, signal);
       }
     }
     this.attempts = 0;
