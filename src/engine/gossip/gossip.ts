@@ -29,6 +29,7 @@ import {
   type Seed,
 } from './types.js';
 
+/** Members asked to probe one that does not answer. */
 const HELPERS = 3;
 /** The fraction of a round after which a silent member is probed indirectly, through others. */
 const DIRECT_SHARE = 0.4;
@@ -245,7 +246,7 @@ export class Gossip {
     probe.helpersAsked = true;
     const helpers = this.presentIds().filter((id) => id !== probe.target);
     this.shuffle(helpers);
-    helpers.length = Math.min(helpers.length, this.options.helpers ?? HELPERS);
+    helpers.length = Math.min(helpers.length, HELPERS);
     this.counters.indirectProbes += helpers.length;
     return helpers.map((to) =>
       this.message(to, 'ping-req', probe.seq, { target: probe.target, news: this.rumours() }),

@@ -136,18 +136,18 @@ export interface GossipView {
   readonly members: readonly MemberView[];
 }
 
-export interface GossipCounters {
-  rounds: number;
-  probes: number;
+export class GossipCounters {
+  rounds = 0;
+  probes = 0;
   /** Probes that neither the member nor any helper answered. */
-  probesFailed: number;
-  indirectProbes: number;
-  suspicions: number;
-  deaths: number;
+  probesFailed = 0;
+  indirectProbes = 0;
+  suspicions = 0;
+  deaths = 0;
   /** How often this node raised its incarnation because others considered it suspect or dead. */
-  refutations: number;
+  refutations = 0;
   /** Members that were refused because the list already had MEMBERS_MAX. */
-  membersRefused: number;
+  membersRefused = 0;
 }
 
 export interface Seed {
@@ -167,8 +167,6 @@ export interface GossipOptions {
   /** Uniform in [0, 1). */
   readonly random: () => number;
   readonly nowMs: number;
-  /** Members asked to probe one that does not answer. */
-  readonly helpers?: number;
 }
 
 // Bounds of a message. They limit the memory and traffic that a faulty peer can cause.
@@ -183,13 +181,4 @@ export const HASH_LENGTH = 16;
 /** The maximum size of the updates in one message, as computed by updateBytes(). */
 export const UPDATE_BYTES_MAX = 64 * 1024;
 
-export const NO_COUNTERS: Readonly<GossipCounters> = {
-  rounds: 0,
-  probes: 0,
-  probesFailed: 0,
-  indirectProbes: 0,
-  suspicions: 0,
-  deaths: 0,
-  refutations: 0,
-  membersRefused: 0,
-};
+export const NO_COUNTERS: Readonly<GossipCounters> = new GossipCounters();

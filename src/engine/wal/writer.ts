@@ -187,18 +187,11 @@ export function recordStartAt(end: Lsn, segmentSize: number): Lsn {
 
 /**
  * Main data of a LogicalMessage record (message.c xl_logical_message): dbId u32, transactional u8, pad 3,
- * prefix_size u64 (its NUL included), message_size u64, prefix, NUL, message.
+ * prefix_size u64 (its NUL included), message_size u64, prefix, NUL, message. The first two stay 0.
  */
-export function encodeLogicalMessage(message: {
-  prefix: string;
-  content: Buffer;
-  dbOid?: number;
-  transactional?: boolean;
-}): Buffer {
+export function encodeLogicalMessage(message: { prefix: string; content: Buffer }): Buffer {
   const prefix = Buffer.from(`${message.prefix}\0`);
   const header = Buffer.alloc(24);
-  header.writeUInt32LE(message.dbOid ?? 0, 0);
-  header[4] = message.transactional ? 1 : 0;
   writeLsn(header, prefix.length, 8);
   writeLsn(header, message.content.length, 16);
   return Buffer.concat([header, prefix, message.content]);

@@ -2,14 +2,10 @@
 import type { Logger } from 'pino';
 import type { DbError } from '../../base/errors.js';
 
-export interface RefusalLogOptions {
-  /** Lines that may be written at once. */
-  burst?: number;
-  /** Time after which one more line may be written. */
-  refillMs?: number;
-  nowMs?: () => number;
-}
-
+/** Lines that may be written at once. */
+const BURST = 20;
+/** Time after which one more line may be written. */
+const REFILL_MS = 1000;
 const MESSAGE_MAX = 300;
 /** An unauthenticated client may send any code as its reason for closing. */
 const CODE_MAX = 40;
@@ -21,32 +17,22 @@ const CODES_MAX = 32;
  * in a line of their own.
  */
 export class RefusalLog {
-  private tokens: number;
-  private refilledMs: number;
+  private tokens = BURST;
+  private refilledMs = performance.now();
   private suppressed = new Map<string, number>();
   private timer: NodeJS.Timeout | undefined;
-  private readonly burst: number;
-  private readonly refillMs: number;
-  private readonly nowMs: () => number;
 
   constructor(
     private readonly logger: Logger,
     private readonly what: string,
-    options: RefusalLogOptions = {},
-  ) {
-    this.burst = options.burst ?? 20;
-    this.refillMs = options.refillMs ?? 1000;
-    this.nowMs = options.nowMs ?? ((): number => performance.now());
-    this.tokens = this.burst;
-    this.refilledMs = this.nowMs();
-  }
+  ) {}
 
   refused(remote: string, err: DbError): void {
     const code = err.code.slice(0, CODE_MAX);
     if (!this.take()) {
       const key = this.suppressed.has(code) || this.suppressed.size < CODES_MAX ? code : 'OTHER';
       this.suppressed.set(key, (this.suppressed.get(key) ?? 0) + 1);
-      this.timer ??= setTimeout(() => this.flush(), 10 * this.refillMs).unref();
+      this.timer ??= setTimeout(() => this.flush(), 10 * REFILL_MS).unref();
       return;
     }
     const message = `${this.what} refused: ${err.message}`.slice(0, MESSAGE_MAX);
@@ -61,10 +47,10 @@ export class RefusalLog {
   }
 
   private take(): boolean {
-    const gained = Math.floor((this.nowMs() - this.refilledMs) / this.refillMs);
+    const gained = Math.floor((performance.now() - this.refilledMs) / REFILL_MS);
     if (gained > 0) {
-      this.tokens = Math.min(this.burst, this.tokens + gained);
-      this.refilledMs += gained * this.refillMs;
+      this.tokens = Math.min(BURST, this.tokens + gained);
+      this.refilledMs += gained * REFILL_MS;
     }
     if (this.tokens === 0) return false;
     this.tokens -= 1;

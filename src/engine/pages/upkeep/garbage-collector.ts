@@ -18,20 +18,13 @@ import { FactClass } from '../rows/facts.js';
 import { spaceKey, KeySpace, prefixEnd } from '../rows/keys.js';
 import type { PageStore } from '../store.js';
 import { HeldSweep, ListedSweep, RowSweep, WholeSweep } from './sweeps.js';
-import type { KeyRange, Pass, Sweep, GcCounters } from './pass.js';
+import { GcCounters, type KeyRange, type Pass, type Sweep } from './pass.js';
 
 /** Keys per step, which take a few milliseconds. */
 export const STEP_KEYS = 64;
 
 export class GarbageCollector {
-  readonly counters: GcCounters = {
-    passes: 0,
-    keysVisited: 0,
-    versionsRemoved: 0,
-    forksRemoved: 0,
-    imagesWritten: 0,
-    failures: 0,
-  };
+  readonly counters = new GcCounters();
   private sweeps: Sweep[] = [];
   /** PageStore.replacements when the pass began. */
   private replacements = 0;

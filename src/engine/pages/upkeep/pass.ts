@@ -6,18 +6,18 @@ import type { RocksBatch } from '../rows/rocks.js';
 import type { StoreParts } from '../parts.js';
 
 /** Counted since the collector was created. */
-export interface GcCounters {
-  passes: number;
+export class GcCounters {
+  passes = 0;
   /** Keys visited. */
-  keysVisited: number;
+  keysVisited = 0;
   /** Versions of pages, forks and facts removed one by one. */
-  versionsRemoved: number;
+  versionsRemoved = 0;
   /** Dropped forks whose pages were removed by one range deletion. */
-  forksRemoved: number;
+  forksRemoved = 0;
   /** Images written to replace the chains of cold pages. */
-  imagesWritten: number;
+  imagesWritten = 0;
   /** Cold pages that could not be rebuilt: reading them fails with the reason. They keep their chain. */
-  failures: number;
+  failures = 0;
 }
 
 export interface Pass {

@@ -9,6 +9,7 @@ import { spaceKey, KeySpace } from '../rows/keys.js';
 import { SAMPLE_BYTES, type CommitTimes, type RecordEnd, type TransactionEnds } from '../rows/times.js';
 import { finish } from '../rows/scan.js';
 import type { PageStore } from '../store.js';
+import type { RocksBatch } from '../rows/rocks.js';
 
 interface Sample {
   readonly runMs: number;
@@ -95,14 +96,14 @@ export class LsnSamples {
   begin(time: number, at: RecordEnd): void {
     const batch = this.store.parts.db.batch();
     this.times.begin(batch, time, at);
-    this.write(() => batch.write(false));
+    this.write(batch);
   }
 
   /** Indexes a stretch of WAL, unless the store's content was replaced meanwhile. */
   takeUp(from: Lsn, to: RecordEnd, ends: TransactionEnds): void {
     const batch = this.store.parts.db.batch();
     this.times.put(batch, from, to, ends);
-    this.write(() => batch.write(false));
+    this.write(batch);
   }
 
   /** Removes samples from before the horizon. */
@@ -132,9 +133,9 @@ export class LsnSamples {
     return found;
   }
 
-  private write(write: () => void): void {
+  private write(batch: RocksBatch): void {
     try {
-      write();
+      batch.write(false);
       this.times.written();
     } catch (err) {
       this.times.forget();

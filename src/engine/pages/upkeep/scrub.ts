@@ -26,6 +26,7 @@ import type { PageStore } from '../store.js';
 import type { PageKey } from '../types.js';
 import { PointNeeds, type PageAtPoint } from './version-sweep.js';
 import type { SlruName } from '../../page/slru.js';
+import { keyAfter } from './pass.js';
 
 /** Pages of one fork or SLRU. */
 export type ScrubRun =
@@ -62,7 +63,6 @@ const OF_THE_STORE: ReadonlySet<string> = new Set([
 const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 /** Versions of one page that are listed at a time. */
 const VERSIONS_AT_ONCE = 1000;
-const AFTER = Buffer.from([0]);
 /** Rows handled in one step: a few milliseconds. */
 const ROWS_PER_STEP = 1024;
 
@@ -182,7 +182,7 @@ export class PageScrub {
         if (rest) batch.put(key.set(rest.first, Kind.run), rest.value);
       }
       const last: Buffer | undefined = found.at(-1);
-      from = last && found.length === VERSIONS_AT_ONCE ? Buffer.concat([last, AFTER]) : null;
+      from = last && found.length === VERSIONS_AT_ONCE ? keyAfter(last) : null;
     }
     if (image.version > 0) batch.put(key.set(image.version, Kind.coalesced), image.image);
     // Without a base version here, reads would fall through to the parent's page, which is also wrong.
