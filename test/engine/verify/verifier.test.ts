@@ -8,7 +8,6 @@ import { lsn, writePageLsn } from '../../../src/engine/lsn.js';
 import { pageInit } from '../../../src/engine/page/header.js';
 import { applyRecord } from '../../../src/engine/redo/index.js';
 import {
-  EMPTY_BASE,
   formatMismatch,
   MemoryPages,
   RedoVerifier,
@@ -19,6 +18,7 @@ import {
 import { Rmgr, type RelFileLocator, type WalRecord } from '../../../src/engine/wal/types.js';
 import { insertedRowAt, withAlteredImage } from '../redo/support/alter.js';
 import { CTX, heapPage, record, REL, rowData, u16s, u32s } from '../redo/support/records.js';
+import { EMPTY_BASE } from '../redo/support/pages.js';
 
 const AT = 0x3000000;
 
