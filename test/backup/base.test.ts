@@ -206,6 +206,15 @@ describe('base backups', function () {
       }
   });
 
+  it('do not replace each other when several nodes begin at once', async () => {
+    const [store, pages] = [storeOf('at-once'), new Pages()];
+    pages.change(50);
+    const writers = [1, 2, 3].map(() => new BaseWriter(store, pages.source(), null));
+    const made = await Promise.all(writers.map((writer) => writer.write()));
+    assert.equal(new Set(made.map(({ id }) => id)).size, 3);
+    for (const base of made) await assertIs(store, base, pages.state(), pages.parts);
+  });
+
   it('outlive the retention until a later one is complete, and are incomplete without their WAL', async () => {
     const store = storeOf('last-whole');
     const pages = new Pages();

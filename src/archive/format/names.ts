@@ -14,6 +14,7 @@
  *
  * All but the first two end in `.gz`, or in `.gz.sealed` when they are encrypted.
  */
+import { randomBytes } from 'node:crypto';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { segmentFileName } from '../../engine/wal/segments.js';
 
@@ -75,10 +76,13 @@ export function stretchOf(name: string): Stretch | null {
   return begin === undefined ? null : { begin: lsn(parseInt(begin, 16)), end: lsn(parseInt(end!, 16)) };
 }
 
-/** `20260201T030000Z-0_1A2B3C40`: sorts by time. */
+/**
+ * `20260201T030000Z_5e0c1f-0_1A2B3C40`: sorts by time. Nodes that have not found each other yet may begin in the same
+ * second and at the same LSN. The random part, which older ids lack, keeps them from replacing each other's objects.
+ */
 export function baseId(at: Date, lsnOfBase: Lsn): string {
   const time = at.toISOString().replace(/[-:]|\.\d{3}/g, '');
-  return `${time}-${formatLsn(lsnOfBase).replace('/', '_')}`;
+  return `${time}_${randomBytes(3).toString('hex')}-${formatLsn(lsnOfBase).replace('/', '_')}`;
 }
 
 /** Reads the LSN in a base backup's id; 0 when it has none. */
