@@ -2,7 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { answers } from '../../archive/settings.js';
 import { DbError } from '../../base/errors.js';
-import { withNodes } from '../connections/node-clients.js';
+import { pollUntil } from '../../base/time/waiting.js';
+import { parseLsn } from '../../engine/lsn.js';
+import type { NodeStatus } from '../../net/node-status.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { assertNotCancelled, signalOf, type Operation } from '../operation/operation.js';
 import { backupReport, mayBeTakenOver, type BackupReport } from '../status/backup.js';
 import { startBase } from './configure.js';
@@ -11,11 +14,14 @@ import { startBase } from './configure.js';
 const POLL_MS = { least: 100, most: 1000 };
 /** How long a failure may last while other nodes have yet to try. One that lacks the WAL never does. */
 const TAKE_OVER_MS = 30_000;
+/** A writer reports its commit LSN at least once a second. */
+const COMMIT_MS = 2000;
 
-/** Cancelling, or CLUSTER_TIMEOUT, ends only the waiting. Throws BACKUP_OFF, BACKUP_FAILED. */
+/** The result has all earlier commits. Cancelling, or CLUSTER_TIMEOUT, ends only the waiting. Throws BACKUP_OFF, BACKUP_FAILED. */
 export async function takeBase(operation: Operation): Promise<NonNullable<BackupReport['base']>> {
   const { root, timeoutMs, meter } = operation;
-  const settings = await startBase(root);
+  const end = await endOfWal(root);
+  let settings = await startBase(root);
   const begunMs = performance.now();
   const deadlineMs = begunMs + timeoutMs;
   try {
@@ -23,7 +29,14 @@ export async function takeBase(operation: Operation): Promise<NonNullable<Backup
       const statuses = await withNodes(root, 'backup', (nodes) => nodes.liveStatuses());
       const backup = backupReport(statuses);
       const { base = null, making = null, problem = null } = backup ?? {};
-      if (base && answers({ request: base.request! }, settings)) return base;
+      if (base && answers({ request: base.request! }, settings)) {
+        if (parseLsn(base.lsn) >= end) return base;
+        if (!isCommitted(end, statuses))
+          throw new DbError('BACKUP_FAILED', `base backup ${base.id} may lack the last commits`, {
+            hint: 'Only a running primary can confirm them. Start it with "aurora start", and take another base backup.',
+          });
+        settings = await startBase(root); // its writer was behind the other nodes
+      }
       if (problem === null || making) fineMs = performance.now();
       else if (!mayBeTakenOver(statuses) || performance.now() > Math.min(fineMs + TAKE_OVER_MS, deadlineMs))
         throw new DbError('BACKUP_FAILED', problem);
@@ -40,4 +53,17 @@ export async function takeBase(operation: Operation): Promise<NonNullable<Backup
   } finally {
     meter.end();
   }
+}
+
+const isCommitted = (end: number, statuses: readonly NodeStatus[]): boolean =>
+  statuses.some(({ commitLsn }) => commitLsn >= end);
+
+/** Every acknowledged commit lies before the result. The nodes get a moment to learn that it is committed. */
+function endOfWal(root: string): Promise<number> {
+  return withNodes(root, 'backup', async (nodes) => {
+    const tails = await nodes.ask((node) => node.logTail(ASK_TIMEOUT_MS));
+    const end = Math.max(...tails.map(({ value }) => value?.recordEnd ?? 0));
+    await pollUntil(async () => isCommitted(end, await nodes.liveStatuses()), COMMIT_MS, POLL_MS.least / 4);
+    return end;
+  });
 }
