@@ -9,6 +9,7 @@ import { printable } from '../base/printable.js';
 import { proposal } from './hints/proposal.js';
 import { checkDaemonSettings, checkEnvironment } from './inputs/environment.js';
 import { exitOn, printWarning } from './output/messages.js';
+import { writeWholeOrFail } from './output/whole-writes.js';
 
 /** Commands that run the PostgreSQL program of the same name (postgres-program.ts). */
 const PROGRAMS =
@@ -22,6 +23,7 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   process.env['OCLIF_DISABLE_ENGINE_WARNING'] = '1';
   const oclif = await import('@oclif/core');
   delete process.env['OCLIF_DISABLE_ENGINE_WARNING'];
+  writeWholeOrFail();
   // psql writes its results itself and reports its own write errors.
   if (argv[0] !== 'psql') guardOutput();
   process.on('uncaughtException', exitOn);

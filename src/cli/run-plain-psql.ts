@@ -12,6 +12,7 @@ import { runPsql } from '../psql/main.js';
 import { rawArguments } from '../psql/raw-arguments.js';
 import { checkEnvironment, hasDaemonSettings } from './inputs/environment.js';
 import { exitOn, printAs, printHintOf } from './output/messages.js';
+import { writeWholeOrFail } from './output/whole-writes.js';
 
 const PROGRAM = 'aurora psql';
 /** --as-of, --branch and --help, also abbreviated, and the options that get a hint at AURORA_HOME. */
@@ -33,6 +34,7 @@ export async function runIfPlain(
       throw err.name === 'DbError' ? new DbError(err.code as ErrorCode, err.message) : err;
     });
   process.on('uncaughtException', exitOn);
+  writeWholeOrFail();
   // As in the framework: psql handles errors while it runs, and its last output may still find no reader.
   process.stdout.on('error', (err) => hasErrno(err, 'EPIPE') || exitOn(err));
   let status = 1;

@@ -3,7 +3,7 @@ import { spawn, spawnSync, type StdioOptions } from 'node:child_process';
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import type { Readable, Writable } from 'node:stream';
+import { PassThrough, type Readable, type Writable } from 'node:stream';
 import { drained } from '../pgwire/drained.js';
 import { bytesOf, encodeText } from '../pgwire/text/text.js';
 
@@ -143,8 +143,12 @@ function childStdio(io: PsqlIo, stdin: 'pipe' | 'inherit'): StdioOptions {
   return [stdin === 'inherit' && !io.isProcess ? 'ignore' : stdin, shared, shared];
 }
 
-function childStatus(child: ReturnType<typeof spawn>, io: PsqlIo): Promise<ShellStatus> {
-  child.stdout?.on('data', (chunk: Buffer) => io.stdout.write(chunk));
+function childStatus(
+  child: ReturnType<typeof spawn>,
+  io: PsqlIo,
+  output = child.stdout,
+): Promise<ShellStatus> {
+  output?.on('data', (chunk: Buffer) => io.stdout.write(chunk));
   child.stderr?.on('data', (chunk: Buffer) => io.stderr.write(chunk));
   return new Promise((resolve) => {
     child.once('error', () => resolve(127));
@@ -206,4 +210,22 @@ export function canonicalPath(name: string): string {
   if (name === '') return name;
   const normal = path.normalize(name);
   return normal.length > 1 ? normal.replace(/\/+$/, '') : normal;
+}
+
+/** Runs a shell command whose output is read as it comes. close() ends the reading, and waits for its exit. */
+export function readShell(command: string, io: PsqlIo): { output: Readable; close(): Promise<ShellStatus> } {
+  const child = spawn('/bin/sh', ['-c', shellCommand(command)], {
+    argv0: 'sh',
+    stdio: [io.isProcess ? 'inherit' : 'ignore', 'pipe', io.isProcess ? 'inherit' : 'pipe'],
+    env: io.env,
+  });
+  const ended = childStatus(child, io, null);
+  return {
+    // When a child exits, Node.js discards its output unless something is reading that already.
+    output: child.stdout!.pipe(new PassThrough()),
+    close() {
+      child.stdout!.destroy();
+      return ended;
+    },
+  };
 }

@@ -163,20 +163,3 @@ export class StreamLines extends BufferedLines {
     this.stream.pause();
   }
 }
-
-/** Text that is already in memory, such as the output of a program. */
-export class BufferLines extends BufferedLines {
-  constructor(private content: Buffer | null) {
-    super();
-  }
-
-  protected read(): Promise<Buffer | null> {
-    const chunk = this.content;
-    this.content = null;
-    return Promise.resolve(chunk !== null && chunk.length > 0 ? chunk : null);
-  }
-
-  close(): void {
-    this.content = null;
-  }
-}

@@ -321,6 +321,10 @@ const copies: Case[] = [
     `\\copy (select generate_series(1, 500000)) to program 'head -1'\n\\echo after\n`,
   ),
   script(
+    '\\copy from a program that writes much',
+    `create temp table t (a int);\n\\copy t from program 'seq 300000'\nselect count(*), sum(a) from t;\n\\copy t from program 'echo x; seq 300000'\n`,
+  ),
+  script(
     '\\copy from stdin',
     `create table t_c (a int);\n\\copy t_c from stdin\n1\n2\n\\.\n\\copy t_c from pstdin\n3\n\\.\nselect count(*) from t_c;\n\\copy t_c to pstdout\ndrop table t_c;\n`,
   ),

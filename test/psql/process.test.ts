@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { packageRoot } from '../../src/base/package-root.js';
+import { withDir } from '../helpers/fixture.js';
 import { LOADER } from '../helpers/loader.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { baseEnv, runProcess, type Transcript } from './harness.js';
@@ -99,6 +100,15 @@ describe('psql as a process', function () {
       'a full disk for its output': [`-c 'select 1' >/dev/full`, 1],
       'a reader that goes away': [`-Atc 'select generate_series(1, 200000)' | head -n 1`, 0],
     };
+    it('fails if only a part of its last output fits into the file', () =>
+      withDir(async (dir) => {
+        for (const variable of ['', WHOLE]) {
+          const command = `ulimit -f 1; ${variable} ${AURORA} -Atc "select repeat('x', 5000)" >'${dir}/out'`;
+          const { status, stderr } = await runProcess(['/bin/sh', '-c', command], { args: [] }, env);
+          assert.deepEqual([status, /file too large/i.test(stderr)], [1, true], stderr);
+        }
+      }));
+
     for (const [name, [tail, status]] of Object.entries(cases))
       it(`does what the whole command does: ${name}`, async () => {
         const run = (variable: string): Promise<Transcript> =>

@@ -1,8 +1,8 @@
 /** \copy: COPY with the file, program or stream on this side. */
 import fs from 'node:fs';
 import { errnoWords } from '../../base/errors.js';
-import { canonicalPath, captureShell, describeStatus, expandTilde, FileSink, PipeSink } from '../io.js';
-import { BufferLines, FileLines } from '../line-source.js';
+import { canonicalPath, describeStatus, expandTilde, FileSink, PipeSink, readShell } from '../io.js';
+import { FileLines, StreamLines } from '../line-source.js';
 import type { SendOptions } from './execution.js';
 import { sendQuery } from './send.js';
 import type { Session } from '../session.js';
@@ -149,9 +149,9 @@ export async function slashCopy(session: Session, text: string | null): Promise<
 
 async function copyFrom(session: Session, args: CopyArguments, sql: string): Promise<boolean> {
   if (args.isProgram) {
-    const { output, status } = captureShell(args.file!, session.io);
-    const ok = await sendQuery(session, sql, { copySource: new BufferLines(output) });
-    return programEnded(session, args.file!, status) && ok;
+    const program = readShell(args.file!, session.io);
+    const ok = await sendQuery(session, sql, { copySource: new StreamLines(program.output) });
+    return programEnded(session, args.file!, await program.close()) && ok;
   }
   if (args.file === null) {
     const options: SendOptions = args.isOwnStream ? { copySource: session.stdin } : {};
