@@ -258,7 +258,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
   const config = checked(
     SETTINGS,
     { ...(isCold && { keepCache: false, prewarmBytes: 0 }), ...given, ...members },
-    file,
+    Object.keys(overrides).length > 0 ? `AURORA_COMPUTE_SETTINGS, or ${file}` : file,
   );
   config.switches = computeSwitches(config.switches, config.volumeId);
   config.tls = tlsFilesOf(config.tls, (name) => path.resolve(path.dirname(file), name));

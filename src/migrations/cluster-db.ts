@@ -14,10 +14,13 @@ export function checkClusterFormat(db: Database.Database, root: string): void {
   assertReadable('CLUSTER_FORMAT', `cluster "${root}"`, formatOf(db), CLUSTER_FORMAT);
 }
 
+export function needsMigration(db: Database.Database): boolean {
+  return formatOf(db) !== CLUSTER_FORMAT;
+}
+
 /** Atomic, and durable on return. It writes nothing to a file of the present format. */
 export function migrateCluster(db: Database.Database): void {
-  if (formatOf(db) !== CLUSTER_FORMAT)
-    db.prepare('update volume set format = max(format, ?)').run(CLUSTER_FORMAT);
+  if (needsMigration(db)) db.prepare('update volume set format = max(format, ?)').run(CLUSTER_FORMAT);
 }
 
 function formatOf(db: Database.Database): unknown {

@@ -52,7 +52,7 @@ export type BackupSettingsJson = Readonly<Record<string, unknown>>;
 
 export const PROTOCOL_VERSION = 4;
 export const OTHER_PROTOCOL_HINT =
-  'Stop the cluster on all its hosts, with "aurora stop" or by stopping its service. Install the same release on each, and start it again. Its data is kept.';
+  'Stop the cluster on all its hosts, with "aurora stop -D DIR" or by stopping its service. Install the same release on each, and start it again. Its data is kept.';
 export const HEADER_BYTES = 12;
 /** No frame is longer; the WebSocket layer refuses it by its length, before it is buffered. */
 export const FRAME_BYTES_MAX = 64 * 1024 * 1024;

@@ -30,6 +30,7 @@ import {
   TEXT,
   unchecked,
   whole,
+  type Rule,
 } from '../base/rules.js';
 import { formatLsn, parseLsn } from '../engine/lsn.js';
 import { storageSwitches, STORAGE_SWITCHES, type StorageSwitches } from '../engine/lab/switches.js';
@@ -60,6 +61,10 @@ const POOL_SIZE = number(
 const PERCENT = 'more than 0 and at most 100';
 const isPercent = (n: number): boolean => n > 0 && n <= 100;
 const listOf = <T>(given: readonly T[] | null): T[] => [...(given ?? [])];
+const LSNS: Rule<string[]> = {
+  ...rule('a list of LSNs', (all) => all === null || Array.isArray(all)),
+  read: (all) => listOf(all).map((at) => formatLsn(parseLsn(at))),
+};
 const isOneAddress = (host: string): boolean =>
   !['0.0.0.0', '::'].includes(host) && (/^[\w.-]*$/.test(host) || isIP(host) !== 0);
 
@@ -218,10 +223,7 @@ const SETTINGS = {
    */
   redoVerify: setting(BOOLEAN, false),
   /** LSNs of records to skip if they cannot be replayed. Their changes are lost. */
-  leaveOut: setting(
-    unchecked<string[]>((all) => (all ?? []).map((at) => formatLsn(parseLsn(at)))),
-    [],
-  ),
+  leaveOut: setting(LSNS, []),
   scrub: {
     /**
      * Whether the node regularly reads its WAL and pages to find damage, and compares its pages with those of

@@ -66,6 +66,8 @@ describe('a running cluster', function () {
       ['aurora restart --pg-bindir /usr', null, /could not run \/usr\/postgres/],
       ['mv 18.b 18.c; AURORA_PG_BINDIR=/usr aurora restart', 'mv 18.c 18.b', /is no longer in/],
       ['AURORA_COMPUTE_SETTINGS=yes aurora restart', null, /is not JSON/],
+      [`AURORA_COMPUTE_SETTINGS='{"keepCache": 1}' aurora restart`, null, /_SETTINGS, .*"keepCache" must be/],
+      [`AURORA_STORAGE_SETTINGS='{"leaveOut": "0/1"}' aurora restart`, null, /"leaveOut" must be a list/],
       [`chmod a-w ${home}/log; aurora restart`, `chmod u+w ${home}/log`, /could not write to \S+\/log"/],
       [`mv ${home}/secret s; aurora restart`, `mv s ${home}/secret`, /could not read the cluster secret/],
     ];

@@ -225,3 +225,10 @@ export class NodeClients {
 export function refuseOtherProtocol(answers: readonly NodeAnswer<unknown>[]): void {
   for (const { cause } of answers) if (isDbError(cause, 'WIRE_VERSION')) throw cause;
 }
+
+/** Throws WIRE_VERSION if a storage node that runs has another protocol. */
+export function assertSameProtocol(root: string): Promise<void> {
+  return withNodes(root, 'start', async (nodes) =>
+    refuseOtherProtocol(await nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS))),
+  );
+}

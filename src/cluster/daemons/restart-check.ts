@@ -1,5 +1,6 @@
 /** The checks of a restart, made while whatever they find still leaves the server running. */
 import { existsSync, realpathSync } from 'node:fs';
+import path from 'node:path';
 import { computeDirs } from '../../compute/dirs.js';
 import { assertPageinAvailable } from '../../compute/pagein/build.js';
 import { postgresOf, type PgInstall } from '../../postgres/install.js';
@@ -8,16 +9,16 @@ import { lastInstall } from '../../compute/run/tried-postgres.js';
 import { checkServerSettings } from '../../compute/settings/check.js';
 import { refusalOf } from '../../compute/settings/refusal.js';
 import { DbError, isDbError, reworded } from '../../base/errors.js';
-import { environmentSettings } from '../../base/daemon/settings.js';
 import { isRestartOn } from '../../base/daemon/restart-policy.js';
-import { poolOverrides } from '../../storage/config.js';
+import { loadStorageConfig, poolOverrides } from '../../storage/config.js';
+import { assertSameProtocol } from '../connections/node-clients.js';
 import { Cluster } from '../records/cluster.js';
 import { assertUnassigned } from '../records/cluster-ports.js';
 import { secretOf } from '../files/file-trouble.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { Manifest } from '../records/manifest.js';
 import { assertOwner } from '../directory/owner.js';
-import { computePid } from '../directory/running.js';
+import { computeDaemonName, computePid, storageDaemonName } from '../directory/running.js';
 import { assertPortFree } from '../ports.js';
 import { lastStartOf, type LastStart } from './last-start.js';
 import { assertNodeDirectory, type StartOptions } from './start.js';
@@ -70,13 +71,13 @@ async function checkNeeds(
 ): Promise<PgInstall> {
   const { volume, storageNodes } = manifest;
   secretOf(layout);
+  // The restart of a branch leaves the storage nodes running.
+  if (volume.isBranch) await assertSameProtocol(layout.root);
   const unwritable = unwritableForStart(layout, manifest);
   if (unwritable) throw unwritable;
   const missing = storageNodes.filter(({ dir }) => dir !== '' && !existsSync(dir));
   if (missing.length > volume.copies - volume.writeQuorum) assertNodeDirectory(missing[0]!);
-  // The daemons would refuse these variables of this shell.
-  for (const variable of ['AURORA_STORAGE_SETTINGS', 'AURORA_COMPUTE_SETTINGS'])
-    environmentSettings(variable);
+  await checkVariables(layout, manifest);
   isRestartOn();
   poolOverrides();
   const install = await (pgBindir === undefined
@@ -84,6 +85,17 @@ async function checkNeeds(
     : namedPrograms(volume, pgBindir));
   await assertPageinAvailable(install.bindir);
   return install;
+}
+
+/** Reads the settings of the last start as the daemons would, with this shell's variables. Throws USAGE_CONFIG. */
+async function checkVariables({ run }: ClusterLayout, { computes, storageNodes }: Manifest): Promise<void> {
+  const filesOf = (names: string[]): string[] =>
+    names.map((name) => path.join(run, `${name}.json`)).filter((file) => existsSync(file));
+  if (process.env['AURORA_STORAGE_SETTINGS'])
+    filesOf(storageNodes.map(({ id }) => storageDaemonName(id))).forEach((file) => loadStorageConfig(file));
+  if (!process.env['AURORA_COMPUTE_SETTINGS']) return;
+  const { loadComputeConfig } = await import('../../compute/config.js');
+  filesOf(computes.map(({ name }) => computeDaemonName(name))).forEach((file) => loadComputeConfig(file));
 }
 
 /** Finds missing libraries and certificates, and values that contradict each other. */

@@ -113,6 +113,9 @@ async function settle(
         hint: `Stop it first: aurora stop -D ${shellWord(layout.root)}`,
       },
     );
+  // A branch has no daemons before its start, but its storage nodes run.
+  if (manifest.needsMigration && standing === 'here' && (isRunning || volume.isBranch))
+    await (await import('../connections/node-clients.js')).assertSameProtocol(layout.root);
   if (!isRunning) manifest.migrate();
   const leavesTemporary = standing === 'here' && !isRunning && (await mayLeaveTemporary(layout, manifest));
   const sockets = !leavesTemporary && isOurs(layout, volume.socketDir);

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { readLastPrimary } from '../../compute/failover/last-primary.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../base/sqlite.js';
-import { migrateCluster } from '../../migrations/cluster-db.js';
+import { migrateCluster, needsMigration } from '../../migrations/cluster-db.js';
 import type { Network } from '../network.js';
 import type {
   Autostart,
@@ -196,6 +196,10 @@ export class Manifest {
     this.file.db
       .prepare(`update compute set role = case when name = ? then 'primary' else 'replica' end`)
       .run(name);
+  }
+
+  get needsMigration(): boolean {
+    return needsMigration(this.file.db);
   }
 
   /** Call it before the directory's first daemon starts. Earlier releases refuse the directory from then on. */
