@@ -44,6 +44,7 @@ export async function autostartBranches(
       hasStarted = true;
       if (wait && autostart.isAsleep) await suspendIfIdle(branch.root);
     } catch (err) {
+      if (signal?.aborted) return; // the caller reports the interruption
       if (isDbError(err, 'CLUSTER_TIMEOUT')) progress(`branch "${branch.name}" is still starting`);
       // Another command may have started it meanwhile.
       else if (!isDbError(err, 'CLUSTER_RUNNING') || missingStart(branch.root))

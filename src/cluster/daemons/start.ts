@@ -116,7 +116,7 @@ export async function startCluster(options: StartOptions): Promise<Started> {
     }
     const startBranches = (wait: boolean): Promise<boolean> =>
       autostartBranches(manifest, { wait, progress, signal: hooks?.signal }, (root, settings) =>
-        startCluster({ root, settings, timeoutMs, enough, wait }),
+        startCluster({ root, settings, timeoutMs, enough, wait, hooks }),
       );
     let started: Started;
     try {
@@ -326,7 +326,7 @@ function placeOf(layout: ClusterLayout, name: string): Record<'name' | 'runDir' 
  * are replaced. `late` means that too few nodes are up for commits, but more are still starting.
  */
 async function startStorage(options: Start, started: string[]): Promise<'nothing' | 'started' | 'late'> {
-  const { layout, manifest, progress, enough } = options;
+  const { layout, manifest, progress, warn, enough } = options;
   const { volume } = manifest;
   const isRunning = (node: StorageNodeInfo): boolean => storagePid(layout, node.id) !== null;
   const ours = localMembers(manifest);
@@ -340,7 +340,11 @@ async function startStorage(options: Start, started: string[]): Promise<'nothing
         throw new DbError('CLUSTER_PORT_IN_USE', `port ${node.port} on ${host} is already in use`, {
           hint: `Stop the program that holds it: storage node ${node.id} is known to other hosts by it.`,
         });
-      manifest.setNodePort(node.id, await freePort(host));
+      const port = await freePort(host);
+      manifest.setNodePort(node.id, port);
+      // Only then can a firewall or a token name the port.
+      if (volume.network)
+        warn(`warning: port ${node.port} is in use, so storage node ${node.id} moves to ${port}`);
     }
   }
   const down = localMembers(manifest).filter((node) => !isRunning(node));

@@ -23,20 +23,18 @@ export function startOrUndo(options: StartOptions): Promise<Started> {
  * changes. Throws INTERRUPTED, and what `start` throws.
  */
 export async function endingNewDaemons<T>(
-  { root, cancellation }: OperationRequest,
+  { cancellation }: Pick<OperationRequest, 'cancellation'>,
   start: (hooks: StartHooks) => Promise<T>,
 ): Promise<T> {
   const interrupt = new Interrupt(undefined, cancellation);
   let settled = false;
   let onSettled = (): void => undefined;
-  /** Null until this command has the lock: daemons that another command starts must not be ended. */
-  let before: ReadonlySet<string> | null = null;
+  /** By directory, once this command has its lock: daemons that another command starts must not be ended. */
+  const before = new Map<string, readonly string[]>();
   try {
     const hooks = {
       signal: interrupt.signal,
-      begun: () => {
-        before = new Set(runningDaemons(root));
-      },
+      begun: (root: string) => void before.set(root, runningDaemons(root)),
     };
     const work = start(hooks).finally(() => {
       settled = true;
@@ -71,16 +69,20 @@ export async function endingNewDaemons<T>(
   }
 
   async function endNew(): Promise<void> {
-    if (before === null) return;
-    const { run } = clusterLayout(root);
-    for (const name of runningDaemons(root)) {
-      if (before.has(name)) continue;
-      // A compute that already runs needs a clean stop for its unlogged tables, but cannot finish one if its storage
-      // nodes are gone.
-      const isCompute = name.startsWith('compute');
-      const hasEnded = await endDaemon(run, name, 'SIGTERM', isCompute ? COMPUTE_STOP_MS : END_TIMEOUT_MS);
-      if (isCompute && !hasEnded) await endDaemon(run, name, 'SIGKILL', END_TIMEOUT_MS);
-    }
+    // Branches begin after their cluster, and need its storage nodes for their stop.
+    for (const [root, kept] of [...before].reverse()) await endAllBut(root, kept);
+  }
+}
+
+async function endAllBut(root: string, kept: readonly string[]): Promise<void> {
+  const { run } = clusterLayout(root);
+  for (const name of runningDaemons(root)) {
+    if (kept.includes(name)) continue;
+    // A compute that already runs needs a clean stop for its unlogged tables, but cannot finish one if its storage
+    // nodes are gone.
+    const isCompute = name.startsWith('compute');
+    const hasEnded = await endDaemon(run, name, 'SIGTERM', isCompute ? COMPUTE_STOP_MS : END_TIMEOUT_MS);
+    if (isCompute && !hasEnded) await endDaemon(run, name, 'SIGKILL', END_TIMEOUT_MS);
   }
 }
 

@@ -18,8 +18,8 @@ const CHANGE_WAIT_MS = 120_000;
 export interface StartHooks {
   /** Cancels the start. */
   signal?: AbortSignal;
-  /** Called when this command has the lock: no other command starts daemons from now on. */
-  begun?: () => void;
+  /** Called when this command has a directory's lock: no other command starts daemons there from now on. */
+  begun?: (root: string) => void;
 }
 
 export interface StartTurn {
@@ -54,7 +54,7 @@ export async function whileStarting<T>(
     'start.lock',
     'is being started by another process',
     () => {
-      hooks?.begun?.();
+      hooks?.begun?.(layout.root);
       return work();
     },
     mayRetry,
