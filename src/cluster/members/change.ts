@@ -116,6 +116,9 @@ async function add(steps: Steps, options: AddOptions, replaces?: string): Promis
     await enter(steps, { ...options, id, zone }, replaces === undefined ? {} : { replaces });
   }
   await startAndRebuild(steps, id, options.walDir);
+  // Without its name, a node that has its vote would count as finished, and another would be added.
+  if (replaces === undefined)
+    steps.waiter.wayOn = `run the same command again, with the node's name "${id}",`;
   await steps.setVote(id, true);
   await options.others?.();
   return id;

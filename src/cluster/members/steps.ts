@@ -61,7 +61,8 @@ export interface StepExtras {
   readonly after?: () => Promise<void>;
 }
 
-export type StepWaiter = Pick<Waiter, 'say' | 'wait' | 'check' | 'remainingMs'>;
+export type StepWaiter = Pick<Waiter, 'say' | 'wait' | 'check' | 'remainingMs'> &
+  Partial<Pick<Waiter, 'wayOn'>>;
 
 export class Steps implements DocumentAccess {
   readonly layout: ClusterLayout;

@@ -10,9 +10,10 @@ const ROUND_MS = 300;
  */
 const REPEAT_MS = 10_000;
 const PROGRESS_MS = 2000;
-const GO_ON = 'Finished steps are kept: run the same command again to continue.';
 
 export class Waiter {
+  /** What the user runs after a time-out or an interruption. */
+  wayOn = 'run the same command again';
   private readonly deadline: number;
   private saidLast = '';
   private saidAt = 0;
@@ -35,9 +36,13 @@ export class Waiter {
     return Math.max(1000, this.deadline - Date.now());
   }
 
+  private get hint(): string {
+    return `Finished steps are kept: ${this.wayOn} to continue.`;
+  }
+
   /** Throws INTERRUPTED. */
   check(): void {
-    this.interrupt.check(GO_ON);
+    this.interrupt.check(this.hint);
   }
 
   /**
@@ -46,7 +51,7 @@ export class Waiter {
    */
   async wait(what: string): Promise<void> {
     if (Date.now() > this.deadline)
-      throw new DbError('CLUSTER_TIMEOUT', `not done in time: ${what}`, { hint: GO_ON });
+      throw new DbError('CLUSTER_TIMEOUT', `not done in time: ${what}`, { hint: this.hint });
     this.check();
     const form = (line: string): string => line.replaceAll(/\d+/g, '#');
     const isSame = what === this.saidLast;
