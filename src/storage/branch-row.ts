@@ -3,7 +3,8 @@ import { createHash } from 'node:crypto';
 import { DbError } from '../base/errors.js';
 import { lsn, type Lsn } from '../engine/lsn.js';
 import type { HeldGroups } from '../engine/placement/held-groups.js';
-import { parseConfiguration, type Configuration } from '../engine/quorum/index.js';
+import { parseConfiguration } from '../engine/quorum/membership.js';
+import type { Configuration } from '../engine/quorum/types.js';
 import { type Condition } from '../engine/repair/condition.js';
 
 /**

@@ -3,7 +3,8 @@
  * The first document is made from the record; after that, the record is a copy of the document.
  */
 import { DbError } from '../../base/errors.js';
-import { checkStep, type Configuration } from '../../engine/quorum/index.js';
+import { checkStep } from '../../engine/quorum/membership.js';
+import type { Configuration } from '../../engine/quorum/types.js';
 import { asOf, isCurrent, leavers, stillPassing, type MembersDocument } from '../../engine/register/index.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { StorageNodeInfo } from './manifest.js';

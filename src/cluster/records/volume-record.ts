@@ -1,6 +1,7 @@
 /** The record of one volume, main or not: the storage nodes that hold it, and its quorums. */
 import { DbError } from '../../base/errors.js';
-import { checkStep, parseConfiguration, votersOf, type Configuration } from '../../engine/quorum/index.js';
+import { checkStep, parseConfiguration, votersOf } from '../../engine/quorum/membership.js';
+import type { Configuration } from '../../engine/quorum/types.js';
 import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import type { RecordFile } from './record-file.js';
 
