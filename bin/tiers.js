@@ -26,7 +26,8 @@ const CORE = [
 /** Short forms of soaks, and long variants. The tests named beside each take the same path in an earlier tier. */
 const LONG = [
   'borrowing/lenders', // borrowing/reads, e2e/borrowing
-  'dev/extensions', // dev/undo, e2e/sql-surface
+  'dev/extensions', // dev/model, e2e/sql-surface
+  'dev/undo', // dev/model, dev/dev
   'e2e/branch-operations', // e2e/branches, e2e/killed-reset
   'e2e/chaos', // e2e/faults, e2e/failover-network
   'e2e/custom-rmgr', // compute/custom-rmgr
@@ -34,6 +35,7 @@ const LONG = [
   'e2e/disk-cache', // compute/pagein-cache, e2e/disk-is-a-cache
   'e2e/failover-blackout', // sim/failover, e2e/failover, e2e/faults
   'e2e/follow-checks', // e2e/follow
+  'e2e/follow-logical-tables', // e2e/follow-logical, e2e/follow-logical-rights
   'e2e/follow-logical-update', // e2e/follow-logical-sources, compute/logical-definitions
   'e2e/follow-recipes', // e2e/follow
   'e2e/garbage-collection', // storage/gc
