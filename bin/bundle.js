@@ -6,8 +6,7 @@
  *
  * - Each module of a command stays a function that runs when it
  *   is first imported, so a command still runs only what it uses.
- * - They are CommonJS, because V8's compiled code can be kept for a
- *   script and, in Node.js 20, not for an ES module (bin/with-code.js).
+ * - They are CommonJS, because bin/with-code.js keeps V8's compiled code of a script.
  * - They are strict, as ES modules are, and as all but a few of the packages are by themselves.
  * - COMMANDS is what oclif's "explicit" strategy wants
  *   (package.json), with a getter for each file in commands/.
@@ -86,7 +85,7 @@ const COMMON = {
   bundle: true,
   format: 'cjs',
   platform: 'node',
-  target: 'node20',
+  target: 'node26',
   external: EXTERNAL,
   // Names stay as they are, for stack traces.
   minifyWhitespace: true,
@@ -97,12 +96,7 @@ const COMMON = {
   sourcesContent: false,
   supported: { 'dynamic-import': false },
   banner: { js: '"use strict";const importMetaUrl = require("node:url").pathToFileURL(__filename).href;' },
-  define: {
-    'import.meta.url': 'importMetaUrl',
-    // As later releases of Node.js have it. Without it pg makes a Response to find out what it
-    // runs on, and Node.js loads all of its fetch for that: a seventh of a command's start.
-    navigator: '{"userAgent":"Node.js"}',
-  },
+  define: { 'import.meta.url': 'importMetaUrl' },
   metafile: true,
   logLevel: 'warning',
 };

@@ -6,13 +6,11 @@
  *
  *   node bin/quickstart.js [--yes] [DIR]     DIR: directory of the cluster (default: ./aurora-data)
  */
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { BUILD_SQLITE, QUICKLY } from './dependencies.js';
 import { SetUp, withoutYes } from './set-up.js';
 
 const PACKAGE = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
@@ -34,17 +32,6 @@ function word(text) {
 
 function step(text) {
   console.log(`\n==> ${text}`);
-}
-
-/** Runs npm with its output shown, and returns its exit status. The user's environment overrides `defaults`. */
-async function npm(args, defaults = {}) {
-  const child = spawn('npm', args, {
-    cwd: PACKAGE,
-    stdio: ['ignore', 'inherit', 'inherit'],
-    env: { ...defaults, ...process.env },
-  });
-  const [status] = await once(child, 'close').catch((err) => fail(`could not run npm: ${err.message}`));
-  return status;
 }
 
 /** Runs an `aurora` command on the cluster; `quiet` keeps its output for the caller. */
@@ -87,13 +74,8 @@ async function choosePort() {
 // A cluster may know a PostgreSQL of its own (--pg-bindir).
 await setUp.prepare({ needsPostgres: !existsSync(path.join(dir, 'cluster.db')) });
 step('Building (npm run build)');
-const built = npm(['run', '--silent', 'build']);
-await setUp.prepareSqlite(() => {
-  step("Downloading SQLite's binary, or compiling it (npm rebuild)");
-  // A question or an error may follow, so the build must have ended too.
-  return Promise.all([npm(BUILD_SQLITE, QUICKLY), built]);
-});
-if ((await built) !== 0) fail('the build failed', 'The command was: npm run build');
+if (spawnSync('npm', ['run', '--silent', 'build'], { cwd: PACKAGE, stdio: 'inherit' }).status !== 0)
+  fail('the build failed', 'The command was: npm run build');
 
 if (existsSync(path.join(dir, 'cluster.db'))) {
   step(`Using the cluster in ${shown}`);

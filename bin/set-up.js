@@ -15,13 +15,9 @@ import {
   onPath,
 } from '../src/postgres/machine.js';
 import { platformProblem } from '../src/postgres/platform.js';
-import { dependenciesComplete, INSTALL, SQLITE_NEEDS_SCRIPT, sqliteWorks } from './dependencies.js';
+import { dependenciesComplete, INSTALL } from './dependencies.js';
 
 const ROOT = path.dirname(import.meta.dirname);
-/** What npm needs to compile SQLite, if it cannot download its binary. */
-const ADDON_TOOLS = ['c++', 'make', 'python3'];
-const NO_ADDON_TOOLS = `SQLite's binary may have to be compiled, which needs ${ADDON_TOOLS.join(', ')}`;
-const lacksAddonTools = () => ADDON_TOOLS.some((name) => onPath(name) === null);
 
 export class SetUp {
   /** `name` begins each error. With `yes`, it installs without asking. */
@@ -36,7 +32,7 @@ export class SetUp {
     process.exit(1);
   }
 
-  /** Afterwards the system's programs and npm's packages are there, except perhaps SQLite's binary. */
+  /** Afterwards the system's programs and npm's packages are there. */
   async prepare({ needsPostgres = true } = {}) {
     const unsupported = platformProblem();
     if (unsupported) this.fail(unsupported.reason, unsupported.advice);
@@ -49,9 +45,7 @@ export class SetUp {
     });
     const found = problems();
     if (found.postgres || found.compiler) {
-      // These are not always needed, but nobody should be asked twice.
-      const addonTools = SQLITE_NEEDS_SCRIPT && lacksAddonTools() && !sqliteWorks() && NO_ADDON_TOOLS;
-      await this.#install({ ...found, addonTools });
+      await this.#install(found);
       const left = Object.values(problems()).filter(Boolean);
       if (left.length > 0) this.fail(`after that command, ${left.join('; ')}`, 'See docs/start/INSTALL.md.');
     }
@@ -59,22 +53,6 @@ export class SetUp {
     console.log('\n==> Installing dependencies (npm ci)');
     if (spawnSync('npm', INSTALL, { cwd: ROOT, stdio: 'inherit' }).status !== 0)
       this.fail('npm ci failed', `The command was: npm ${INSTALL.join(' ')}`);
-  }
-
-  /** Gets SQLite's binary if it is missing. `rebuild` runs npm, whose exit status says nothing about an optional package. */
-  async prepareSqlite(rebuild) {
-    if (sqliteWorks()) return;
-    await rebuild();
-    if (sqliteWorks()) return;
-    if (lacksAddonTools()) {
-      await this.#install({ addonTools: NO_ADDON_TOOLS });
-      await rebuild();
-      if (sqliteWorks()) return;
-    }
-    this.fail(
-      'the binary of better-sqlite3 could be neither downloaded nor compiled',
-      'Install a C++ compiler, make and python3. Or use Node.js 22.14 or later, which needs none of them.',
-    );
   }
 
   /** For the benchmarks that run it. */

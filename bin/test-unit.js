@@ -6,8 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import path from 'node:path';
-import { addPackage, ROCKSDB_X64 } from './add-packages.js';
-import { BUILD_SQLITE, dependenciesComplete, INSTALL, sqliteWorks } from './dependencies.js';
+import { dependenciesComplete, INSTALL } from './dependencies.js';
 import { testFiles } from './tiers.js';
 
 const ROOT = path.dirname(import.meta.dirname);
@@ -23,8 +22,6 @@ const args = process.argv.slice(2);
 if (args.includes('--list')) console.log(files.join('\n'));
 else {
   if (!dependenciesComplete()) run('npm', INSTALL);
-  if (!sqliteWorks()) run('npm', BUILD_SQLITE);
-  addPackage(ROCKSDB_X64);
   const parallel = ['--parallel', '--jobs', String(availableParallelism())];
   run(path.join(ROOT, 'node_modules/.bin/mocha'), [...parallel, '--reporter', 'dot', ...args, ...files]);
 }

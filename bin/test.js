@@ -17,7 +17,6 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:f
 import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { BUILD_SQLITE, QUICKLY } from './dependencies.js';
 import { SetUp, withoutYes } from './set-up.js';
 import { SELECTION_NAMES, testFiles } from './tiers.js';
 
@@ -139,8 +138,8 @@ function usesMemory() {
   const mounts = readFileSync('/proc/self/mounts', 'utf8').split('\n');
   const [, , type, options] = mounts.map((line) => line.split(' ')).findLast(([, at]) => at === MEMORY) ?? [];
   if (type !== 'tmpfs' || /\b(ro|noexec)\b/.test(options)) return false;
-  const { bavail, bsize } = statfsSync(MEMORY);
-  return Math.min(bavail * bsize, process.availableMemory()) >= JOBS * BYTES_PER_JOB;
+  const { bavail, frsize } = statfsSync(MEMORY);
+  return Math.min(bavail * frsize, process.availableMemory()) >= JOBS * BYTES_PER_JOB;
 }
 
 /**
@@ -181,7 +180,6 @@ if (tier?.includes(':') && testFiles(tier).length === 0)
 if (tier in DURATIONS)
   console.log(`These tests take ${DURATIONS[tier]} on two processors, after the installation.`);
 await setUp.prepare();
-const native = () => setUp.prepareSqlite(() => launch(['native', 'npm', BUILD_SQLITE, QUICKLY]));
 
 const script = async (name) => {
   if (!process.env.OA_TEST_BUILT) await succeed([launch([name, 'npm', ['run', '--silent', name]])]);
@@ -189,7 +187,7 @@ const script = async (name) => {
 // PostgreSQL is fetched while the rest still compiles.
 const built = script('build').then(clientsFirst);
 if (tier === null) {
-  await Promise.all([built, native()]);
+  await built;
   const [first, ...rest] = given;
   await succeed([
     first === '--run'
@@ -199,7 +197,7 @@ if (tier === null) {
 } else {
   // The workers run what the type check compiles.
   const checked = script('typecheck').then(() => tier === 'first' && script('lint'));
-  await Promise.all([built, checked, native()]);
+  await Promise.all([built, checked]);
   rmSync(TIMES, { force: true });
   // Not a directory of the run's own: in a longer path the sockets of branches would not fit.
   const memory = usesMemory() ? MEMORY : undefined;

@@ -19,7 +19,7 @@ import {
 import Module, { createRequire } from 'node:module';
 import path from 'node:path';
 import vm from 'node:vm';
-// Not by name: an old Node.js would refuse this file before node-version.js can say why.
+// Not by name: Node.js 18 would refuse this file before node-version.js can say why.
 import zlib from 'node:zlib';
 
 /** A file of compiled code ends with its CRC: V8 checks only header and length, and crashes on a damaged body. */

@@ -1,4 +1,4 @@
-# Runs .ci/run on both processors, with each supported Node.js.
+# Runs .ci/run on both processors.
 name: CI
 
 on:
@@ -16,24 +16,20 @@ concurrency:
 
 jobs:
   test:
-    name: Node.js ${{ matrix.node }} on ${{ matrix.runner }}
+    name: ${{ matrix.runner }}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        node: [20, 22, 24, 26]
-        exclude:
-          # npm installs RocksDB for arm64 only with Node.js 22 and later.
-          - { runner: ubuntu-24.04-arm, node: 20 }
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
       # It fetches PostgreSQL, and the Node.js of the installation test.
       - uses: mamba-org/setup-micromamba@v2
         with:

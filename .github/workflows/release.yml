@@ -18,7 +18,7 @@ jobs:
   package:
     runs-on: ubuntu-24.04
     # The compiled library needs a glibc that is as new as that of its build.
-    container: node:24-bookworm
+    container: node:26-bookworm
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5
@@ -95,7 +95,7 @@ jobs:
           merge-multiple: true
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - name: Push the image
         env:
           TOKEN: ${{ github.token }}

@@ -30,7 +30,7 @@ export class LimitedDisks {
   /** The bytes in use on the fullest disk. */
   get mostUsedBytes(): number {
     const disks = this.mounted.map((dir) => statfsSync(dir));
-    return Math.max(0, ...disks.map(({ blocks, bfree, bsize }) => (blocks - bfree) * bsize));
+    return Math.max(0, ...disks.map(({ blocks, bfree, frsize }) => (blocks - bfree) * frsize));
   }
 
   /** Discards the disks with their content. */

@@ -1,5 +1,5 @@
 /** Work on files that need not exist. */
-import { mkdirSync, promises as fs, readFileSync } from 'node:fs';
+import { mkdirSync, promises as fs, readFileSync, unlinkSync } from 'node:fs';
 import path from 'node:path';
 import { hasErrno } from './errors.js';
 
@@ -18,6 +18,11 @@ export function unlessAbsentNow<T, U>(work: () => T, instead: U, ...alike: strin
     if (hasErrno(err, 'ENOENT', ...alike)) return instead;
     throw err;
   }
+}
+
+/** Unlike rmSync(), this throws errors that have their code, such as EROFS. */
+export function removeFile(file: string): void {
+  unlessAbsentNow(() => unlinkSync(file), undefined);
 }
 
 /** Returns null if the file does not exist or may not be read, or is in /proc and its process has just ended. */

@@ -1,6 +1,7 @@
 /** Replaces a small file, so that a reader sees the old content or the new. The functions throw the file system's error. */
-import { chmodSync, promises as fs, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, promises as fs, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { removeFile } from './absent-files.js';
 import { heldPath } from './held-paths.js';
 import { syncPath, syncPathNow } from './sync-path.js';
 
@@ -45,14 +46,14 @@ export function replaceFileNow(
 ): void {
   const file = heldPath(name);
   const draft = draftOf(file, isShared);
-  rmSync(draft, { force: true });
+  removeFile(draft);
   try {
     writeFileSync(draft, content, PRIVATE);
     if (mode !== undefined) chmodSync(draft, mode);
     if (isDurable) syncPathNow(draft);
     renameSync(draft, file);
   } catch (err) {
-    rmSync(draft, { force: true });
+    removeFile(draft);
     throw err;
   }
   if (isDurable) syncPathNow(path.dirname(file));

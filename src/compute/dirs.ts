@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, mkdirSync, promises as fs, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { makeSubdirectory } from '../base/absent-files.js';
+import { makeSubdirectory, removeFile } from '../base/absent-files.js';
 import { execFile, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
@@ -121,7 +121,7 @@ export async function newRunDirs(dirs: ComputeDirs, isOnly = false): Promise<Run
 /** Points `dirs.current` at this run's data directory. */
 export function publishRun(dirs: RunDirs): void {
   const next = `${dirs.current}.new`;
-  rmSync(next, { force: true });
+  removeFile(next);
   symlinkSync(path.relative(dirs.root, dirs.data), next);
   // A real directory of that name was not made by us. A link is replaced atomically.
   if (lstatSync(dirs.current, { throwIfNoEntry: false })?.isDirectory())

@@ -111,6 +111,6 @@ function endWithStarter(daemon: Pick<PointInTimeDaemon, 'stop'>): void {
 
 if (process.argv[1] && import.meta.url === pathToFileURL(process.argv[1]).href)
   void run(process.argv.slice(2)).then((status) => {
-    if (process.connected) process.disconnect();
+    if (process.connected) process.disconnect!();
     process.exit(status);
   });

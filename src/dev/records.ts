@@ -4,7 +4,7 @@
  * Both are: the key or "-", the parent's key, and the head.
  */
 import { createHash } from 'node:crypto';
-import { existsSync, rmSync, statSync } from 'node:fs';
+import { existsSync, statSync, unlinkSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readIfThere, readJsonNow } from '../base/absent-files.js';
@@ -78,7 +78,7 @@ export async function writeClaim(
   const workTree = workTrees(commonDir).find(({ detached }) => detached === head);
   if (workTree) {
     const file = path.join(workTree.gitDir, nameOf(project));
-    return value === null ? rmSync(file) : replaceFileNow(file, `${value}\n`, { mode: 0o644 });
+    return value === null ? unlinkSync(file) : replaceFileNow(file, `${value}\n`, { mode: 0o644 });
   }
   const change =
     value === null

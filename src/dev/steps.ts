@@ -3,9 +3,9 @@
  * each day, to which any number of processes append a line at the beginning and at the end of a step.
  */
 import { randomBytes } from 'node:crypto';
-import { appendFileSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
+import { jsonOrNull, readIfThere, removeFile, unlessAbsentNow } from '../base/absent-files.js';
 import type { Project } from './project.js';
 
 export const KEPT_MS = 7 * 86_400_000;
@@ -51,7 +51,7 @@ export function readSteps(directory: string): Step[] {
   const steps = new Map<string, Step>();
   for (const name of unlessAbsentNow(() => readdirSync(directory), []).sort()) {
     const file = path.join(directory, name);
-    if (name < fileOf(Date.now() - KEPT_MS)) rmSync(file, { force: true });
+    if (name < fileOf(Date.now() - KEPT_MS)) removeFile(file);
     for (const line of readIfThere(file)?.split('\n') ?? []) {
       const fields = jsonOrNull<Step>(line);
       if (fields) steps.set(fields.id, { ...steps.get(fields.id), ...fields });

@@ -2,9 +2,9 @@
  * The file with which a gateway for all branches tells the programs of its cluster where clients reach it. While it
  * runs, the URLs of branches lead there.
  */
-import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, makeSubdirectory, readIfThere } from '../base/absent-files.js';
+import { jsonOrNull, makeSubdirectory, readIfThere, removeFile } from '../base/absent-files.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { runsWith } from '../base/daemon/pid-file.js';
 
@@ -41,7 +41,7 @@ export function announce(runDir: string, announcement: Announcement): () => void
     sinceMs: Date.now(),
   };
   replaceFileNow(file, JSON.stringify(stored), { isDurable: false });
-  return () => rmSync(file, { force: true });
+  return () => removeFile(file);
 }
 
 /** Lists the gateways that run: those with an SQL port first, and then the oldest first. */

@@ -1,7 +1,7 @@
 /** The file that a running gateway keeps in the cluster's run/ directory, for `aurora status`. */
-import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, renameSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull, readIfThere } from '../base/absent-files.js';
+import { jsonOrNull, readIfThere, removeFile } from '../base/absent-files.js';
 import { errorMessage } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { runsWith } from '../base/daemon/pid-file.js';
@@ -51,7 +51,7 @@ export class GatewayRecord {
   }
 
   remove(): void {
-    if (read(this.file)?.pid === process.pid) rmSync(this.file, { force: true });
+    if (read(this.file)?.pid === process.pid) removeFile(this.file);
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * All our uses of a socket's private `_handle`. Node.js 20 has no public way to get a socket's file descriptor
+ * All our uses of a socket's private `_handle`. Node.js has no public way to get a socket's file descriptor
  * or to move a socket to a worker thread, and the log thread needs both (storage/volume/log/README.md). Nor can a server's
  * sockets have the option `onread`, which the page agent needs.
  *
@@ -43,7 +43,7 @@ export function readingInto(accepted: Socket, buffer: Buffer, onRead: (length: n
     onRead(length);
     return true;
   };
-  return new Socket({ handle, onread: { buffer, callback } } as SocketConstructorOpts);
+  return new Socket({ handle, onread: { buffer, callback } } as unknown as SocketConstructorOpts);
 }
 
 /** A connection that this thread no longer serves, so that another thread can take over its descriptor. */

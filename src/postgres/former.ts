@@ -3,12 +3,12 @@
  * postmaster's memory.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, promises as fs, rmSync } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
-import { readIfThere } from '../base/absent-files.js';
+import { readIfThere, removeFile } from '../base/absent-files.js';
 import { DbError, errorMessage } from '../base/errors.js';
 import { isAlive, signalTo } from '../base/daemon/pid-file.js';
 import { pollUntil, retrying } from '../base/time/waiting.js';
@@ -38,8 +38,8 @@ export async function evictFormerPostgres(
 ): Promise<void> {
   const socket = path.join(socketDir, `.s.PGSQL.${port}`);
   for (const file of [path.join(current, 'postmaster.pid'), `${socket}.lock`]) await evict(file, log);
-  if (!hasActivator) rmSync(socket, { force: true });
-  rmSync(`${socket}.lock`, { force: true });
+  if (!hasActivator) removeFile(socket);
+  removeFile(`${socket}.lock`);
 }
 
 /**
@@ -62,7 +62,7 @@ export function endPostgresNow(pid: number | null): void {
 export async function freeSharedMemory(install: PgInstall, dataDir: string): Promise<void> {
   const lockFile = path.join(dataDir, 'postmaster.pid');
   if (!existsSync(lockFile) || postmasterOf(lockFile) !== null) return;
-  rmSync(lockFile, { force: true }); // its pid may be another program's by now
+  removeFile(lockFile); // its pid may be another program's by now
   const small = ['--config_file=/dev/null', '--shared_buffers=16', '--huge_pages=off'];
   const { file, args, options } = serverCommand(install, ['--check', '-D', dataDir, ...small], {});
   const run = (): Promise<unknown> =>

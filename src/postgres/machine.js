@@ -220,7 +220,7 @@ const rpmServer = (major) => `dnf install -y postgresql${major}-server postgresq
  * `install` takes names of packages, such as those of `compiler`. `postgres` uses the
  * repositories of PostgreSQL's makers, and returns null for a release that those do not serve.
  * @type {{
- *   ids: string[], prepare?: string, install: string, compiler: string, addonTools: string,
+ *   ids: string[], prepare?: string, install: string, compiler: string,
  *   postgres?: (release: Record<string, string>, machine: string, major: number) => string[] | null
  * }[]}
  */
@@ -230,7 +230,6 @@ const FAMILIES = [
     prepare: 'apt-get update',
     install: 'apt-get install -y',
     compiler: 'gcc libc6-dev',
-    addonTools: 'g++ make python3',
     postgres({ ID, VERSION_CODENAME, UBUNTU_CODENAME, DEBIAN_CODENAME }, _machine, major) {
       // A derived distribution has code names of its own.
       const codename = UBUNTU_CODENAME ?? DEBIAN_CODENAME ?? (ID === 'debian' ? VERSION_CODENAME : undefined);
@@ -246,7 +245,6 @@ const FAMILIES = [
     ids: ['rhel', 'centos', 'ol', 'fedora'],
     install: 'dnf install -y',
     compiler: 'gcc',
-    addonTools: 'gcc-c++ make python3',
     postgres({ ID, VERSION_ID = '', PLATFORM_ID = '' }, machine, major) {
       if (ID === 'fedora')
         return [
@@ -263,18 +261,16 @@ const FAMILIES = [
       ];
     },
   },
-  { ids: ['suse'], install: 'zypper install -y', compiler: 'gcc', addonTools: 'gcc-c++ make python3' },
+  { ids: ['suse'], install: 'zypper install -y', compiler: 'gcc' },
   {
     ids: ['arch'],
     install: 'pacman -S --needed --noconfirm',
     compiler: 'gcc',
-    addonTools: 'gcc make python',
   },
 ];
 
 /**
- * `addonTools`: the programs with which npm compiles a package's native part.
- * @typedef {{ postgres?: boolean, major?: number, compiler?: boolean, addonTools?: boolean, sysbench?: boolean }} Missing
+ * @typedef {{ postgres?: boolean, major?: number, compiler?: boolean, sysbench?: boolean }} Missing
  */
 
 /**
@@ -284,7 +280,7 @@ const FAMILIES = [
  * @param {System} system
  */
 export function installCommand(
-  { postgres, major = MAJOR, compiler, addonTools, sysbench },
+  { postgres, major = MAJOR, compiler, sysbench },
   { release, arch, sudo, hasBrew, lacks } = thisSystem(),
 ) {
   const ids = `${release['ID']} ${release['ID_LIKE']}`.split(' ');
@@ -295,7 +291,6 @@ export function installCommand(
   const usesBrew = hasBrew || ids.includes('macos');
   const tools = [
     ...(compiler && family ? [family.compiler] : []),
-    ...(addonTools && family ? [family.addonTools] : []),
     ...(sysbench && family ? ['sysbench'] : []),
     ...(postgres && !packages && !usesBrew ? lacks : []),
   ];

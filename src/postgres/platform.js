@@ -19,7 +19,6 @@ export const CONTAINER_ADVICE = `Run it in a Linux container. In a clone of Open
  * @typedef {object} Platform
  * @property {string} os As process.platform.
  * @property {string} arch As process.arch.
- * @property {string} node As process.versions.node.
  * @property {boolean} isMusl
  * @property {boolean | null} hasGlibc Whether the C library is recent enough.
  * @property {boolean | null} hasGlibcxx Whether the C++ library is.
@@ -47,7 +46,6 @@ export function thisPlatform() {
   return {
     os: process.platform,
     arch: process.arch,
-    node: process.versions.node,
     isMusl: maps.includes('/ld-musl-'),
     hasGlibc: provides(/\/.*\/libc(\.so\.6|-2\.\d+\.so)$/m, GLIBC),
     hasGlibcxx: provides(/\/.*\/libstdc\+\+\.so[.\d]*$/m, GLIBCXX),
@@ -59,7 +57,7 @@ export function thisPlatform() {
  * @param {Platform} platform
  * @returns {{ reason: string, advice: string } | null}
  */
-export function platformProblem({ os, arch, node, isMusl, hasGlibc, hasGlibcxx } = thisPlatform()) {
+export function platformProblem({ os, arch, isMusl, hasGlibc, hasGlibcxx } = thisPlatform()) {
   /** @type {(reason: string, advice?: string) => { reason: string, advice: string }} */
   const needs = (reason, advice = CONTAINER_ADVICE) => ({ reason: `a cluster needs ${reason}`, advice });
   if (os !== 'linux') return needs(`Linux, and this is ${{ darwin: 'macOS', win32: 'Windows' }[os] ?? os}`);
@@ -69,16 +67,9 @@ export function platformProblem({ os, arch, node, isMusl, hasGlibc, hasGlibcxx }
       `an x64 or arm64 processor, and this Node.js is for ${arch}`,
       'Use a 64-bit Node.js on such a machine.',
     );
-  const [major = 0, minor = 0] = node.split('.').map(Number);
   if (isMusl) return needs('glibc, and this system has musl');
   if (hasGlibc === false) return needs('glibc 2.34 or later, and this system has an older one');
   if (hasGlibcxx === false)
     return needs(`the libstdc++ of GCC 12 or later (${GLIBCXX}), and this system has an older one`);
-  const [leastMajor, leastMinor] = arch === 'arm64' ? [22, 18] : [20, 19];
-  if (major < leastMajor || (major === leastMajor && minor < leastMinor))
-    return needs(
-      `Node.js ${leastMajor}.${leastMinor} or later on ${arch}, and this is ${node}`,
-      `Install a later Node.js. Or: ${CONTAINER_ADVICE}`,
-    );
   return null;
 }

@@ -1,9 +1,9 @@
 /** The files of page pools in a directory, for the nodes that own them and for the command that kills those. */
+import { statfsSync } from 'node:fs';
 import fs from 'node:fs';
 import { freemem, totalmem } from 'node:os';
 import path from 'node:path';
-import { unlessAbsentNow } from '../base/absent-files.js';
-import { statDiskNow } from '../net/disk-space.js';
+import { removeFile, unlessAbsentNow } from '../base/absent-files.js';
 
 export const SHARED_MEMORY = '/dev/shm';
 /** In a pool's header: the parent of its nodes' directories. */
@@ -35,15 +35,15 @@ export function roomIn(directory: string | null): {
   reserveBytes: number;
   freeBytes: number;
 } {
-  const { blocks, bavail, bsize } = statDiskNow(directory ?? SHARED_MEMORY);
-  const totalBytes = blocks * bsize;
+  const { blocks, bavail, frsize } = statfsSync(directory ?? SHARED_MEMORY);
+  const totalBytes = blocks * frsize;
   const reserve = Math.min(Math.floor(totalBytes / 4), directory === null ? Infinity : RESERVE_BYTES_MAX);
   // A tmpfs without a limit has no blocks.
   return {
     totalBytes: totalBytes || Infinity,
     mostBytes: totalBytes - 2 * reserve || Infinity,
     reserveBytes: reserve,
-    freeBytes: bavail * bsize,
+    freeBytes: bavail * frsize,
   };
 }
 
@@ -118,7 +118,7 @@ export function poolsOf(owner: string, directory: string): string[] {
 export function removePoolOf(nodeDir: string): void {
   if (!fs.existsSync(nodeDir)) return;
   const owner = fs.realpathSync(path.dirname(nodeDir));
-  for (const file of poolsOf(owner, defaultPoolDirectory())) fs.rmSync(file, { force: true });
+  for (const file of poolsOf(owner, defaultPoolDirectory())) removeFile(file);
 }
 
 /** Anybody can create a name in /dev/shm, so a link there is not followed. */

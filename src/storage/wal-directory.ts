@@ -16,6 +16,7 @@ import {
   symlinkSync,
 } from 'node:fs';
 import path from 'node:path';
+import { removeFile } from '../base/absent-files.js';
 import { DbError, errnoWords, isAbsent } from '../base/errors.js';
 import { withDirectoryNames } from '../base/held-paths.js';
 import { replaceFileNow } from '../base/replace-file.js';
@@ -169,7 +170,7 @@ export function removeWalDirectory(node: NodeAt): void {
   const stored = walDir === null ? null : readOwner(walDir);
   if (walDir !== null && stored && !refusalOf(stored, ownerFor(node, walDir)))
     rmSync(walDir, { recursive: true, force: true });
-  rmSync(recordFile(node.dir), { force: true });
+  removeFile(recordFile(node.dir));
 }
 
 /** Durable on return. */

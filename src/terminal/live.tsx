@@ -1,9 +1,11 @@
 /** A live view on a terminal: redrawn at an interval and on a resize, until q or ^C. */
-import './always-draw.js';
 import { useEffect, useState, type ReactNode } from 'react';
-import { Box, Text, render, useApp, useInput, useStdout } from 'ink';
+import { Box, Text, render, useApp, useInput, useWindowSize } from 'ink';
 import { errorMessage } from '../base/errors.js';
 import type { Tone, ToneLine } from './table.js';
+
+/** The commands have checked for a terminal. By itself, ink would draw only the last frame where CI is set. */
+const DRAWING = { interactive: true };
 
 const COLOURS: Readonly<Record<Tone, string | undefined>> = {
   plain: undefined,
@@ -34,12 +36,12 @@ export interface LiveView<T> {
  * last picture. Rejects when look() throws.
  */
 export async function showLive<T>(view: LiveView<T>, screen: 'full' | 'inline'): Promise<void> {
-  if (screen === 'inline') return void (await render(<Live {...view} />).waitUntilExit());
+  if (screen === 'inline') return void (await render(<Live {...view} />, DRAWING).waitUntilExit());
   const leave = (): void => void process.stdout.write(LEAVE_SCREEN);
   process.stdout.write(ENTER_SCREEN);
   process.once('exit', leave);
   try {
-    await render(<Live {...view} />).waitUntilExit();
+    await render(<Live {...view} />, DRAWING).waitUntilExit();
   } finally {
     process.off('exit', leave);
     leave();
@@ -48,7 +50,7 @@ export async function showLive<T>(view: LiveView<T>, screen: 'full' | 'inline'):
 
 function Live<T>({ title, refreshMs, poll, lines, moreHint }: LiveView<T>): ReactNode {
   const { exit } = useApp();
-  const { columns, rows } = useTerminalSize();
+  const { columns, rows } = useWindowSize();
   const [seen, setSeen] = useState<{ value: T; at: Date } | null>(null);
   useInput((input) => {
     if (input === 'q' || input === 'Q') exit();
@@ -96,19 +98,4 @@ function Live<T>({ title, refreshMs, poll, lines, moreHint }: LiveView<T>): Reac
       </Text>
     </Box>
   );
-}
-
-function useTerminalSize(): { columns: number; rows: number } {
-  const { stdout } = useStdout();
-  const now = (): { columns: number; rows: number } => ({
-    columns: stdout.columns || 80,
-    rows: stdout.rows || 24,
-  });
-  const [size, setSize] = useState(now);
-  useEffect(() => {
-    const onResize = (): void => setSize(now());
-    stdout.on('resize', onResize);
-    return () => void stdout.off('resize', onResize);
-  });
-  return size;
 }

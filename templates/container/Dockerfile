@@ -2,14 +2,14 @@
 #   docker build -f templates/container/Dockerfile -t openaurora .
 
 # The package is built for the processor of the image: the host needs no Node.js.
-FROM node:24-bookworm AS build
+FROM node:26-bookworm AS build
 WORKDIR /source
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts
 COPY . .
 RUN npm run build && npm pack --ignore-scripts
 
-FROM node:24-bookworm
+FROM node:26-bookworm
 # PostgreSQL 18 comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
 # en_US.UTF-8 is the locale of PostgreSQL's image, which its dumps name.
 # Without the argument, that package would ask whether to keep our file, and wait for an answer.

@@ -31,7 +31,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - name: Install
         env:
           PACKAGE: ${{ vars.AURORA_PACKAGE }}

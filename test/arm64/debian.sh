@@ -1,5 +1,5 @@
 #!/bin/bash
-# debian.sh DIR: unpacks Debian's arm64 packages of Node.js and PostgreSQL into DIR/root, and its qemu-user into DIR/qemu.
+# debian.sh DIR: unpacks Debian's arm64 packages of PostgreSQL, and Node.js, into DIR/root, and its qemu-user into DIR/qemu.
 # The tree's cc is a cross compiler: an emulated one would take minutes for the page-in library.
 # apt gets a state of its own, so nothing is installed on this machine.
 set -euo pipefail
@@ -23,7 +23,7 @@ CONF
 get() { apt-get -qq -c "$apt/apt.conf" "$@"; }
 get update
 packages() { get -o APT::Architecture="$1" install --download-only --yes --no-install-recommends "${@:2}"; }
-packages arm64 base-files bash coreutils dash libc-bin tar nodejs postgresql-18
+packages arm64 base-files bash coreutils dash libc-bin tar libatomic1 libstdc++6 postgresql-18
 packages amd64 gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 (cd "$apt" && get download qemu-user:amd64)
 
@@ -33,6 +33,9 @@ mkdir -p "$root"
 for deb in "$apt"/cache/archives/*.deb; do
   dpkg-deb --fsys-tarfile "$deb" | tar -x -C "$root" --keep-directory-symlink --exclude=./usr/share/{doc,man}
 done
+# Debian's Node.js may be too old.
+node=node-$(node --version)-linux-arm64
+curl -fsS "https://nodejs.org/dist/$(node --version)/$node.tar.gz" | tar -xz -C "$root/usr" --strip-components=1 "$node/bin/node"
 mkdir -p "$dir/qemu"
 dpkg-deb --fsys-tarfile "$apt"/qemu-user_*.deb | tar -x -C "$dir/qemu" --strip-components=3 ./usr/bin/qemu-aarch64
 

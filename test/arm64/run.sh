@@ -13,8 +13,8 @@ rm -rf "$home/openaurora" "$home/new" "$home/2d8c38b4"
 mkdir "$home/openaurora"
 cp -a .mocharc.json ./*.json bin dist lab src templates test "$home/openaurora"
 cp -al node_modules "$home/openaurora" 2>/dev/null || cp -a node_modules "$home/openaurora"
-(cd "$home/openaurora" && node bin/add-packages.js \
-  @harperfast/rocksdb-js-linux-arm64-glibc @node-rs/crc32-linux-arm64-gnu better-sqlite3-13)
+(cd "$home/openaurora" && node test/arm64/add-packages.js \
+  @harperfast/rocksdb-js-linux-arm64-glibc @node-rs/crc32-linux-arm64-gnu)
 node --import tsx -e 'import("./test/helpers/stored-cluster.ts").then((m) => m.unpackCluster("2d8c38b4", process.argv[1]))' "$home"
 
 emulated() { test/arm64/emulate.sh "$dir" bash openaurora/test/arm64/on-arm64.sh "$1"; }

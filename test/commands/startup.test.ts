@@ -26,8 +26,8 @@ const HEAVY = {
     'node_modules/yoga-layout',
     'dist/src/terminal/live.js',
   ],
-  pages: ['dist/rocksdb', 'node_modules/@harperfast', 'src/engine/pages/store.ts', 'src/engine/redo'],
-  manifest: ['node_modules/better-sqlite3', 'node_modules/better-sqlite3-13'],
+  pages: ['node_modules/@harperfast', 'src/engine/pages/store.ts', 'src/engine/redo'],
+  manifest: ['node_modules/better-sqlite3'],
   client: ['node_modules/pg', 'node_modules/pg-protocol', 'src/psql'],
   network: ['node_modules/ws', 'src/net'],
   certificates: ['node_modules/@peculiar', 'node_modules/reflect-metadata'],
@@ -137,7 +137,7 @@ describe('the modules that a command loads', function () {
     'a command of a cluster that is not there': {
       args: () => ['controldata', '-D', temp.path('none')],
       unused: but('manifest', 'network'),
-      files: 20, // SQLite has 13 or 15, by its release
+      files: 20, // SQLite has 15
       modules: 256,
       status: 1,
       says: /not an OpenAurora cluster/,

@@ -3,7 +3,7 @@
  * is refused, never wrong.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeAppend } from '../../src/net/storage-client.js';
 import { LogBuffer } from '../../src/compute/shipping/log-source.js';
 import { isDbError } from '../../src/base/errors.js';
@@ -24,8 +24,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 describe('LogBuffer', () => {
-  it('holds what a plain buffer holds', () => {
-    fc.assert(
+  it('holds what a plain buffer holds', async () => {
+    await fc.assert(
       fc.property(fc.nat(100_000), fc.array(step, { maxLength: 120 }), (start, steps) => {
         const buffer = new LogBuffer(lsn(start));
         let model = Buffer.alloc(0); // everything ever pushed, from `start` on

@@ -63,7 +63,6 @@ describe('a fresh machine', function () {
       'sudo apt-get update && sudo apt-get install -y gcc libc6-dev',
     );
     assert.doesNotMatch(installCommand({ postgres: true }, system(DEBIAN))!, /gcc/);
-    assert.match(installCommand({ addonTools: true }, system(DEBIAN))!, /install -y g\+\+ make python3$/);
     assert.equal(installCommand({ compiler: true }, system('')), null);
   });
 

@@ -2,7 +2,7 @@
  * Conversion between paths in a data directory and page keys. Anything that is not a page file is refused.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parseDataPath, slruSegmentPath } from '../../src/compute/pagein/page-path.js';
 import { isDbError } from '../../src/base/errors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../src/engine/page/slru.js';
@@ -38,9 +38,9 @@ describe('the conversion of page paths', () => {
     });
   });
 
-  it('round-trips', () => {
+  it('round-trips', async () => {
     const oid = fc.integer({ min: 1, max: 0xffffffff });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(1663, 1664, 16500), oid, oid, fc.nat(3), (spcOid, db, relNumber, fork) => {
         const rel = { spcOid, dbOid: spcOid === 1664 ? 0 : db, relNumber };
         const parsed = parseDataPath(relationPath(rel, fork, TEST_MAJOR));
@@ -51,7 +51,7 @@ describe('the conversion of page paths', () => {
       }),
     );
     const slrus: SlruName[] = ['xact', 'multixact_offsets', 'multixact_members', 'commit_ts'];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...slrus), fc.nat(0xffff_ff), (slru, pageno) => {
         const firstBlock = pageno - (pageno % SLRU_PAGES_PER_SEGMENT);
         assert.deepEqual(parseDataPath(slruSegmentPath(slru, pageno)), { kind: 'slru', slru, firstBlock });

@@ -2,7 +2,7 @@
  * The daemon's side of demand paging: the agent's wire, reading ahead, remote files, and the library's build.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { once } from 'node:events';
 import { promises as fs, statSync } from 'node:fs';
 import net from 'node:net';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
 import type { DbError } from '../../src/base/errors.js';
 import { isDbError } from '../../src/base/errors.js';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import net from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pino } from 'pino';
 import { LagMeter } from '../../src/compute/replica/lag-meter.js';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
@@ -52,7 +52,7 @@ class Source implements CommittedSource {
 }
 
 describe('whole records for a standby', () => {
-  it('pass as soon as they are complete, and a part of one only up to the end of a page', () => {
+  it('pass as soon as they are complete, and a part of one only up to the end of a page', async () => {
     const start = fc.constantFrom(lsn(5 * PAGE), lsn(SEGMENT), lsn(2 * SEGMENT - PAGE));
     const contents = fc.array(arbitraryContent, { minLength: 1, maxLength: 12 });
     const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 50 }), fc.integer({ min: 1, max: 20_000 })), {
@@ -73,7 +73,7 @@ describe('whole records for a standby', () => {
         sent = expected;
       }
     });
-    fc.assert(property, { numRuns: 100, seed: 1 });
+    await fc.assert(property, { numRuns: 100, seed: 1 });
   });
 
   it('pass with the zeros of an unused page, and on a page that the stream joins in its middle', () => {
@@ -215,8 +215,8 @@ describe('the replication server', () => {
     client.destroy();
   });
 
-  it('answers any bytes with a message or a coded error', () => {
-    fc.assert(
+  it('answers any bytes with a message or a coded error', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.integer({ min: 1, max: 7 }), (bytes, step) => {
         const reader = new FrontendReader();
         try {

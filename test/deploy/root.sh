@@ -5,7 +5,7 @@ set -euo pipefail
 dir=$1
 root=$dir/root.partial
 rm -rf "$root" "$dir/programs"
-"$2" create -qy -p "$dir/programs/node" --override-channels -c conda-forge nodejs=24
+"$2" create -qy -p "$dir/programs/node" --override-channels -c conda-forge nodejs=26
 "$2" create -qy -p "$dir/programs/postgresql" --override-channels -c conda-forge postgresql=18
 unshare --mount mmdebstrap --quiet --variant=apt --dpkgopt='path-exclude=/usr/share/doc/*' \
   --include=systemd,systemd-sysv,dbus,procps,iproute2,tini,curl,ca-certificates,git,gcc,libc6-dev bookworm "$root"

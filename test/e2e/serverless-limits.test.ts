@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import net from 'node:net';
 import { Client, neon } from '@neondatabase/serverless';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { WebSocket } from 'ws';
 import { FAILURES_MAX, GUESS_MS } from '../../src/gateway/sql/limits.js';
 import {
@@ -160,7 +160,9 @@ describe("the limits of a gateway's SQL port", function () {
       const ws = await tunnel(bytes);
       await eventually('it is refused', () => ws.answer.includes('C08P01'));
     }
-    const noise = fc.sample(fc.uint8Array({ minLength: 1, maxLength: 200 }), THOROUGH ? 200 : 10);
+    const noise = await fc.sample(fc.uint8Array({ minLength: 1, maxLength: 200 }), {
+      numRuns: THOROUGH ? 200 : 10,
+    });
     for (const bytes of noise.map((one) => Buffer.from(one))) {
       connect(bytes).end();
       for (const first of [[], [startup], [LOGIN]]) {

@@ -36,7 +36,7 @@ function request(blocks: readonly number[], at: number): Buffer {
 async function send(socketPath: string, bytes: Buffer): Promise<Buffer | null> {
   const socket = net.connect(socketPath).on('error', () => undefined);
   const chunks: Buffer[] = [];
-  socket.on('data', (chunk) => chunks.push(chunk)).end(bytes);
+  socket.on('data', (chunk: Buffer) => chunks.push(chunk)).end(bytes);
   await once(socket, 'close').catch(() => undefined);
   return chunks.length > 0 ? Buffer.concat(chunks) : null;
 }

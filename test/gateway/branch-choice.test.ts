@@ -1,6 +1,6 @@
 /** The decisions of a gateway that serves all branches. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   chooseBranch,
   isOwnServer,
@@ -68,11 +68,11 @@ describe('the branch of a client', () => {
     }
   });
 
-  it('is not read from a malformed packet, and other bytes stay as they are', () => {
+  it('is not read from a malformed packet, and other bytes stay as they are', async () => {
     assert.equal(namingsInStartup(startup('options')), null);
     assert.equal(namingsInStartup(startup('user', 'me').subarray(0, -1)), null);
     const bytes = fc.array(fc.constantFrom('\0', '\0', 'options', ' ', '\\', '\xff', 'é', '=', 'x'));
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (parts) => {
         const packet = startup(parts.join(''));
         const read = namingsInStartup(packet);

@@ -1,6 +1,6 @@
 /** The pure parts of the gateway's SQL port: reading requests, and the limits across clients. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { credentialsInHeaders } from '../../src/gateway/sql/credentials.js';
 import {
   FailedLogins,
@@ -32,9 +32,9 @@ describe('a request to the SQL port', () => {
       );
   });
 
-  it('may have any role and password', () => {
+  it('may have any role and password', async () => {
     const text = fc.string({ unit: 'grapheme', minLength: 1 }).filter((one) => !one.includes('\0'));
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, (role, password) => {
         const got = read(`postgresql://${encodeURIComponent(role)}:${encodeURIComponent(password)}@h/user`);
         assert.deepEqual([got.role, got.password], [role, password]);
@@ -93,7 +93,7 @@ describe('a request to the SQL port', () => {
     assert.equal(workOf({ 'neon-batch-read-only': 'true' }, '{"query":""}').begin, 'begin read only');
   });
 
-  it('has its parameters turned into text, with all digits of their numbers', () => {
+  it('has its parameters turned into text, with all digits of their numbers', async () => {
     const texts = (params: string): unknown =>
       workOf({}, `{"query":"1 \\" 2","params":${params}}`).statements[0]!.params;
     assert.deepEqual(
@@ -103,7 +103,7 @@ describe('a request to the SQL port', () => {
         String.raw`{{"1",NULL},{"\"","{\"a\":0.10}"}}`,
       ],
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.json(), (json) => {
         const [text] = texts(`[{"a":${json}}]`) as [string];
         assert.deepEqual(JSON.parse(text), { a: JSON.parse(json) });
@@ -124,8 +124,8 @@ describe('a request to the SQL port', () => {
       assert.throws(() => begin({ 'neon-batch-isolation-level': level }), { code: '08P01' });
   });
 
-  it('has its values counted wherever it is cut, but not the text inside them', () => {
-    fc.assert(
+  it('has its values counted wherever it is cut, but not the text inside them', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.json(), { minLength: 1 }), fc.nat(), (strings, cut) => {
         const bytes = Buffer.from(JSON.stringify(strings));
         const counter = new ValueCounter();

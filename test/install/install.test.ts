@@ -1,6 +1,6 @@
 /**
  * The program as npm installs it from the packed file, in the hands of an ordinary user: the README and the tutorial, the
- * library, and what it says when SQLite's binary is missing. versions.ts has the other ways, and other versions of npm.
+ * library, and what it says when RocksDB's binary is missing. versions.ts has the other ways, and other versions of npm.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -14,21 +14,10 @@ import { ownRelease } from '../../src/base/package-root.js';
 import { aurora, processesWith, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { missingLine, runTranscript } from './transcript.js';
-import {
-  auroraOf,
-  followPage,
-  mainJob,
-  ordinaryUser,
-  releaseOf,
-  ROOT,
-  sqliteWithoutCompiling,
-  stopIfRunning,
-} from './user.js';
+import { auroraOf, followPage, mainJob, ordinaryUser, releaseOf, ROOT, stopIfRunning } from './user.js';
 import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
-/** Whether this Node.js uses better-sqlite3 12, whose binary comes from an install script. */
-const NEEDS_SCRIPT = Number(process.versions['napi']) < 10;
 const NODE_BIN = path.dirname(process.execPath);
 
 describe('installed by npm', function () {
@@ -44,7 +33,6 @@ describe('installed by npm', function () {
     env = {
       ...process.env,
       NODE_EXTRA_CA_CERTS: authorities,
-      ...(await sqliteWithoutCompiling(temp.dir, NEEDS_SCRIPT)),
     };
     const { stdout } = await run('npm', ['pack', '--ignore-scripts', '--pack-destination', temp.dir], {
       cwd: ROOT,
@@ -74,18 +62,6 @@ describe('installed by npm', function () {
     );
     const modules = args.includes('--global') ? 'lib/node_modules' : 'node_modules';
     return path.join(prefix, modules, 'openaurora/bin/run.js');
-  }
-
-  /**
-   * The package as npm leaves it when it runs no scripts. In short that is the first installation without
-   * what they made there: npm needs half a minute for another one.
-   */
-  async function withoutScripts(): Promise<string> {
-    if (THOROUGH) return install('scripts-off', ['--ignore-scripts', packed]);
-    const copy = temp.path('scripts-off');
-    await run('cp', ['-al', temp.path('all/lib/node_modules/openaurora'), copy]);
-    await fs.rm(path.join(copy, 'node_modules/better-sqlite3/build'), { recursive: true });
-    return path.join(copy, 'bin/run.js');
   }
 
   const ok = (ran: CliResult): string => succeeded(ran).stdout;
@@ -204,40 +180,16 @@ describe('installed by npm', function () {
     assert.match(await experiment(), /report\.html/);
   });
 
-  it("from a file, without npm's scripts: the first command that needs it says what to run, and that helps", async function () {
-    if (!NEEDS_SCRIPT) this.skip();
-    const program = await withoutScripts();
-    const initdb = [
-      'initdb',
-      '-D',
-      temp.path('later'),
-      '--storage-nodes',
-      '1',
-      '-p',
-      String(await freePort()),
-    ];
-    const refused = await aurora(initdb, { program });
-    assert.equal(refused.status, 1);
-    const [, command] =
-      /^aurora initdb: error: the native part .* is missing.*\naurora initdb: hint: .*: (cd .*)\n$/.exec(
-        refused.stderr,
-      ) ?? [];
-    assert.ok(command, refused.stderr);
-    await run('sh', ['-c', command], { env });
-    ok(await aurora(initdb, { program }));
-  });
-
-  it('without its optional packages: the first command that needs SQLite says to install again', async () => {
+  it('without its optional packages: the first command that needs RocksDB says to install again', async () => {
     const copy = temp.path('optional-off');
     await run('cp', ['-al', temp.path('all/lib/node_modules/openaurora'), copy]);
-    for (const name of ['better-sqlite3', 'better-sqlite3-13'])
-      await fs.rm(path.join(copy, 'node_modules', name), { recursive: true, force: true });
+    await fs.rm(path.join(copy, 'node_modules/@harperfast'), { recursive: true });
     const args = ['initdb', '-D', temp.path('never'), '--storage-nodes', '1', '-p', String(await freePort())];
     const { status, stderr } = await aurora(args, { program: path.join(copy, 'bin/run.js') });
     assert.equal(status, 1);
     assert.match(
       stderr,
-      /better-sqlite3 is missing.*\n.*hint: Install OpenAurora again .* without --omit=optional/,
+      /RocksDB cannot be loaded.*\n.*hint: Install OpenAurora again .* without --omit=optional/,
     );
   });
 

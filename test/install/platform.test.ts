@@ -10,7 +10,6 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
 const DEBIAN: Platform = {
   os: 'linux',
   arch: 'x64',
-  node: '20.19.0',
   isMusl: false,
   hasGlibc: true,
   hasGlibcxx: true,
@@ -27,8 +26,6 @@ describe('the platform', function () {
     ['Debian 11', { hasGlibc: false, hasGlibcxx: false }, /glibc 2\.34/, /docker build/],
     ['RHEL 9', { hasGlibcxx: false }, /GLIBCXX_3\.4\.30/, /docker build/],
     ['32-bit ARM', { arch: 'arm' }, /x64 or arm64/, /64-bit/],
-    ['Node.js 20.18', { node: '20.18.3' }, /Node\.js 20\.19 or later/, /later Node\.js/],
-    ['Node.js 20 on arm64', { arch: 'arm64' }, /Node\.js 22\.18 or later on arm64/, /later Node\.js/],
   ];
   for (const [name, other, reason, advice] of refused)
     it(`is refused: ${name}`, () => {
@@ -38,12 +35,7 @@ describe('the platform', function () {
     });
 
   it('is accepted if it is supported, or if nothing is known against it', () => {
-    const accepted: Partial<Platform>[] = [
-      {},
-      { node: '26.0.0' },
-      { arch: 'arm64', node: '22.18.0' },
-      { hasGlibc: null, hasGlibcxx: null },
-    ];
+    const accepted: Partial<Platform>[] = [{}, { arch: 'arm64' }, { hasGlibc: null, hasGlibcxx: null }];
     for (const other of accepted) assert.equal(platformProblem({ ...DEBIAN, ...other }), null);
   });
 
@@ -53,11 +45,14 @@ describe('the platform', function () {
     assert.deepEqual({ isMusl, hasGlibc }, { isMusl: false, hasGlibc: true });
   });
 
-  it('is refused by "aurora" if its Node.js cannot load the program', () => {
-    const pretend = 'data:text/javascript,import zlib from "node:zlib"; delete zlib.crc32';
+  it('is refused by "aurora" if its Node.js is too old', () => {
+    const pretend = 'data:text/javascript,Object.defineProperty(process.versions,"node",{value:"24.16.0"})';
     const args = ['--import', pretend, path.join(ROOT, 'bin/run.js'), 'initdb'];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-    assert.match(stderr, /^aurora: error: OpenAurora needs Node\.js 20\.19.*\naurora: hint: Install .*\n$/);
+    assert.match(
+      stderr,
+      /^aurora: error: OpenAurora needs Node\.js 26.*, and this is 24\.16\.0\naurora: hint: Install .*\n$/,
+    );
     assert.equal(status, 1);
   });
 

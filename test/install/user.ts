@@ -73,22 +73,3 @@ export async function followPage(user: Shell, page: string, dir: string, command
     await stopIfRunning(user, dir);
   }
 }
-
-/**
- * Packs this clone's binary of better-sqlite3 12, if it has one, as that package's install script looks for it. Returns
- * npm's variables, with which the script neither downloads nor compiles it. A Node.js that does not need the binary gets
- * no python3, so the script fails there at once, as it may on a user's machine.
- */
-export async function sqliteWithoutCompiling(dir: string, isNeeded: boolean): Promise<NodeJS.ProcessEnv> {
-  if (!isNeeded)
-    return { npm_config_build_from_source: 'better-sqlite3', NODE_GYP_FORCE_PYTHON: '/bin/false' };
-  const sqlite = path.join(ROOT, 'node_modules/better-sqlite3');
-  const binary = 'build/Release/better_sqlite3.node';
-  if (!existsSync(path.join(sqlite, binary))) return { JOBS: 'max', CFLAGS: '-O0', CXXFLAGS: '-O0' };
-  const { version } = JSON.parse(await fs.readFile(path.join(sqlite, 'package.json'), 'utf8')) as {
-    version: string;
-  };
-  const name = `better-sqlite3-v${version}-node-v${process.versions.modules}-${process.platform}-${process.arch}.tar.gz`;
-  await run('tar', ['-czf', path.join(dir, name), '-C', sqlite, binary]);
-  return { npm_config_better_sqlite3_local_prebuilds: dir };
-}

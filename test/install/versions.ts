@@ -1,7 +1,7 @@
 /**
  * npm run test:long -- install [NODE:NPM ... FORM ...]: installs the last commit in each way that docs/start/INSTALL.md offers, with
  * each Node.js from conda-forge and a matching npm, and runs a cluster with SQL as an ordinary user.
- * It also follows the hints of incomplete installations. For example, `npm run test:long -- install 24:12 clone global`.
+ * It also follows the hints of incomplete installations. For example, `npm run test:long -- install 26:12 clone global`.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -9,14 +9,14 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { condaTool } from '../../src/postgres/machine.js';
-import { mainJob, ordinaryUser, releaseOf, ROOT, sqliteWithoutCompiling } from './user.js';
+import { mainJob, ordinaryUser, releaseOf, ROOT } from './user.js';
 import { tempDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
-/** Major versions of Node.js and npm. arm64 needs Node.js 22. */
-const PAIRS = [...(process.arch === 'x64' ? ['20:10'] : []), '22:11', '24:12', '26:12'];
+/** Major versions of Node.js and npm. */
+const PAIRS = ['26:11', '26:12'];
 /** The hints are the same for all, and following them takes minutes. */
-const HINTS_PAIR = '24:12';
+const HINTS_PAIR = '26:12';
 
 /** One Node.js with one npm, and a directory to install in. */
 interface Machine {
@@ -63,7 +63,7 @@ const FORMS: Readonly<Record<string, (machine: Machine) => Promise<string>>> = {
     assert.match(await hintOf('hints', initdb), /^Install OpenAurora again .* without --omit=optional/);
     await sh('hints', install);
     // As in an installation that was copied from another kind of processor.
-    await sh('hints', 'rm -rf node_modules/@harperfast node_modules/openaurora/dist/rocksdb');
+    await sh('hints', 'rm -rf node_modules/@harperfast');
     assert.match(await hintOf('hints', initdb), /^Install OpenAurora again on this machine/);
     await sh('hints', install);
     return path.join(dir, 'hints/node_modules/.bin');
@@ -93,10 +93,8 @@ async function check(pair: string, forms: readonly string[], dir: string): Promi
         ([name]) => !/^npm_(?!config_(registry|cache|cafile)$)|^NODE$/.test(name),
       ),
     ),
-    ...(await sqliteWithoutCompiling(dir, node === '20')),
     PATH: [path.join(dir, 'npm/node_modules/.bin'), nodeBin, process.env['PATH']].join(path.delimiter),
     REPOSITORY: ROOT,
-    npm_config_nodedir: prefix,
     npm_config_prefer_offline: 'true',
     npm_config_audit: 'false',
   };

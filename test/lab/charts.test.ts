@@ -1,6 +1,6 @@
 /** A chart shows each point where the labels of its axes say, on any scale, or is refused by name. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../src/base/errors.js';
 import type { Chart, Point, Round } from '../../src/experiment/index.js';
 import { chartFiles, reportPage, runFiles } from '../../lab/report/report.js';
@@ -106,7 +106,7 @@ function barAxes(svg: string, isLog: boolean) {
 describe('a chart of random values', function () {
   this.timeout(600_000);
 
-  it('has each point of its lines, with its spread, where the ticks say', () => {
+  it('has each point of its lines, with its spread, where the ticks say', async () => {
     const cases = fc.tuple(fc.boolean(), fc.boolean()).chain(([isLogX, isLogY]) =>
       fc.tuple(numbers(isLogX), numbers(isLogY), names(12)).chain(([x, y, series]) =>
         fc
@@ -137,7 +137,7 @@ describe('a chart of random values', function () {
         }
       }
     });
-    fc.assert(check, RUNS);
+    await fc.assert(check, RUNS);
   });
 
   it('has only whole ticks below lines whose x are whole', () => {
@@ -151,7 +151,7 @@ describe('a chart of random values', function () {
       );
   });
 
-  it('has each bar at its name, as long as the ticks say', () => {
+  it('has each bar at its name, as long as the ticks say', async () => {
     const cases = fc.boolean().chain((isLog) =>
       fc
         .tuple(numbers(isLog), names(8), names(5))
@@ -173,10 +173,10 @@ describe('a chart of random values', function () {
         }
       }
     });
-    fc.assert(check, RUNS);
+    await fc.assert(check, RUNS);
   });
 
-  it('has the parts of a stacked bar on top of each other', () => {
+  it('has the parts of a stacked bar on top of each other', async () => {
     const cases = fc
       .tuple(numbers(false, false), names(6), names(6))
       .chain(([y, parts, xs]) => grid(parts, xs, y));
@@ -205,7 +205,7 @@ describe('a chart of random values', function () {
         }
       }
     });
-    fc.assert(check, RUNS);
+    await fc.assert(check, RUNS);
   });
 
   const samples = fc.tuple(fc.boolean(), fc.boolean()).chain(([isLog, isOtherLog]) =>
@@ -216,7 +216,7 @@ describe('a chart of random values', function () {
       .map((rounds) => ({ isLog, isOtherLog, rounds })),
   );
 
-  it('has a step for each value of a distribution, up to its share of all rounds', () => {
+  it('has a step for each value of a distribution, up to its share of all rounds', async () => {
     const check = fc.property(samples, ({ isLog, isOtherLog, rounds }) => {
       const measured = rounds.map((all) => ({ ms: { values: ascending(all), counts: all.map(() => 2) } }));
       const chart = { kind: 'cdf', x: axis(isLog), y: { ...axis(isOtherLog), unit: '%' } } as const;
@@ -234,10 +234,10 @@ describe('a chart of random values', function () {
         }
       }
     });
-    fc.assert(check, RUNS);
+    await fc.assert(check, RUNS);
   });
 
-  it('has each second of a timeline, also if the rounds differ in length', () => {
+  it('has each second of a timeline, also if the rounds differ in length', async () => {
     const check = fc.property(samples, ({ isLog, isOtherLog, rounds }) => {
       const measured = [{ series: 's', x: 1, rounds: rounds.map((all) => ({ ms: all })) }];
       for (const svg of svgsOf(measured, { kind: 'timeline', x: axis(isOtherLog), y: axis(isLog) })) {
@@ -256,7 +256,7 @@ describe('a chart of random values', function () {
         }
       }
     });
-    fc.assert(check, RUNS);
+    await fc.assert(check, RUNS);
   });
 });
 

@@ -41,7 +41,7 @@ export function results(
       processor: 'Any',
       memoryBytes: 8 * 2 ** 30,
       system: 'Linux 6',
-      node: 'v20.19.0',
+      node: 'v26.1.0',
       folder: '/tmp',
       fileSystem: 'ext4',
       syncMs: 0.5,

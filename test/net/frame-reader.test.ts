@@ -1,7 +1,7 @@
 /** FrameReader passes on each message or other WebSocket frame in one buffer, in order, however reads are cut. */
 import assert from 'node:assert/strict';
 import type { Socket } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FrameReader } from '../../src/net/frame-reader.js';
 
 const LIMIT = 200_000;
@@ -45,10 +45,10 @@ function passedOn(bytes: Buffer, sizes: readonly number[], readableLength = 0): 
 }
 
 describe('FrameReader', () => {
-  it('passes on whole messages', () => {
+  it('passes on whole messages', async () => {
     const length = fc.constantFrom(0, 1, 125, 126, 8204, 65_535, 65_536, LIMIT);
     const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 12 }), fc.integer({ min: 1, max: 100_000 })));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(length, { maxLength: 6 }), sizes, (lengths, cuts) => {
         const frames = lengths.map((bytes, i) => frameOf(bytes, i));
         assert.deepEqual(passedOn(Buffer.concat(frames), [...cuts, 4000]), lengths.map(messageOf));

@@ -130,7 +130,7 @@ describe('net: TLS connections', () => {
     const bait = net.createServer((socket) => {
       socket.on('error', () => undefined);
       socket.on('data', (bytes) => {
-        heard.push(bytes);
+        heard.push(bytes as Buffer);
         socket.end('HTTP/1.1 426 Upgrade Required\r\nX-Aurora-Code: NET_TLS_NOT_SPOKEN\r\n\r\n');
       });
     });

@@ -1,7 +1,7 @@
 // Wire structs: what is encoded decodes to the same, and
 // no cut, extended or altered frame is taken for another.
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../src/base/errors.js';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { packForks } from '../../src/engine/pages/rows/packed-forks.js';
@@ -46,8 +46,8 @@ const RELEASED =
   '0008000000050000007f060000000000000000000000000000000000000000000000000000';
 
 describe('net: wire structs', () => {
-  it('decode what they encode', () => {
-    fc.assert(fc.property(anyAll, (value) => assert.deepEqual(all.decode(all.encode(value)), value)));
+  it('decode what they encode', async () => {
+    await fc.assert(fc.property(anyAll, (value) => assert.deepEqual(all.decode(all.encode(value)), value)));
   });
 
   it('leave the headroom to the caller and fill everything else', () => {
@@ -117,8 +117,8 @@ describe('net: wire structs', () => {
     );
   });
 
-  it('decode random bytes to a frame or a coded error, never another exception', () => {
-    fc.assert(
+  it('decode random bytes to a frame or a coded error, never another exception', async () => {
+    await fc.assert(
       fc.property(fc.nat(80), anyBytes, (code, noise) => {
         const frame = Buffer.concat([Buffer.from([m.PROTOCOL_VERSION, code]), Buffer.alloc(10), noise]);
         try {

@@ -1,7 +1,7 @@
 /** Colours of the line being typed: they add nothing but colours, and only where a terminal wants them. */
 import assert from 'node:assert/strict';
 import { stripVTControlCharacters } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { highlight } from '../../src/psql/terminal/highlight.js';
 import { decodeText, encodeText } from '../../src/pgwire/text/text.js';
 
@@ -31,7 +31,7 @@ describe('highlight', () => {
     assert.equal(highlight('still */ 1', 'comment'), `${ESC}[90mstill */${ESC}[39m ${ESC}[36m1${ESC}[39m`);
   });
 
-  it('changes no character of any line', () => {
+  it('changes no character of any line', async () => {
     const states = [
       'ready',
       'continue',
@@ -45,7 +45,7 @@ describe('highlight', () => {
       fc.string(),
       fc.constantFrom("'", '"', '$$', '$a$', '/*', '*/', '--', '\\', ':', 'select', "e'", '漢', '1e5', ' '),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece), fc.constantFrom(...states), (pieces, state) => {
         const line = pieces.join('').replaceAll(ESC, '').replaceAll('\u009b', '');
         assert.equal(stripVTControlCharacters(highlight(line, state)), line);
@@ -56,8 +56,8 @@ describe('highlight', () => {
 });
 
 describe('text of scripts', () => {
-  it('keeps every byte, text or not', () => {
-    fc.assert(
+  it('keeps every byte, text or not', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (array) => {
         const bytes = Buffer.from(array);
         assert.deepEqual(Buffer.from(encodeText(decodeText(bytes))), bytes);

@@ -3,9 +3,9 @@
  * that started a daemon may be removed while the daemon runs, for instance with a Git work tree. Whatever the daemon
  * starts afterwards, its own successor included, is then taken from these links.
  */
-import { existsSync, readlinkSync, realpathSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, readlinkSync, realpathSync, renameSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../absent-files.js';
+import { removeFile, unlessAbsentNow } from '../absent-files.js';
 import { hasErrno } from '../errors.js';
 import { packageRoot } from '../package-root.js';
 
@@ -26,7 +26,7 @@ export function recordInstallation(runDir: string): void {
     const draft = `${link}.${process.pid}`;
     try {
       if (unlessAbsentNow(() => readlinkSync(link), null, 'EINVAL') === target) continue;
-      rmSync(draft, { force: true });
+      removeFile(draft);
       symlinkSync(target, draft);
       renameSync(draft, link);
     } catch (err) {

@@ -2,9 +2,9 @@
  * The record that a daemon should run: an empty file NAME.wanted beside its configuration NAME.json. A start creates it.
  * A stop removes it, which also works on a full disk, and so does a compute that was told to end. A death leaves it.
  */
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../absent-files.js';
+import { removeFile, unlessAbsentNow } from '../absent-files.js';
 
 const ENDING = '.wanted';
 
@@ -15,7 +15,7 @@ export function recordWanted(runDir: string, name: string): void {
 }
 
 export function recordUnwanted(runDir: string, name: string): void {
-  rmSync(fileOf(runDir, name), { force: true });
+  removeFile(fileOf(runDir, name));
 }
 
 export function isWanted(runDir: string, name: string): boolean {

@@ -2,12 +2,12 @@
  * Daemon processes: starting one and waiting until it is ready, signalling it, and waiting for it to exit.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { openSync, closeSync, rmSync } from 'node:fs';
+import { openSync, closeSync } from 'node:fs';
 import path from 'node:path';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
-import { makeSubdirectory } from '../../base/absent-files.js';
+import { makeSubdirectory, removeFile } from '../../base/absent-files.js';
 import { packageRoot } from '../../base/package-root.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { DbError, isDbError, type ErrorCode } from '../../base/errors.js';
@@ -301,7 +301,7 @@ async function startHere(
     // Another daemon of this name, which may be why ours did not start, keeps its file.
     if (readPid(spec.runDir, spec.name) === child.pid) {
       if (isRecorded) recordUnwanted(spec.runDir, spec.name);
-      rmSync(pidFile(spec.runDir, spec.name), { force: true });
+      removeFile(pidFile(spec.runDir, spec.name));
       await cancelRestart(spec.runDir, spec.name);
     }
     throw err;
@@ -322,7 +322,7 @@ async function startHere(
 /** Stops the daemon's watchdog, so that the daemon is not restarted when it exits. */
 export async function cancelRestart(runDir: string, name: string): Promise<void> {
   const pid = watchdogPid(runDir, name);
-  rmSync(watchdogFile(pidFile(runDir, name)), { force: true });
+  removeFile(watchdogFile(pidFile(runDir, name)));
   // Without /proc, a pid from before a reboot may belong to any process. The watchdog exits by itself when it
   // finds its file missing.
   if (pid === null || process.platform !== 'linux') return;
@@ -352,7 +352,7 @@ export async function endDaemon(
     signalTo(pid, signal);
     if (!(await gone(pid, timeoutMs))) return false;
   }
-  rmSync(pidFile(runDir, name), { force: true });
+  removeFile(pidFile(runDir, name));
   // A daemon that was just starting may have started its watchdog meanwhile.
   await cancelRestart(runDir, name);
   return true;

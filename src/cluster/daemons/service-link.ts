@@ -4,10 +4,11 @@
  * can enter. A request and its answer are one line of JSON each.
  */
 import { once } from 'node:events';
-import { closeSync, existsSync, openSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, openSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
+import { removeFile } from '../../base/absent-files.js';
 import { DbError, errorMessage, hasErrno, isDbError, type ErrorCode } from '../../base/errors.js';
 
 const SOCKET = 'serve.sock';
@@ -41,7 +42,7 @@ export async function answerStarts<Request>(
     }
   };
   const server = net.createServer({ allowHalfOpen: true }, (socket) => void answer(socket));
-  rmSync(path.join(runDir, SOCKET), { force: true });
+  removeFile(path.join(runDir, SOCKET));
   const descriptor = openSync(runDir, 'r');
   await once(server.listen(socketIn(descriptor)), 'listening');
   served.add(runDir);

@@ -2,7 +2,7 @@
  * Stops a cluster's daemons on this host, in one of PostgreSQL's three modes: computes first, then storage
  * nodes.
  */
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync, unlinkSync } from 'node:fs';
 import path from 'node:path';
 import { removePoolOf } from '../../storage/pool-files.js';
 import { DbError, hasErrno, isDbError, withHint } from '../../base/errors.js';
@@ -280,7 +280,7 @@ export async function stopCompute(
   if (pid === null) return false;
   const immediate = mode === 'immediate';
   const failureFile = stopFailurePath(volume.socketDir, compute.name);
-  unlessAbsentNow(() => rmSync(failureFile), undefined, 'EACCES', 'EROFS', 'ENOTDIR');
+  unlessAbsentNow(() => unlinkSync(failureFile), undefined, 'EACCES', 'EROFS', 'ENOTDIR');
   await controlRequest(
     controlSocketPath(volume.socketDir, compute.name),
     'POST',

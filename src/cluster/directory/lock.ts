@@ -1,9 +1,9 @@
 /** Locks of a cluster's directory: one start at a time, one change of members or branches at a time. */
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
-import { makeSubdirectory } from '../../base/absent-files.js';
+import { makeSubdirectory, removeFile } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { openSqlite } from '../../base/sqlite.js';
 import type { ClusterLayout } from './layout.js';
@@ -162,7 +162,7 @@ export async function whileReplacing<T>(
   try {
     return await whileAlone(layout, path.basename(file), 'is being changed', work, retryFor(0));
   } finally {
-    rmSync(file, { force: true });
+    removeFile(file);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Running daemons, found by their files in a directory: NAME.pid, and NAME.json with their configuration. */
-import { rmSync } from 'node:fs';
 import path from 'node:path';
+import { removeFile } from '../../base/absent-files.js';
 import { pidIn, runsWith, watchdogFile } from '../../base/daemon/pid-file.js';
 import { realPath } from './place.js';
 import type { ClusterLayout } from './layout.js';
@@ -13,7 +13,7 @@ export const configFile = (runDir: string, name: string): string => path.join(ru
 
 /** Removes the files of a daemon that has ended and will not come back. Its log stays. */
 export function forgetDaemon(runDir: string, name: string): void {
-  for (const file of [pidFile, configFile]) rmSync(file(runDir, name), { force: true });
+  for (const file of [pidFile, configFile]) removeFile(file(runDir, name));
 }
 
 export function readPid(runDir: string, name: string): number | null {

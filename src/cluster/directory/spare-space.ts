@@ -2,13 +2,12 @@
  * A few files that a cluster keeps only to delete them when its disk is full. A command that frees space must first
  * record its intent, which takes a lock file and a journal of cluster.db.
  */
-import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, statfsSync, writeFileSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
-import { makeSubdirectory, unlessAbsentNow } from '../../base/absent-files.js';
+import { makeSubdirectory, removeFile, unlessAbsentNow } from '../../base/absent-files.js';
 import { hasErrno } from '../../base/errors.js';
 import { homeLayout, type ClusterLayout } from './layout.js';
-import { statDiskNow } from '../../net/disk-space.js';
 
 /** With the default reserve, a storage node whose disk has less free may be refusing WAL. */
 export const FULL_BYTES = 80 * 1024 * 1024;
@@ -26,8 +25,8 @@ function spareDirectory(layout: ClusterLayout): string {
 
 /** The number of such files that would fit on the disk. Some file systems report no size, or no inodes. */
 function roomIn(dir: string): number {
-  const { bavail, blocks, bsize, files, ffree } = statDiskNow(dir);
-  return Math.min(blocks > 0 ? (bavail * bsize) / FILE_BYTES : Infinity, files > 0 ? ffree : Infinity);
+  const { bavail, blocks, frsize, files, ffree } = statfsSync(dir);
+  return Math.min(blocks > 0 ? (bavail * frsize) / FILE_BYTES : Infinity, files > 0 ? ffree : Infinity);
 }
 
 /** Whether the disk of a directory lacks this many bytes, or inodes for them. False if the directory is missing. */
@@ -58,5 +57,5 @@ export function keepSpareSpace(layout: ClusterLayout): void {
 export function useSpareSpace(layout: ClusterLayout): void {
   const dir = spareDirectory(layout);
   if (unlessAbsentNow(() => roomIn(dir), Infinity) >= PORTION) return;
-  for (const name of readdirSync(dir).slice(0, PORTION)) rmSync(path.join(dir, name), { force: true });
+  for (const name of readdirSync(dir).slice(0, PORTION)) removeFile(path.join(dir, name));
 }

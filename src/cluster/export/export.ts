@@ -28,7 +28,6 @@ import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';
 import { plainFiles, settingsForLimits, writeBundles } from './settings.js';
 import { ExportSource } from './source.js';
-import { statDisk } from '../../net/disk-space.js';
 
 /** Disk space left free, so that PostgreSQL can start. */
 const SPARE_BYTES = 64 * 1024 * 1024;
@@ -209,8 +208,8 @@ async function hasSubscriptions(source: ExportSource, lsns: readonly Lsn[]): Pro
 }
 
 async function requireSpace(dir: string, bytes: number): Promise<void> {
-  const { bavail, bsize } = await statDisk(dir);
-  const free = bavail * bsize;
+  const { bavail, frsize } = await fs.statfs(dir);
+  const free = bavail * frsize;
   if (free >= bytes + SPARE_BYTES) return;
   throw new DbError(
     'EXPORT_NO_SPACE',

@@ -16,7 +16,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../base/absent-files.js';
+import { removeFile, unlessAbsentNow } from '../../base/absent-files.js';
 import { DbError, errnoWords, hasErrno, isAbsent } from '../../base/errors.js';
 import { syncPathNow } from '../../base/sync-path.js';
 import { writePid, isAlive } from '../../base/daemon/pid-file.js';
@@ -159,7 +159,7 @@ export class NewClusterDirectory {
       if (!isWritable(path.dirname(dir))) break;
       syncPathNow(path.dirname(dir));
     }
-    rmSync(path.join(clusterLayout(this.root).run, MAKER), { force: true });
+    removeFile(path.join(clusterLayout(this.root).run, MAKER));
   }
 
   /** Removes the unfinished cluster. Files that other programs have put beside it stay. */

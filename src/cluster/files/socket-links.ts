@@ -2,9 +2,9 @@
  * Links to the sockets of branches, in the cluster's own socket directory. A reset gives a branch a new
  * directory, so connection strings name the cluster's, where the port alone selects the server.
  */
-import { existsSync, readdirSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, readdirSync, readlinkSync, renameSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../base/absent-files.js';
+import { removeFile, unlessAbsentNow } from '../../base/absent-files.js';
 import { Cluster } from '../records/cluster.js';
 import { homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../records/manifest.js';
@@ -22,7 +22,7 @@ export function linkSocket(layout: ClusterLayout, { isBranch, socketDir }: Volum
   const shared = isBranch ? sharedDir(layout) : null;
   if (shared === null || !existsSync(shared)) return;
   const draft = path.join(shared, `.link-${process.pid}`);
-  rmSync(draft, { force: true });
+  removeFile(draft);
   symlinkSync(socketIn(socketDir, port), draft);
   renameSync(draft, socketIn(shared, port));
 }
@@ -32,8 +32,7 @@ export function unlinkSockets(branch: ClusterLayout, socketDir: string): void {
   const shared = sharedDir(branch);
   for (const name of existsSync(shared) ? readdirSync(shared) : []) {
     const link = path.join(shared, name);
-    if (name.startsWith(SOCKET_PREFIX) && targetOf(link) === path.join(socketDir, name))
-      rmSync(link, { force: true });
+    if (name.startsWith(SOCKET_PREFIX) && targetOf(link) === path.join(socketDir, name)) removeFile(link);
   }
 }
 

@@ -2,9 +2,8 @@
  * The settings that `aurora serve` was given for PostgreSQL's command line. They are in a file, so that they hold for
  * every server of the host, whichever command starts it.
  */
-import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { readJsonNow } from '../../base/absent-files.js';
+import { readJsonNow, removeFile } from '../../base/absent-files.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from './manifest.js';
@@ -20,6 +19,6 @@ export function hostSettings(layout: ClusterLayout, { isBranch }: Pick<VolumeInf
 /** Writes only a change, so that a host with a full disk can start. */
 export function keepHostSettings(home: string, settings: Settings): void {
   const text = JSON.stringify(settings);
-  if (text === '{}') rmSync(fileOf(home), { force: true });
+  if (text === '{}') removeFile(fileOf(home));
   else if (text !== JSON.stringify(readJsonNow(fileOf(home)))) replaceFileNow(fileOf(home), `${text}\n`);
 }

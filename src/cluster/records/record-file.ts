@@ -4,8 +4,9 @@
  * file's own, wherever that is now. The storage nodes of a copied or moved cluster have port 0 until its next
  * start, because the stored ports may belong to another cluster.
  */
-import { accessSync, chmodSync, constants, renameSync, rmSync } from 'node:fs';
+import { accessSync, chmodSync, constants, renameSync } from 'node:fs';
 import path from 'node:path';
+import { removeFile } from '../../base/absent-files.js';
 import type Database from 'better-sqlite3';
 import { DbError, errorMessage } from '../../base/errors.js';
 import { syncPathNow } from '../../base/sync-path.js';
@@ -41,7 +42,7 @@ export class RecordFile {
   ): void {
     // A directory counts as complete once it has this file, so the file gets its name only with its contents.
     const unfinished = `${layout.manifest}.new`;
-    for (const file of [`${unfinished}-journal`, unfinished]) rmSync(file, { force: true });
+    for (const file of [`${unfinished}-journal`, unfinished]) removeFile(file);
     const { db } = connect(unfinished);
     const write = db.transaction(() => {
       db.exec(`

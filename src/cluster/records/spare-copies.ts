@@ -2,10 +2,10 @@
  * Second copies of cluster.db and of the secret, in spare/ beside them. All data is on the storage nodes, but without
  * these two files no command could open it. Nothing reads a copy: a hint tells the user to put it back.
  */
-import { existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
-import { makeSubdirectory, unlessAbsentNow } from '../../base/absent-files.js';
+import { makeSubdirectory, removeFile, unlessAbsentNow } from '../../base/absent-files.js';
 import { hasErrno } from '../../base/errors.js';
 import { openSqlite } from '../../base/sqlite.js';
 import { shellWord } from '../../base/shell-word.js';
@@ -59,7 +59,7 @@ function keep(file: string, contentOf: (copy: string) => Buffer): void {
       writeFileSync(draft, contentOf(draft));
       renameSync(draft, spare);
     } finally {
-      rmSync(draft, { force: true });
+      removeFile(draft);
     }
   } catch (err) {
     if (!hasErrno(err, 'ENOENT', 'ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM')) throw err;

@@ -7,7 +7,6 @@ import { BRANCHES_DIRECTORY, LOG_DIRECTORY, WAL_LINK } from '../../storage/direc
 import { Cluster } from '../records/cluster.js';
 import { branchDirectory, clusterLayout, homeOfBranch } from '../directory/layout.js';
 import { shellWord } from '../../base/shell-word.js';
-import { statDisk } from '../../net/disk-space.js';
 
 export interface FullDisk {
   /** A directory of the cluster on that disk. */
@@ -62,16 +61,16 @@ export async function fullDisks(cluster: Cluster, statuses: readonly NodeStatus[
   const disks = new Map<number, Omit<FullDisk, 'bytes' | 'hint'> & { usedBytes: number; isFull: boolean }>();
   const recovering = new Set<number>();
   for (const { dir, status } of watched) {
-    const found = await readable(Promise.all([fs.stat(dir), statDisk(dir)]), null);
+    const found = await readable(Promise.all([fs.stat(dir), fs.statfs(dir)]), null);
     if (!found || found[1].blocks === 0) continue;
-    const [{ dev }, { bavail, bfree, blocks, bsize, files, ffree }] = found;
+    const [{ dev }, { bavail, bfree, blocks, frsize, files, ffree }] = found;
     const disk = disks.get(dev) ?? {
       directory: dir,
-      totalBytes: blocks * bsize,
-      freeBytes: bavail * bsize,
+      totalBytes: blocks * frsize,
+      freeBytes: bavail * frsize,
       lacksInodes: files > 0 && ffree === 0,
       walHolder: null,
-      usedBytes: (blocks - bfree) * bsize,
+      usedBytes: (blocks - bfree) * frsize,
       isFull: false,
     };
     // A full node resumes only with more than its reserve.

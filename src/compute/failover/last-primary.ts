@@ -3,9 +3,8 @@
  * commands that want to connect to it. It decides nothing (epochs do). If it is lost, commands fall back on
  * the primary in the cluster's manifest.
  */
-import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { readJsonNow } from '../../base/absent-files.js';
+import { readJsonNow, removeFile } from '../../base/absent-files.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 
 export interface LastPrimary {
@@ -30,5 +29,5 @@ export function writeLastPrimary(socketDir: string, last: LastPrimary): void {
 
 /** Removes the file when the compute switches to another volume, whose epochs may be lower. */
 export function removeLastPrimary(socketDir: string): void {
-  rmSync(lastPrimaryFile(socketDir), { force: true });
+  removeFile(lastPrimaryFile(socketDir));
 }

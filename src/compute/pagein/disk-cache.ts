@@ -3,7 +3,8 @@
  * includes changed blocks, once storage has applied the WAL that changed them. preload/cache/page-rule.h has
  * the rule that makes this safe.
  */
-import { chownSync, writeFileSync } from 'node:fs';
+import { statfs } from 'node:fs/promises';
+import { chownSync, statfsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../base/errors.js';
@@ -20,7 +21,6 @@ import type { PageSource } from './page-agent.js';
 import { Eviction } from './eviction.js';
 import { Sweeper, type Progress } from './sweeper.js';
 import { parseDataPath } from './page-path.js';
-import { statDisk, statDiskNow } from '../../net/disk-space.js';
 
 /**
  * How often the files are measured: rarely while there is free space, and never so often that it costs much.
@@ -202,8 +202,8 @@ export class DiskCache implements PageSource {
   }
 
   private get free(): number {
-    const { bavail, bsize } = statDiskNow(this.options.pagein.dataDir);
-    return bavail * bsize;
+    const { bavail, frsize } = statfsSync(this.options.pagein.dataDir);
+    return bavail * frsize;
   }
 
   /** A short-lived or lightly used compute needs no extra process. */
@@ -339,11 +339,11 @@ export class DiskCache implements PageSource {
     this.passed = 0;
     this.used = await sweeper.measure();
     this.fetched -= before;
-    const { bavail, blocks, bsize } = statDiskNow(this.options.pagein.dataDir);
-    this.freeThen = bavail * bsize;
-    const size = blocks * bsize;
+    const { bavail, blocks, frsize } = statfsSync(this.options.pagein.dataDir);
+    this.freeThen = bavail * frsize;
+    const size = blocks * frsize;
     const reserve = Math.min(Math.max(size / 10, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX, size / 3);
-    this.limit = Math.max(0, Math.min(this.wantedLimit, this.used + bavail * bsize - reserve));
+    this.limit = Math.max(0, Math.min(this.wantedLimit, this.used + bavail * frsize - reserve));
   }
 
   /** Evicts blocks that storage has, and starts a catch-up so that changed ones can follow. */
@@ -434,6 +434,6 @@ async function storedBlocks(volume: CachedVolume, file: string, lsn: Lsn): Promi
 
 /** Half of what the file system has free: the storage nodes may be on it too. */
 export async function defaultLimit(dir: string): Promise<number> {
-  const { bavail, bsize } = await statDisk(dir);
-  return bavail * bsize * DEFAULT_SHARE;
+  const { bavail, frsize } = await statfs(dir);
+  return bavail * frsize * DEFAULT_SHARE;
 }

@@ -1,7 +1,8 @@
 /** Settings that the daemon starts PostgreSQL with, as primary or replica, and its managed pg_hba file. */
-import { chownSync, rmSync, writeFileSync } from 'node:fs';
+import { chownSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
 import type { ComputeDirs, RunDirs } from '../dirs.js';
 import { restoreDirectory } from '../restore-directory.js';
@@ -140,7 +141,7 @@ export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install:
     ['pg_ident.conf', ident],
   ] as const) {
     const file = path.join(dirs.managed, name);
-    rmSync(file, { force: true }); // it may have lost its permissions
+    removeFile(file); // it may have lost its permissions
     writeFileSync(file, `${lines.join('\n')}\n`, { mode: 0o600 });
     if (install.runAs) chownSync(file, install.runAs.uid, install.runAs.gid);
   }

@@ -156,9 +156,8 @@ async function gatherPromises(core: WriterCore, links: StorageLinks, log: Logger
     }
     if (core.phase === 'elected') grace ??= setTimeout(proceed, GRACE_MS);
   };
-  let proceed = (): void => undefined;
   let grace: NodeJS.Timeout | undefined;
-  const limit = new Promise<void>((resolve) => (proceed = resolve));
+  const { promise: limit, resolve: proceed } = Promise.withResolvers<void>();
   const late = setTimeout(proceed, ATTEMPT_MS);
   const asked = links.connected().filter(({ nodeId }) => core.isMember(nodeId));
   const ofVoters = asked.map(ask).filter((_, i) => core.quorum.isVoter(asked[i]!.nodeId));

@@ -1,5 +1,6 @@
 /** A run of a primary, as the compute daemon sees it: start, reload, stop, and a sudden end. */
-import { rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
+import { removeFile } from '../../base/absent-files.js';
 import { errorMessage, type DbError } from '../../base/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
@@ -183,7 +184,7 @@ export class PrimaryRun extends PostgresRun {
     const { config, log } = this.context;
     const file = stopFailurePath(config.socketDir, config.name);
     try {
-      if (message === null) rmSync(file, { force: true });
+      if (message === null) removeFile(file);
       else writeFileSync(file, message);
     } catch (err) {
       log.warn({ err: errorMessage(err) }, 'could not record the outcome of the stop');

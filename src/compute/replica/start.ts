@@ -165,8 +165,7 @@ export async function startReplica(
     const firstLsn = adoptedLsn > point.lsn ? adoptedLsn : point.lsn;
     source.readLsn = await onDisk(context, () => new ReadLsn(dirs.maps, install.runAs, firstLsn));
     const cache = await makeDiskCache(context, dirs, source, onFailure);
-    let onReached!: () => void;
-    const reached = new Promise<void>((resolve) => (onReached = resolve));
+    const { promise: reached, resolve: onReached } = Promise.withResolvers<void>();
     const borrowing = {
       mapsDir: dirs.maps,
       start: { ...starting, lsn: point.minRecoveryPoint },

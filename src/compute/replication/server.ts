@@ -134,7 +134,7 @@ class Sender {
     this.late = setTimeout(() => {
       if (!this.started) this.end();
     }, STARTUP_MS);
-    socket.on('data', (bytes) => this.receive(bytes));
+    socket.on('data', (bytes: Buffer) => this.receive(bytes));
     socket.on('error', () => this.end()); // the walreceiver is gone; it connects again when it wants more
     socket.on('close', () => this.end());
   }

@@ -1,7 +1,7 @@
 /**
  * Prepares a compute daemon before it contacts storage: PostgreSQL, directories, and unopened connections.
  */
-import { rmSync } from 'node:fs';
+import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
 import { loadFileSecret, loadSecret } from '../../net/security/secret.js';
 import { TlsCredentials } from '../../net/security/tls.js';
@@ -54,7 +54,7 @@ export async function makeContext(
   const dirs = computeDirs(config.dir, config.socketDir, config.name);
   await evictFormerPostgres(dirs.current, config.socketDir, config.port, log, hasActivator);
   // An activator that was killed has left its socket behind.
-  if (!hasActivator) rmSync(activatorSocketPath(config.socketDir, config.name), { force: true });
+  if (!hasActivator) removeFile(activatorSocketPath(config.socketDir, config.name));
   const context: RunContext = {
     config,
     dirs,

@@ -1,6 +1,6 @@
 /** The frame of every start of PostgreSQL: new directories, and undoing the steps of a start that fails. */
 import { existsSync } from 'node:fs';
-import { realpath } from 'node:fs/promises';
+import { realpath, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { unlessAbsent } from '../../base/absent-files.js';
 import { DbError, errnoWords, errorMessage, hasErrno, isDbError } from '../../base/errors.js';
@@ -17,7 +17,6 @@ import { freeSharedMemory } from '../../postgres/former.js';
 import type { RunContext } from './context.js';
 import { diskShortage } from './disk-shortage.js';
 import { restoreComputeDirectory, restoreSocketDirectory } from './places.js';
-import { statDisk } from '../../net/disk-space.js';
 
 /** A disk with this much free space can hold another data directory. */
 const AMPLE_SHARE = 0.5;
@@ -143,8 +142,8 @@ async function removeRuns({ dirs }: RunContext, own: RunDirs | null, cached?: st
  */
 export async function freeSpace(context: RunContext, dirs: RunDirs, cached: string | null): Promise<void> {
   await onDisk(context, async () => {
-    const { blocks, bsize } = await statDisk(dirs.root);
-    const ample = { ...START, bytes: Math.min(blocks * bsize * AMPLE_SHARE, AMPLE_BYTES) };
+    const { blocks, frsize } = await statfs(dirs.root);
+    const ample = { ...START, bytes: Math.min(blocks * frsize * AMPLE_SHARE, AMPLE_BYTES) };
     if (diskShortage(dirs.root, ample) === null) return;
     if (cached !== null) await removeRuns(context, dirs, cached);
     if (cached === null || diskShortage(dirs.root, START) !== null) await removeRuns(context, dirs);

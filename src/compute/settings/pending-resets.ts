@@ -2,9 +2,9 @@
  * Settings that `aurora config reset` reset while nothing was running. They are listed in a file in the
  * cluster's directory. The next primary starts without them, stores that in the volume, and removes the file.
  */
-import { promises as fs, readFileSync, rmSync } from 'node:fs';
+import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../base/absent-files.js';
+import { removeFile, unlessAbsentNow } from '../../base/absent-files.js';
 import { DbError } from '../../base/errors.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { parseStored, TEXTS } from '../../base/stored-json.js';
@@ -39,7 +39,7 @@ export function recordResets(file: string, names: readonly string[]): void {
 export function forgetResets(file: string, names: readonly string[]): void {
   const rest = readResets(file).filter((name) => !names.includes(name));
   if (rest.length > 0) replaceFileNow(file, JSON.stringify(rest));
-  else rmSync(file, { force: true });
+  else removeFile(file);
 }
 
 /**

@@ -8,6 +8,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../base/errors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
@@ -99,7 +100,7 @@ export class Adoption implements KeptFiles {
       }
     } catch (err) {
       if (!isAbsent(err)) this.options.log.warn({ file, err: errorMessage(err) }, 'could not adopt a file');
-      fs.rmSync(newMap, { force: true });
+      removeFile(newMap);
     }
     discard(data);
     return false;

@@ -3,9 +3,10 @@
  * files; after a cold one it fetches the blocks that were in use, and later runs finish that fetch. At its end
  * it describes what it leaves. None of this can fail a start or a stop.
  */
-import { existsSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, realpathSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
@@ -252,8 +253,7 @@ export class CacheWarmer {
   }
 
   private markFinished(): void {
-    for (const file of [this.unfinishedFile, listedMarker(this.options.dirs.data)])
-      rmSync(file, { force: true });
+    for (const file of [this.unfinishedFile, listedMarker(this.options.dirs.data)]) removeFile(file);
   }
 
   private headStart(): Promise<void> {

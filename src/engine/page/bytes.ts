@@ -1,6 +1,6 @@
 /**
  * Little-endian numbers and short copies for the redo of frequent records. They throw a RangeError where
- * Buffer's methods do, and are several times faster: Node.js 20 never inlines a method of a typed array.
+ * Buffer's methods do, without the cost of calling a method of a typed array.
  */
 
 /** Up to this length a loop is faster than Buffer.copy(). */

@@ -7,7 +7,7 @@
 const SHORT_COPY = 128;
 /** The same for copyWithin(). */
 const SHORT_COPY_WITHIN = 64;
-/** Node.js 20 looks a method of a typed array up on each call. */
+/** This saves looking the method up on each call. */
 const { copyWithin } = Uint8Array.prototype;
 
 export class Memory {

@@ -5,7 +5,6 @@ import type { Logger } from 'pino';
 import { DbError } from '../../base/errors.js';
 import { usableFabric } from './build.js';
 import { keepTrying, runFabric, SECRET_BYTES } from './process.js';
-import { statDisk } from '../disk-space.js';
 
 /** All that a reader needs. Whoever has it can read the whole pool, until the server ends. */
 export interface Ticket {
@@ -70,10 +69,10 @@ export class FabricServer {
 }
 
 async function assertRoom(file: string, reserveBytes: number): Promise<void> {
-  const [{ size, blocks }, system] = await Promise.all([fs.stat(file), statDisk(file)]);
+  const [{ size, blocks }, system] = await Promise.all([fs.stat(file), fs.statfs(file)]);
   const holeBytes = size - blocks * 512;
   // A tmpfs without a limit has no blocks.
-  if (holeBytes <= 0 || system.blocks === 0 || system.bavail * system.bsize - holeBytes >= reserveBytes)
+  if (holeBytes <= 0 || system.blocks === 0 || system.bavail * system.frsize - holeBytes >= reserveBytes)
     return;
   throw new DbError('FABRIC_FAILED', 'the file system has too little space for the pool', {
     hint: 'Free some space there, or choose a smaller pool with: aurora storage pool --size SIZE',

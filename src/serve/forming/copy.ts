@@ -1,6 +1,7 @@
 /** Remembers that the directory is a copy, which may be an older one, until the host has been allowed to start. */
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
+import { removeFile } from '../../base/absent-files.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/connections/node-clients.js';
 import { storagePid } from '../../cluster/directory/running.js';
@@ -20,7 +21,7 @@ export function isMarkedCopy(root: string): boolean {
 }
 
 export function forgetCopy(root: string): void {
-  rmSync(markOf(root), { force: true });
+  removeFile(markOf(root));
 }
 
 /** Returns the voters of other hosts that do not answer; null if a primary runs, or a person has started this host. */

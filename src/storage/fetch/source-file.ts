@@ -2,9 +2,9 @@
  * The file that tells a storage node of an instant restore where its pages are. It has the credentials and the key, so
  * only its owner can read it, and the node removes it when it has all pages.
  */
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { jsonOrNull } from '../../base/absent-files.js';
+import { jsonOrNull, removeFile } from '../../base/absent-files.js';
 import type { BaseManifest } from '../../archive/base/page-index.js';
 import type { StorePlace } from '../../archive/stores/open.js';
 import { DbError, errorMessage, isAbsent } from '../../base/errors.js';
@@ -78,6 +78,6 @@ export function savePageSource(nodeDir: string, source: PageSourceFile): void {
 
 /** Durable on return. */
 export function removePageSource(nodeDir: string): void {
-  rmSync(path.join(nodeDir, PAGE_SOURCE_FILE), { force: true });
+  removeFile(path.join(nodeDir, PAGE_SOURCE_FILE));
   syncPathNow(nodeDir);
 }

@@ -1,13 +1,13 @@
 /**
  * Watches a storage node's free disk space, so that its volumes stop accepting WAL before the disk is full.
  */
+import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../base/errors.js';
 import { shortBelow } from '../../engine/placement/disk-room.js';
 import type { Pace } from '../../base/time/pace.js';
 import type { DiskConfig } from '../config.js';
 import type { Disk } from '../volume/disk.js';
-import { statDisk } from '../../net/disk-space.js';
 
 /** Pause after the file system has refused a write, however much free space it reports. */
 const REFUSED_MS = 3000;
@@ -204,11 +204,11 @@ export class DiskGuard implements Disk {
 }
 
 async function spaceOf(dir: string): Promise<Space> {
-  const { bavail, blocks, bsize, files, ffree } = await statDisk(dir);
+  const { bavail, blocks, frsize, files, ffree } = await statfs(dir);
   return {
     dir,
-    freeBytes: bavail * bsize,
-    totalBytes: blocks * bsize,
+    freeBytes: bavail * frsize,
+    totalBytes: blocks * frsize,
     lacksInodes: files > 0 && ffree === 0,
   };
 }

@@ -7,7 +7,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
-import { makeWithParents, unlessAbsentNow } from '../../base/absent-files.js';
+import { makeWithParents, removeFile, unlessAbsentNow } from '../../base/absent-files.js';
 import { errorMessage } from '../../base/errors.js';
 import { withDirectoryNames } from '../../base/held-paths.js';
 import { ownRelease } from '../../base/package-root.js';
@@ -236,7 +236,7 @@ export class HostPool implements Pool {
         ),
       );
     const draft = `${this.path}.${process.pid}`;
-    fs.rmSync(draft, { force: true });
+    removeFile(draft);
     const fd = fs.openSync(draft, 'wx', 0o600);
     try {
       PoolFile.create(fd, setsFor(this.limit()));
@@ -246,7 +246,7 @@ export class HostPool implements Pool {
       if ((err as NodeJS.ErrnoException).code !== 'EEXIST') throw err; // another node was quicker
     } finally {
       fs.closeSync(fd);
-      fs.rmSync(draft, { force: true });
+      removeFile(draft);
     }
     return this.openExisting();
   }
@@ -258,7 +258,7 @@ export class HostPool implements Pool {
     let file: PoolFile | null = null;
     try {
       file = PoolFile.open(fd);
-      if (!file) fs.rmSync(this.path, { force: true });
+      if (!file) removeFile(this.path);
       return file;
     } finally {
       if (!file) this.release(fd);
@@ -277,7 +277,7 @@ export class HostPool implements Pool {
     const fd = openIfExists(file);
     if (fd === null) return;
     try {
-      fs.rmSync(file, { force: true });
+      removeFile(file);
     } finally {
       this.release(fd);
     }
@@ -312,7 +312,7 @@ export class HostPool implements Pool {
     for (const directory of [former, defaultPoolDirectory()])
       if (directory && directory !== current)
         for (const file of poolsOf(this.owner, directory)) this.remove(file);
-    if (!current || !this.outlastsProcess) fs.rmSync(record, { force: true });
+    if (!current || !this.outlastsProcess) removeFile(record);
     else if (former !== current) fs.writeFileSync(record, current, { mode: 0o600 });
   }
 
@@ -337,7 +337,7 @@ export class HostPool implements Pool {
     const file = path.join(this.config.dir, TOKEN_FILE);
     if (!fs.existsSync(file)) return null;
     const token = fs.readFileSync(file);
-    fs.rmSync(file);
+    fs.unlinkSync(file);
     return token;
   }
 

@@ -1,6 +1,7 @@
 /** A storage node: one process with a port, a disk and a map of volumes. Starts and stops them in order. */
-import { rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { formatLsn } from '../../engine/lsn.js';
@@ -291,7 +292,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     await this.home.close();
     await this.servedPool.stop();
     await this.pool.stop();
-    rmSync(this.pidFile, { force: true });
+    removeFile(this.pidFile);
     this.logger.info('storage node stopped');
   }
 

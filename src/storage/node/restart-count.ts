@@ -2,10 +2,10 @@
  * The count of a storage node's restarts. It is kept in the node's directory, so that restarts by systemd
  * count too.
  */
-import { rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { readIfThere } from '../../base/absent-files.js';
+import { readIfThere, removeFile } from '../../base/absent-files.js';
 import { errorMessage } from '../../base/errors.js';
 import { NO_RESTARTS, restartAfter, restartsText, type Restarts } from '../../base/daemon/restart-policy.js';
 
@@ -20,7 +20,7 @@ export function ownRestarts(): Restarts {
 export function countStart(dir: string, isAfterDeath: boolean, logger: Logger): void {
   const file = path.join(dir, 'restarts');
   try {
-    if (!isAfterDeath) return rmSync(file, { force: true });
+    if (!isAfterDeath) return removeFile(file);
     restarts = restartAfter(Number(readIfThere(file)) || 0);
     logger.warn(`storage node ${restartsText(restarts)}`);
     writeFileSync(file, `${restarts.count}\n`);

@@ -7,7 +7,8 @@
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { renameSync, rmSync } from 'node:fs';
+import { renameSync } from 'node:fs';
+import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../base/errors.js';
 import { heldPath } from '../../base/held-paths.js';
@@ -86,7 +87,7 @@ export class Watchdog {
     clearTimeout(this.timer);
     if (!shell?.kill('SIGKILL')) return;
     await once(shell, 'exit');
-    if (pidIn(this.file) === shell.pid) rmSync(this.file, { force: true });
+    if (pidIn(this.file) === shell.pid) removeFile(this.file);
   }
 
   private start(): void {

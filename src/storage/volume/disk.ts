@@ -9,7 +9,6 @@ import { readIfThere, unlessAbsent } from '../../base/absent-files.js';
 import { openFilesProblem } from '../../net/node-problems.js';
 import type { DiskUse } from '../../net/node-status.js';
 import { PAGES_DIRECTORY } from '../directories.js';
-import { statDisk } from '../../net/disk-space.js';
 
 /** The node's disk, which all of its volumes share. */
 export interface Disk {
@@ -116,10 +115,10 @@ export class VolumeDiskUse {
     const [logBytes, pagesBytes, ...disks] = await Promise.all([
       this.log.bytes(),
       this.pages.bytes(),
-      statDisk(this.dir),
-      unlessAbsent(statDisk(this.logDir), null),
+      fs.statfs(this.dir),
+      unlessAbsent(fs.statfs(this.logDir), null),
     ]);
-    const freeBytes = Math.min(...disks.map((disk) => (disk ? disk.bavail * disk.bsize : Infinity)));
+    const freeBytes = Math.min(...disks.map((disk) => (disk ? disk.bavail * disk.frsize : Infinity)));
     return { logBytes, pagesBytes, freeBytes };
   }
 }

@@ -3,7 +3,7 @@
 // breaks a bound is refused whole; any sound message, however wild its claims, leaves the machine within its
 // bounds and its own update above all claims about it.
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { digestOf, emptyVector, fitUpdates, isNewer, join } from '../../../src/engine/gossip/members.js';
@@ -93,8 +93,8 @@ const message = (kind: GossipMessage['kind'], parts: Partial<GossipMessage> = {}
 describe('gossip: updates', () => {
   const one = anyNews(fc.constant('x'));
 
-  it('merge to the same result in any order, any number of times', () => {
-    fc.assert(
+  it('merge to the same result in any order, any number of times', async () => {
+    await fc.assert(
       fc.property(one, one, one, (a, b, c) => {
         assert.deepEqual(join(a, b), join(b, a));
         assert.deepEqual(join(join(a, b), c), join(a, join(b, c)));
@@ -105,8 +105,8 @@ describe('gossip: updates', () => {
     );
   });
 
-  it('are newer exactly when merging them changes something', () => {
-    fc.assert(
+  it('are newer exactly when merging them changes something', async () => {
+    await fc.assert(
       fc.property(one, one, (a, b) => {
         assert.equal(isNewer(digestOf(b), digestOf(a)), join(a, b) !== a);
       }),
@@ -238,8 +238,8 @@ describe("within gossip's bounds,", () => {
 });
 
 describe('gossip: a machine among liars', () => {
-  it('keeps its own update above all claims about it, never goes back, and stays within its bounds, whatever valid messages say', () => {
-    fc.assert(
+  it('keeps its own update above all claims about it, never goes back, and stays within its bounds, whatever valid messages say', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(ids, anyMessage, fc.nat(3000)), { maxLength: 40 }), (steps) => {
         const gossip = machine();
         let now = 0;

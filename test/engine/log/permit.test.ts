@@ -3,7 +3,7 @@
  */
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writevSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PermittedEnd, Permit, newRing, type PermitDisk } from '../../../src/engine/log/permit.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
 import { lsn } from '../../../src/engine/lsn.js';

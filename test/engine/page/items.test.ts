@@ -4,7 +4,7 @@
  */
 import { strict as assert } from 'node:assert';
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import {
@@ -80,7 +80,7 @@ describe('page items', () => {
     });
   }
 
-  it('keep an index page equal to a list of tuples, without gaps', () => {
+  it('keep an index page equal to a list of tuples, without gaps', async () => {
     const tuple = fc.uint8Array({ minLength: 1, maxLength: 200 }).map((bytes) => Buffer.from(bytes));
     const step = fc.oneof(
       { weight: 5, arbitrary: fc.record({ op: fc.constant('add' as const), at: fc.nat(500), tuple }) },
@@ -95,7 +95,7 @@ describe('page items', () => {
         }),
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 120 }), (steps) => {
         const page = emptyPage();
         let model: Buffer[] = [];

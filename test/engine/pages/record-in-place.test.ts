@@ -1,6 +1,6 @@
 // A stored record that is read in place is the record that decodeRecord() makes of the same bytes.
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { lsn } from '../../../src/engine/lsn.js';
 import { RecordInPlace } from '../../../src/engine/pages/versions/record-in-place.js';
 import { decodeRecord } from '../../../src/engine/wal/decode.js';
@@ -50,20 +50,20 @@ describe('a stored record, read in place', () => {
     return true;
   }
 
-  it('is the decoded record, for every record of the usual form', () => {
-    fc.assert(fc.property(usualRecord, compare), RUNS);
+  it('is the decoded record, for every record of the usual form', async () => {
+    await fc.assert(fc.property(usualRecord, compare), RUNS);
   });
 
-  it('is the decoded record or is refused, for any other', () => {
+  it('is the decoded record or is refused, for any other', async () => {
     const any = arbitraryContent.map((content) => encodeRecord({ ...content, prevLsn: lsn(7) }));
-    fc.assert(
+    await fc.assert(
       fc.property(any, (raw) => void compare(raw)),
       RUNS,
     );
   });
 
-  it('is refused if its headers are damaged so that it cannot be decoded', () => {
-    fc.assert(
+  it('is refused if its headers are damaged so that it cannot be decoded', async () => {
+    await fc.assert(
       fc.property(usualRecord, fc.nat(50), fc.nat(255), (raw, at, byte) => {
         const damaged = Buffer.from(raw);
         damaged[24 + at] = byte;

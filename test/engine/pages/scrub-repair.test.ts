@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { crc32c } from '@node-rs/crc32';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
@@ -37,9 +37,9 @@ describe('judging a page by its checksums', () => {
   ] as const)
     it(what, () => assert.deepEqual(judgePages(crcs, majority), verdict));
 
-  it('never calls two different contents right, and never calls one of the majority wrong', () => {
+  it('never calls two different contents right, and never calls one of the majority wrong', async () => {
     const node = fc.option(fc.integer({ min: 1, max: 3 }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(node, { minLength: 1, maxLength: 7 }), (crcs) => {
         const majority = Math.floor(crcs.length / 2) + 1;
         const verdict = judgePages(crcs, majority);

@@ -1,6 +1,6 @@
 // A record without the data of other blocks is a valid record that differs in nothing else.
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { BatchBytes } from '../../../src/engine/pages/versions/pending-versions.js';
 import {
   clearLinkAndChecksum,
@@ -13,10 +13,10 @@ import { arbitraryContent } from '../wal/log-builder.js';
 import { START } from './written-log.js';
 
 describe('a stored record', () => {
-  it('is the record as it would be logged with the data of one block, but without link and checksum', () => {
+  it('is the record as it would be logged with the data of one block, but without link and checksum', async () => {
     // Never cleared, so that it grows in the middle of a copy now and then.
     const bytes = new BatchBytes();
-    fc.assert(
+    await fc.assert(
       fc.property(arbitraryContent, (content) => {
         const blocks = content.blocks!.filter(({ image }) => !image);
         const record = bytes.put(encodeRecord({ ...content, blocks, prevLsn: START }));

@@ -6,7 +6,7 @@
 import { strict as assert } from 'node:assert';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import {
@@ -119,7 +119,7 @@ describe('B-tree redo against PostgreSQL', function () {
     assert.deepEqual(outcome('SPLIT_R block 0'), { cycleId: 0, flags: BTP_LEAF | BTP_INCOMPLETE_SPLIT });
   });
 
-  it('refuses damaged records and pages with a coded error', () => {
+  it('refuses damaged records and pages with a coded error', async () => {
     const samples = replay.samples;
     assert.ok(samples.length > 60, `${samples.length} samples`);
     const outcomes = { changed: 0, refused: 0 };
@@ -128,7 +128,7 @@ describe('B-tree redo against PostgreSQL', function () {
       where: fc.constantFrom('main', 'data', 'header', 'pointers', 'page', 'cut' as const),
       edits: fc.array(fc.tuple(fc.nat(BLCKSZ - 1), fc.nat(255)), { minLength: 1, maxLength: 4 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(damage, ({ sample, where, edits }) => {
         outcomes[applyDamaged(samples[sample]!, where, edits)]++;
       }),

@@ -4,7 +4,7 @@
  * coded error and nothing is written out of bounds.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import {
   decodePostingList,
@@ -72,8 +72,8 @@ describe('posting lists of GIN', () => {
     assert.equal(itemAt(tid, 0), item(0xfedcba98, 291));
   });
 
-  it('round-trip', () => {
-    fc.assert(
+  it('round-trip', async () => {
+    await fc.assert(
       fc.property(ascending, (items) => {
         const { list, written } = encode(items);
         assert.equal(written, items.length);
@@ -82,8 +82,8 @@ describe('posting lists of GIN', () => {
     );
   });
 
-  it('hold exactly as many items as fit', () => {
-    fc.assert(
+  it('hold exactly as many items as fit', async () => {
+    await fc.assert(
       fc.property(ascending, fc.integer({ min: 0, max: 300 }), (items, room) => {
         const { written } = encode(items, room);
         const sizeOf = (n: number): number => encode(items.slice(0, n)).list.length;
@@ -93,8 +93,8 @@ describe('posting lists of GIN', () => {
     );
   });
 
-  it('are merged with tids in order', () => {
-    fc.assert(
+  it('are merged with tids in order', async () => {
+    await fc.assert(
       fc.property(ascending, ascending, (a, b) => {
         // Parity keeps the two apart.
         const olds = a.map((i) => i * 2);
@@ -137,8 +137,8 @@ describe('posting lists of GIN', () => {
     assert.throws(() => decodePostingList(list, 0, list.length, out, 0), { code: 'REDO_BAD_ITEM' });
   });
 
-  it('yield ascending items or a coded error, whatever the bytes', () => {
-    fc.assert(
+  it('yield ascending items or a coded error, whatever the bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat(60), (bytes, nbytes) => {
         const list = Buffer.concat([Buffer.from([0, 0, 3, 0, 7, 0, nbytes, 0]), bytes]);
         try {

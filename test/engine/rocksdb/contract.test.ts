@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import { loadAddon } from '../../../src/engine/pages/rocksdb/addon.js';
@@ -119,7 +119,7 @@ describe('RocksDB', () => {
       length: fc.oneof(fc.nat(10), fc.nat(1000)),
     });
     const model = new Set<number>();
-    for (const { does, from, length } of fc.sample(step, { seed: 1, numRuns: THOROUGH ? 3000 : 100 })) {
+    for (const { does, from, length } of await fc.sample(step, { seed: 1, numRuns: THOROUGH ? 3000 : 100 })) {
       const to = from + (does === 'put' ? 1 : length);
       if (does === 'reopen') await db.openAgain(null);
       else if (does === 'wait') for (let turn = 0; turn < 3; turn++) await nextTurn();

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { RecordBoundaryScanner } from '../../../src/engine/wal/boundary.js';
@@ -45,7 +45,7 @@ function scan(
 }
 
 describe('RecordBoundaryScanner', () => {
-  it('agrees with the layout for any contents, any start and any cuts', () => {
+  it('agrees with the layout for any contents, any start and any cuts', async () => {
     const start = fc
       .tuple(
         fc.constantFrom(5 * PAGE, SEGMENT, 2 * SEGMENT - PAGE, 3 * SEGMENT),
@@ -55,7 +55,7 @@ describe('RecordBoundaryScanner', () => {
       // Just behind a page boundary there is the page's header, where no record can begin.
       .filter((at) => at % PAGE === 0 || at % PAGE >= (at % SEGMENT < PAGE ? 40 : 24))
       .map(lsn);
-    fc.assert(
+    await fc.assert(
       fc.property(
         start,
         fc.array(arbitraryContent, { minLength: 1, maxLength: 12 }),
@@ -169,7 +169,7 @@ describe('RecordBoundaryScanner', () => {
       assert.ok(records.length > 3000, `only ${records.length} records`);
       assert.ok(bytes.length > 2 * segmentSize);
       const covered = bytes.subarray(0, decoder.position - start);
-      fc.assert(
+      await fc.assert(
         fc.property(fc.array(fc.nat(bytes.length), { maxLength: 200 }), (cuts) =>
           scan(start, covered, cuts, records, segmentSize),
         ),

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { crc32c as native } from '@node-rs/crc32';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { crc32c, recordCrc } from '../../../src/engine/wal/crc32c.js';
 
 describe('CRC-32C', () => {
@@ -16,8 +16,8 @@ describe('CRC-32C', () => {
     assert.equal(crc32c(Buffer.alloc(0)), 0);
   });
 
-  it('is the same by tables and by native code, at any length, and can be continued', () => {
-    fc.assert(
+  it('is the same by tables and by native code, at any length, and can be continued', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 600 }), fc.nat(600), (bytes, cut) => {
         const at = Math.min(cut, bytes.length);
         const whole = native(Buffer.from(bytes)) >>> 0;
@@ -27,8 +27,8 @@ describe('CRC-32C', () => {
     );
   });
 
-  it('covers a record from byte 24 on, then its first 20 bytes', () => {
-    fc.assert(
+  it('covers a record from byte 24 on, then its first 20 bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 24, maxLength: 600 }), (bytes) => {
         const raw = Buffer.from(bytes);
         assert.equal(recordCrc(raw), native(Buffer.concat([raw.subarray(24), raw.subarray(0, 20)])) >>> 0);

@@ -3,7 +3,7 @@
  * flags, and no way to make the decoder read past the end.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { recordCrc } from '../../../src/engine/wal/crc32c.js';
@@ -111,12 +111,12 @@ describe('the WAL record decoder', () => {
     assert.equal(decodeRecord(raw, START, END, { crc: false }).mainData[0], 42);
   });
 
-  it('answers garbage with a right checksum with a consistent record or a code, and so does its description', () => {
+  it('answers garbage with a right checksum with a consistent record or a code, and so does its description', async () => {
     const body = fc.oneof(
       fc.uint8Array({ maxLength: 120 }),
       arbitraryContent.map((c) => encodeRecord({ ...c, prevLsn: lsn(0) }).subarray(24, 400)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(body, fc.nat(21), fc.nat(15), fc.nat(), fc.nat(255), (bytes, rmid, op, at, value) => {
         const changed = Buffer.from(bytes);
         if (changed.length > 0) changed[at % changed.length] = value;

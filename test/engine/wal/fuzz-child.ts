@@ -46,4 +46,4 @@ try {
 closeSync(progress);
 const rssGrowthMb = (most - before) / 2 ** 20;
 process.send!(message ?? { kind: 'done', counts: fuzz.counts, rssGrowthMb });
-process.disconnect();
+process.disconnect!();

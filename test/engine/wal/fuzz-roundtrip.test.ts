@@ -2,7 +2,7 @@
 // reproduces PostgreSQL's records byte for byte. And a record that announces much gets no memory before its
 // bytes have come.
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn } from '../../../src/engine/lsn.js';
 import { decodeRecord } from '../../../src/engine/wal/decode.js';
@@ -115,8 +115,8 @@ describe('WAL records, written and read', function () {
   this.timeout(60_000 + 20 * runs);
   const temp = useDirectory('for each test');
 
-  it('are the same in every form of header', () => {
-    fc.assert(
+  it('are the same in every form of header', async () => {
+    await fc.assert(
       fc.property(content, (written) => {
         const prevLsn = lsn(4 * PAGE);
         const raw = encodeRecord({ ...written, prevLsn });
@@ -129,8 +129,8 @@ describe('WAL records, written and read', function () {
     );
   });
 
-  it('are the same when read from the WAL, wherever in a page or segment they lie', () => {
-    fc.assert(
+  it('are the same when read from the WAL, wherever in a page or segment they lie', async () => {
+    await fc.assert(
       fc.property(
         fc.array(
           content.filter((c) => !isSwitch(c)),

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import {
@@ -103,7 +103,7 @@ describe('page images', () => {
     assert.throws(() => restoreImage(blockOf(long, BKPIMAGE_ZSTD, whole), AT), /beyond the page/);
   });
 
-  it('decode whatever another lz4 implementation encodes', () => {
+  it('decode whatever another lz4 implementation encodes', async () => {
     const runs = fc.array(
       fc.tuple(fc.uint8Array({ minLength: 1, maxLength: 40 }), fc.integer({ min: 1, max: 60 })),
       {
@@ -111,7 +111,7 @@ describe('page images', () => {
         maxLength: 12,
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(runs, (parts) => {
         const plain = Buffer.concat(parts.flatMap(([bytes, times]) => Array<Uint8Array>(times).fill(bytes)));
         const packed = lz4js.makeBuffer(plain.length + 400);
@@ -149,10 +149,10 @@ describe('page images', () => {
     }
   });
 
-  it('yield a page or WAL_BAD_IMAGE for damaged and random bytes, never anything else', () => {
+  it('yield a page or WAL_BAD_IMAGE for damaged and random bytes, never anything else', async () => {
     const fixtures = { lz4: Buffer.from(LZ4_BLOCK, 'base64'), zstd: Buffer.from(ZSTD_FRAME, 'base64') };
     const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(damage, fc.uint8Array({ maxLength: 300 }), (changes, random) => {
         for (const [name, method] of [
           ['lz4', BKPIMAGE_LZ4],

@@ -1,5 +1,5 @@
 /** Synthetic WAL: records laid out by the writer from any position, and the bytes they make. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
 import {
   encodeRecord,

@@ -4,7 +4,7 @@
  * for more.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn, maxAlign, writeLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { WalStreamDecoder, type RecordTaker } from '../../../src/engine/wal/stream.js';
@@ -64,10 +64,10 @@ const starts = fc
   .map((n) => lsn(n));
 
 describe('the WAL stream decoder', () => {
-  it('returns the same records in sequences, to a taker and one by one, whatever the cuts', () => {
+  it('returns the same records in sequences, to a taker and one by one, whatever the cuts', async () => {
     const contents = fc.array(arbitraryContent, { maxLength: 30 });
-    const ways = fc.infiniteStream(fc.nat(3));
-    fc.assert(
+    const ways = fc.iterator(fc.nat(3), { minLength: Infinity });
+    await fc.assert(
       fc.property(
         starts,
         contents,
@@ -179,8 +179,8 @@ describe('the WAL stream decoder', () => {
     sameRecords(drain(decoder), log.records.slice(0, 1));
   });
 
-  it('returns the same records for any chunking, and can resume at any position on the way', () => {
-    fc.assert(
+  it('returns the same records for any chunking, and can resume at any position on the way', async () => {
+    await fc.assert(
       fc.property(
         starts,
         fc.array(arbitraryContent, { minLength: 1, maxLength: 8 }),
@@ -225,8 +225,8 @@ describe('the WAL stream decoder', () => {
     sameRecords(found, records);
   });
 
-  it('decodes every field that was encoded', () => {
-    fc.assert(
+  it('decodes every field that was encoded', async () => {
+    await fc.assert(
       fc.property(arbitraryContent, (content) => {
         const { bytes } = buildLog(lsn(5 * PAGE), [content]);
         const decoder = decoderAt(lsn(5 * PAGE));
@@ -333,7 +333,7 @@ describe('the WAL stream decoder', () => {
     }
   });
 
-  it('finds flipped bits: only true records come out, and bytes covered by a check are refused', () => {
+  it('finds flipped bits: only true records come out, and bytes covered by a check are refused', async () => {
     const start = lsn(SEGMENT - 5000);
     const { bytes, records } = buildLog(
       start,
@@ -342,7 +342,7 @@ describe('the WAL stream decoder', () => {
     const covered = (at: number): boolean =>
       records.some((r) => at >= r.startLsn && at < r.startLsn + Math.min(24, r.raw.length));
     let refused = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length * 8 - 1), (bit) => {
         const damaged = Buffer.from(bytes);
         damaged[bit >> 3]! ^= 1 << (bit & 7);
@@ -359,8 +359,8 @@ describe('the WAL stream decoder', () => {
     assert.ok(refused > 1200, `only ${refused} of 1500 flips gave a code`);
   });
 
-  it('never crashes or hangs on random bytes', () => {
-    fc.assert(
+  it('never crashes or hangs on random bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 3000 }), fc.boolean(), (random, withHeader) => {
         const head = Buffer.alloc(24);
         writePageHeader(head, 0, lsn(5 * PAGE), 0, IDENTITY);

@@ -1,10 +1,10 @@
 /** Warns before a restore that is unlikely to fit on its disk: it would fail only after hours. */
+import { statfs } from 'node:fs/promises';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { readPacks, type BaseManifest } from '../../../archive/base/page-index.js';
 import type { Catalog } from '../../../archive/catalog.js';
 import { shortBytes } from '../../../terminal/units.js';
-import { statDisk } from '../../../net/disk-space.js';
 
 /**
  * `volumes`: how many times the volume's pages go to the disk of `dir`, which need not exist yet. Returns null if they
@@ -21,7 +21,7 @@ export async function spaceWarning(
   const neededBytes = Math.round((volumes * base.pages * sum('bytes')) / Math.max(1, sum('pages')));
   let existing = path.resolve(dir);
   while (!existsSync(existing)) existing = path.dirname(existing);
-  const { bavail, bsize } = await statDisk(existing);
-  if (bavail * bsize >= neededBytes) return null;
-  return `warning: the restored pages need about ${shortBytes(neededBytes)}, and ${shortBytes(bavail * bsize)} are free in "${existing}"`;
+  const { bavail, frsize } = await statfs(existing);
+  if (bavail * frsize >= neededBytes) return null;
+  return `warning: the restored pages need about ${shortBytes(neededBytes)}, and ${shortBytes(bavail * frsize)} are free in "${existing}"`;
 }

@@ -2,7 +2,7 @@
  * For each block of a main fork, an LSN after which it has got no version. Ingest keeps these in a table of fixed
  * size. Blocks that share a place get the later LSN, which is as true.
  */
-import { promises as fs, readFileSync, rmSync } from 'node:fs';
+import { promises as fs, readFileSync, unlinkSync } from 'node:fs';
 import { INVALID_LSN, type Lsn } from '../../lsn.js';
 import { crc32c } from '../../wal/crc32c.js';
 import type { RelFileLocator } from '../../wal/types.js';
@@ -52,7 +52,7 @@ export class LastChanges {
     let bytes: Buffer;
     try {
       bytes = readFileSync(file);
-      rmSync(file);
+      unlinkSync(file);
     } catch {
       return; // without it, pages are built once more
     }

@@ -5,12 +5,9 @@
  * itself, and has dependencies with install scripts. These types describe the add-on of the exact version in
  * package.json.
  */
-import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import path from 'node:path';
 import { DbError, errorMessage } from '../../../base/errors.js';
 import { checkPlaces } from '../../../base/held-paths.js';
-import { packageRoot } from '../../../base/package-root.js';
 import { closeAllGatesNow } from './gate.js';
 
 /** If a key or value has `start` and `end`, the add-on uses only that part. */
@@ -124,12 +121,9 @@ export function joinAddon(file: string): Addon {
 }
 
 function requireAddon(): Addon {
-  // npm leaves the package out for Node.js 20, so the build has a copy (bin/rocksdb.js).
-  const copy = path.join(packageRoot(), 'dist', 'rocksdb', 'rocksdb-js.node');
-  const hasCopy = process.platform === 'linux' && process.arch === 'x64' && existsSync(copy);
   try {
     const require = createRequire(import.meta.url);
-    loadedFile = require.resolve(hasCopy ? copy : PACKAGE);
+    loadedFile = require.resolve(PACKAGE);
     return require(loadedFile) as Addon;
   } catch (cause) {
     const reason = errorMessage(cause).trim().split('\n')[0];

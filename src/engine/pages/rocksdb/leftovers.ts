@@ -2,9 +2,9 @@
  * The blob files of a flush or compaction that has failed, or that a crash has ended. RocksDB removes the tables of such
  * work, but keeps its blob files, even when the store is opened again. They may be all that fills a disk.
  */
-import { readdirSync, rmSync, statSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../../base/absent-files.js';
+import { removeFile, unlessAbsentNow } from '../../../base/absent-files.js';
 import { checkPlaces } from '../../../base/held-paths.js';
 import type { Family } from './family.js';
 
@@ -49,5 +49,5 @@ export function newerThanManifest(dir: string, names: readonly string[]): string
 
 export function removeFiles(dir: string, names: readonly string[]): void {
   if (names.length > 0) checkPlaces();
-  for (const name of names) rmSync(path.join(dir, name), { force: true });
+  for (const name of names) removeFile(path.join(dir, name));
 }

@@ -8,7 +8,6 @@ import { statfs } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AFTER_LAST_KEY, FIRST_KEY } from './binding.js';
 import type { Family } from './family.js';
-import { availableBytes } from '../../../base/block-units.js';
 
 /** A rewrite waits until the store has no more than this many rows for each deleted one, which bounds its cost. */
 const ROWS_PER_DELETED = 32;
@@ -117,7 +116,8 @@ export class Rewriter {
   };
 
   private async freeBytes(): Promise<number> {
-    return availableBytes(await statfs(this.dir));
+    const { bavail, frsize } = await statfs(this.dir);
+    return bavail * frsize;
   }
 
   private async hasSpaceFor(bytes: number): Promise<boolean> {

@@ -2,7 +2,6 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsent } from '../../../base/absent-files.js';
-import { availableBytes } from '../../../base/block-units.js';
 
 /** A flushed memtable is compressed to about half. While the store was small, its memtables were small too. */
 const FILES_PER_BUDGET = 8;
@@ -48,7 +47,7 @@ export function isBulkWrite(bytes: number, fillingMs: number): boolean {
 
 export async function freeBytes(dir: string): Promise<number> {
   const disk = await unlessAbsent(fs.statfs(dir), null);
-  return disk ? availableBytes(disk) : 0;
+  return disk ? disk.bavail * disk.frsize : 0;
 }
 
 async function storedBytes(dir: string): Promise<number> {

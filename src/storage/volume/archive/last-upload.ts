@@ -2,9 +2,9 @@
  * The outcome of the upload with which a node closes a volume that has backups. It stays in the volume's directory
  * until the next opening, so that the command that has stopped the node can tell the user.
  */
-import { readFileSync, realpathSync, rmSync } from 'node:fs';
+import { readFileSync, realpathSync } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsentNow } from '../../../base/absent-files.js';
+import { removeFile, unlessAbsentNow } from '../../../base/absent-files.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { replaceFileNow } from '../../../base/replace-file.js';
 
@@ -29,7 +29,7 @@ export function saveLastUpload(dir: string, upload: LastUpload): void {
 }
 
 export function forgetLastUpload(dir: string): void {
-  rmSync(path.join(dir, FILE), { force: true });
+  removeFile(path.join(dir, FILE));
 }
 
 /** Null: the volume has no backups. 'none': it has, but was not closed with an upload. */

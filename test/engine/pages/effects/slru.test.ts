@@ -4,7 +4,7 @@
  * Also that status bits leave their neighbours alone.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { advance } from '../../../../src/engine/control/advance.js';
 import type { ControlState } from '../../../../src/engine/control/state.js';
 import { nextXidPast, fullXidNear, xidPrecedes } from '../../../../src/engine/page/xid.js';
@@ -203,8 +203,8 @@ describe('transaction ids', () => {
     assert.equal(nextXidPast(3 * TWO_32 - 10, 3), 3 * TWO_32 + 4);
   });
 
-  it('are found again as full ids around the next one', () => {
-    fc.assert(
+  it('are found again as full ids around the next one', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 3, max: 2 ** 40 }),
         fc.integer({ min: 1, max: 2 ** 31 - 8 }),
@@ -219,8 +219,8 @@ describe('transaction ids', () => {
     );
   });
 
-  it('leave exactly their statuses on the page, in any order and repetition', () => {
-    fc.assert(
+  it('leave exactly their statuses on the page, in any order and repetition', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.integer({ min: 0, max: 63 }), fc.integer({ min: 0, max: 3 }))),
         (changes) => {

@@ -36,7 +36,8 @@ const WHOLE_READ_BYTES = 16 * 1024;
 const inbox = Buffer.allocUnsafeSlow(256 * 1024);
 
 const port = parentPort!;
-const report = (message: Report, moved?: ArrayBuffer): void => port.postMessage(message, moved && [moved]);
+const report = (message: Report, moved?: ArrayBuffer): void =>
+  port.postMessage(message, moved ? [moved] : []);
 
 class ServedChannel implements PermitDisk {
   private socket: Socket;

@@ -1,14 +1,14 @@
 /**
- * node bin/add-packages.js NAME...
+ * node test/arm64/add-packages.js NAME...
  *
- * Unpacks optional packages of package-lock.json that npm has left out, because they are for another processor or a
- * later Node.js. It leaves packages that are there alone.
+ * Unpacks optional packages of package-lock.json that npm has left out, because they are for another processor.
+ * It leaves packages that are there alone.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 
-const ROOT = path.dirname(import.meta.dirname);
+const ROOT = path.resolve(import.meta.dirname, '../..');
 /** During "npm pack" or a global installation, npm hands its options down to this call. */
 const PACK = [
   'pack',
@@ -19,17 +19,13 @@ const PACK = [
   '--pack-destination',
 ];
 
-/** It works with Node.js 20, but npm installs it only for 22.18 and later. */
-export const ROCKSDB_X64 = '@harperfast/rocksdb-js-linux-x64-glibc';
-
-/** Returns the package's directory. */
-export function addPackage(given) {
-  const place = path.join(ROOT, 'node_modules', given);
-  if (existsSync(place)) return place;
+function addPackage(name) {
+  const place = path.join(ROOT, 'node_modules', name);
+  if (existsSync(place)) return;
   const { packages } = JSON.parse(readFileSync(path.join(ROOT, 'package-lock.json'), 'utf8'));
-  const locked = packages[`node_modules/${given}`];
-  if (!locked) throw new Error(`package-lock.json has no ${given}`);
-  const { name = given, version, integrity } = locked;
+  const locked = packages[`node_modules/${name}`];
+  if (!locked) throw new Error(`package-lock.json has no ${name}`);
+  const { version, integrity } = locked;
   const scratch = mkdtempSync(path.join(ROOT, 'node_modules/.added-'));
   try {
     const said = execFileSync('npm', [...PACK, scratch, `${name}@${version}`], {
@@ -45,7 +41,6 @@ export function addPackage(given) {
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }
-  return place;
 }
 
-if (process.argv[1] === import.meta.filename) for (const name of process.argv.slice(2)) addPackage(name);
+for (const name of process.argv.slice(2)) addPackage(name);
