@@ -20,7 +20,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/records/manifest.js';
-import { whileStartingHere } from '../../src/cluster/files/new-place.js';
+import { whileStartingHere } from '../../src/cluster/daemons/start-turn.js';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { loadFileSecret, loadSecret } from '../../src/net/security/secret.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';

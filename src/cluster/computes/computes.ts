@@ -5,7 +5,7 @@ import { DbError, fallBackTo, isDbError } from '../../base/errors.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../directory/lock.js';
-import { whileStartingIn } from '../files/new-place.js';
+import { whileStartingIn } from '../daemons/start-turn.js';
 import { withCluster, type Context } from '../operation/context.js';
 import type { OperationRequest } from '../operation/operation.js';
 import { DEFAULT_COMPUTE, type ComputeInfo, type ComputeOptions } from '../records/manifest.js';

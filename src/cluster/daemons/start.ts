@@ -23,7 +23,7 @@ import { asLenders, lendersOf } from '../records/lenders.js';
 import { clearUpPointInTime } from '../records/point-in-time-records.js';
 import type { StartHooks } from '../directory/lock.js';
 import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../records/manifest.js';
-import { whileStartingHere } from '../files/new-place.js';
+import { whileStartingHere } from './start-turn.js';
 import { keepSpareSpace } from '../directory/spare-space.js';
 import { hostSettings } from '../records/host-settings.js';
 import { keptPoolSettings } from '../records/pool-settings.js';

@@ -26,8 +26,7 @@ import { DbError, isDbError } from '../../base/errors.js';
 import { renewSecret } from '../../net/security/secret.js';
 import { loadPageSource, savePageSource } from '../../storage/fetch/source-file.js';
 import { isOfThisHost } from '../network.js';
-import { withCluster, type Context } from '../operation/context.js';
-import type { OperationRequest, Say } from '../operation/operation.js';
+import type { Say } from '../operation/operation.js';
 import { freePort, portIsFree } from '../ports.js';
 import { shellWord } from '../../base/shell-word.js';
 import { unassignedPort } from '../records/cluster-ports.js';
@@ -44,31 +43,6 @@ import { computeDaemonName, computePid, runningPid, storageDaemonName } from '..
 import { keepSpareSecret } from '../records/spare-copies.js';
 
 /**
- * Runs a start of daemons under the start lock (whileStarting), after adapting the cluster to its location.
- * Every start goes through here. Throws what whileStarting and settleInPlace throw.
- */
-export function whileStartingHere<T>(
-  layout: ClusterLayout,
-  turn: StartTurn,
-  work: () => Promise<T>,
-): Promise<T> {
-  return whileStarting(layout, turn, async () => {
-    await settleInPlace(layout, turn.progress);
-    return work();
-  });
-}
-
-/** As whileStartingHere(), with the request's cluster open. */
-export function whileStartingIn<T>(
-  request: OperationRequest & Pick<StartTurn, 'hooks'>,
-  work: (context: Context) => Promise<T>,
-): Promise<T> {
-  return withCluster(request, (context) =>
-    whileStartingHere(context.layout, { ...context, hooks: request.hooks }, () => work(context)),
-  );
-}
-
-/**
  * Adapts a copied or moved directory to its location as the member that it was, with its secret, addresses and ports.
  * Throws as whileStartingHere.
  */
@@ -80,7 +54,7 @@ export function settleAsSameMember(layout: ClusterLayout, turn: StartTurn): Prom
  * Assigns new ports, directories and a secret if the cluster has been copied or moved. The caller holds the
  * start lock. Throws USAGE_SECRET, CLUSTER_RUNNING, CLUSTER_SHARED, and what findPostgres throws.
  */
-async function settleInPlace(
+export async function settleInPlace(
   layout: ClusterLayout,
   say: Say = () => undefined,
   isSameMember = false,
@@ -113,9 +87,6 @@ async function settle(
         hint: `Stop it first: aurora stop -D ${shellWord(layout.root)}`,
       },
     );
-  // A branch has no daemons before its start, but its storage nodes run.
-  if (manifest.needsMigration && standing === 'here' && (isRunning || volume.isBranch))
-    await (await import('../connections/node-clients.js')).assertSameProtocol(layout.root);
   if (!isRunning) manifest.migrate();
   const leavesTemporary = standing === 'here' && !isRunning && (await mayLeaveTemporary(layout, manifest));
   const sockets = !leavesTemporary && isOurs(layout, volume.socketDir);

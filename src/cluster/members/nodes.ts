@@ -8,7 +8,7 @@ import { withCluster } from '../operation/context.js';
 import type { OperationRequest } from '../operation/operation.js';
 import type { Manifest, StorageNodeInfo } from '../records/manifest.js';
 import { moveWal } from '../files/move-wal.js';
-import { whileStartingHere } from '../files/new-place.js';
+import { whileStartingHere } from '../daemons/start-turn.js';
 import { assertNodeDirectory, startStorageNode } from '../daemons/start.js';
 import { storageDaemonName, storagePid, isStorageActive } from '../directory/running.js';
 import { warnOfUnarchived } from '../daemons/backup-warning.js';

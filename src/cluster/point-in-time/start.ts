@@ -18,7 +18,7 @@ import { computeConfig } from '../daemons/start.js';
 import { computesDirectory } from '../files/compute-directories.js';
 import { clusterLayout, daemonLogFile } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
-import { whileStartingHere, whileStartingIn } from '../files/new-place.js';
+import { whileStartingHere, whileStartingIn } from '../daemons/start-turn.js';
 import { assertOwner } from '../directory/owner.js';
 import { withCluster, type Context } from '../operation/context.js';
 import { operationOf, type OperationRequest } from '../operation/operation.js';

@@ -8,7 +8,7 @@ import { startCompute, startStorageNode } from '../../cluster/daemons/start.js';
 import { withCluster } from '../../cluster/operation/context.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
-import { whileStartingHere } from '../../cluster/files/new-place.js';
+import { whileStartingHere } from '../../cluster/daemons/start-turn.js';
 import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
 import { DbError, isDbError, withHint } from '../../base/errors.js';
 import { pause } from '../../base/timers.js';
