@@ -99,6 +99,8 @@ function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<st
     writeBufferSize: Math.floor(memtableBytes * 1.25),
     arenaBlockSize: Math.min(Math.floor(memtableBytes / 32), ARENA_BLOCK_MAX),
     maxWriteBufferNumber: 6,
+    // Page images go to blob files, so that compactions seldom copy them.
+    minBlobSize: 2048,
     // The minimum history for conflict checks; 0 would mean the maximum.
     maxWriteBufferSizeToMaintain: 1,
     // Pages are found by range reads, which use no Bloom filter. Nor would a scrub find damage in one.
