@@ -30,7 +30,8 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   const args = asOclif(argv);
   checkEnvironment(process.env, args[0] === 'serve').forEach(printWarning);
   (await checkDaemonSettings(process.env)).forEach(printWarning);
-  await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args });
+  // Not execute(), which ends by waiting for standard output to drain. After a write error that never happens.
+  await oclif.run(args, { ...loadOptions, version: ownRelease() }).catch(oclif.handle);
 }
 
 /** pg_ctl also accepts options before these words. */
