@@ -11,7 +11,7 @@ export default class BackupShow extends ClusterCommand {
     'Show the backup settings, or one base backup and the points in time that it can restore.';
   static override examples = [
     '<%= config.bin %> backup show',
-    '<%= config.bin %> backup show 20260201T030000Z_5e0c1f-0_1A2B3C40',
+    '<%= config.bin %> backup show 20260201T030000Z-0_1A2B3C40_5e0c1f',
   ];
   static override args = {
     id: Args.string({

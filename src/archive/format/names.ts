@@ -77,17 +77,17 @@ export function stretchOf(name: string): Stretch | null {
 }
 
 /**
- * `20260201T030000Z_5e0c1f-0_1A2B3C40`: sorts by time. Nodes that have not found each other yet may begin in the same
+ * `20260201T030000Z-0_1A2B3C40_5e0c1f`: sorts by time. Nodes that have not found each other yet may begin in the same
  * second and at the same LSN. The random part, which older ids lack, keeps them from replacing each other's objects.
  */
 export function baseId(at: Date, lsnOfBase: Lsn): string {
   const time = at.toISOString().replace(/[-:]|\.\d{3}/g, '');
-  return `${time}_${randomBytes(3).toString('hex')}-${formatLsn(lsnOfBase).replace('/', '_')}`;
+  return `${time}-${formatLsn(lsnOfBase).replace('/', '_')}_${randomBytes(3).toString('hex')}`;
 }
 
 /** Reads the LSN in a base backup's id; 0 when it has none. */
 export function baseLsn(id: string): Lsn {
-  const [, high = '0', low = '0'] = /-([0-9A-F]{1,5})_([0-9A-F]{1,8})$/.exec(id) ?? [];
+  const [, high = '0', low = '0'] = /-([0-9A-F]{1,5})_([0-9A-F]{1,8})(?:_\w+)?$/.exec(id) ?? [];
   return parseLsn(`${high}/${low}`);
 }
 
