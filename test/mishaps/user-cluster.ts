@@ -35,7 +35,9 @@ export class UserCluster {
   /** Makes the account's home. `program` is the bin/run.js to use. */
   static async place(program = PROGRAM): Promise<UserCluster> {
     const temporary = await tempDirectory();
-    const searchPath = [path.dirname(program), path.dirname(process.execPath), '/usr/bin', '/bin'];
+    // The directory of Node.js may have other programs, such as micromamba, which the account must not find.
+    await fs.symlink(process.execPath, path.join(temporary.dir, 'node'));
+    const searchPath = [path.dirname(program), temporary.dir, '/usr/bin', '/bin'];
     const user = await ordinaryUser(path.join(temporary.dir, 'h'), searchPath);
     const { AURORA_PORT_CLAIMS } = process.env;
     // Every start is cold, so that each block is read from storage again.
