@@ -13,7 +13,7 @@
  * - HELP is oclif's "helpClass". It has a getter too, because
  *   oclif must not be loaded before runCommand() has prepared for it.
  */
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { build } from 'esbuild';
 
@@ -156,6 +156,19 @@ writeFileSync(path.join(OUT, 'live.cjs'), LIVE);
 // Removes the code that V8 compiled of earlier bundles.
 for (const directory of [OUT, DAEMONS])
   for (const name of readdirSync(directory)) if (name.includes('.code')) rmSync(path.join(directory, name));
+
+// As a dependency, better-sqlite3 would make "npm ci" run node-gyp in every project that depends on us, because a lock
+// file does not record that its binding.gyp is to be ignored. So the package has the parts that it loads.
+const SQLITE = 'node_modules/better-sqlite3';
+rmSync(path.join(ROOT, 'dist', SQLITE), { recursive: true, force: true });
+for (const part of [
+  'package.json',
+  'LICENSE',
+  'lib',
+  'prebuilds/linux-x64.node',
+  'prebuilds/linux-arm64.node',
+])
+  cpSync(path.join(ROOT, SQLITE, part), path.join(ROOT, 'dist', SQLITE, part), { recursive: true });
 
 const MIT_GRANT = 'Permission is hereby granted';
 

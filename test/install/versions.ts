@@ -42,7 +42,7 @@ const FORMS: Readonly<Record<string, (machine: Machine) => Promise<string>>> = {
     return path.join(dir, 'global/bin');
   },
   async local({ dir, sh }) {
-    await sh('local', 'npm init --yes && npm install ../openaurora-*.tgz');
+    await sh('local', 'npm init --yes && npm install ../openaurora-*.tgz && npm ci');
     return path.join(dir, 'local/node_modules/.bin');
   },
   async git({ dir, sh }) {
@@ -97,6 +97,8 @@ async function check(pair: string, forms: readonly string[], dir: string): Promi
     REPOSITORY: ROOT,
     npm_config_prefer_offline: 'true',
     npm_config_audit: 'false',
+    // No way to install may need Python, make or a C++ compiler, which node-gyp does.
+    NODE_GYP_FORCE_PYTHON: '/bin/false',
   };
   const sh: Machine['sh'] = async (where, line) => {
     const cwd = path.join(dir, where);
