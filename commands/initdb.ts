@@ -28,6 +28,9 @@ const PASS_THROUGH = [
   'wal-segsize',
 ] as const;
 
+/** Options for working on PostgreSQL itself, or on a data directory, of which a cluster keeps none. */
+const NOT_SUPPORTED = /^(-[dnsS]|-L.*|--(debug|no-?clean|show|sync-only))$/;
+
 const categoryFlag = (category: string) =>
   Flags.string({ description: `locale of ${category} in new databases`, helpValue: 'LOCALE' });
 
@@ -116,17 +119,46 @@ export default class Initdb extends ClusterCommand {
       multiple: true,
       multipleNonGreedy: true,
     }),
+    'data-checksums': Flags.boolean({
+      char: 'k',
+      description: 'accepted for scripts: pages always have checksums, which are our own',
+      allowNo: true,
+    }),
+    'no-sync': Flags.boolean({
+      char: 'N',
+      aliases: ['nosync', 'no-sync-data-files'],
+      description: 'accepted for scripts: the storage nodes always sync the new cluster',
+    }),
+    'sync-method': Flags.string({
+      description: 'accepted for scripts, as --no-sync is',
+      options: ['fsync', 'syncfs'],
+    }),
+    'allow-group-access': Flags.boolean({
+      char: 'g',
+      description: 'has no effect, and causes a warning: only the owner can read the files',
+    }),
+    'discard-caches': Flags.boolean({ description: 'run initdb with debug_discard_caches=1' }),
     'no-instructions': Flags.boolean({ description: 'do not print instructions for next steps' }),
   };
   static override enableJsonFlag = true;
 
   async run(): Promise<CreatedCluster> {
+    const refused = this.argv.find((word) => NOT_SUPPORTED.test(word));
+    if (refused !== undefined)
+      throw new DbError('USAGE_ARGUMENTS', `option ${refused} of PostgreSQL's initdb is not supported`, {
+        hint: 'Run PostgreSQL\'s own initdb with it. "aurora import" makes a cluster of the resulting data directory.',
+      });
     const { args, flags } = await this.parse(Initdb);
     const root = this.requireCluster(this.directory(args.directory, flags.pgdata));
     const initdbArgs = PASS_THROUGH.flatMap((name) =>
       flags[name] === undefined ? [] : [`--${name}=${flags[name]}`],
     );
-    if (flags['no-locale']) initdbArgs.push('--no-locale');
+    for (const name of ['no-locale', 'discard-caches'] as const)
+      if (flags[name]) initdbArgs.push(`--${name}`);
+    if (flags['allow-group-access'])
+      this.printNotice(
+        'warning: --allow-group-access has no effect: to copy the data, use "aurora backup" or "aurora export"',
+      );
     initdbArgs.push(...(flags.set ?? []).map((setting) => `--set=${setting}`));
     const password = await this.password(flags);
     const options: CreateOptions = {

@@ -60,7 +60,7 @@ describe('over the lifecycle of a cluster,', function () {
   });
 
   it('initdb makes a cluster with a superuser, a password, a locale and settings; the second of two at once fails', async () => {
-    const args = `initdb -D ${root} -p ${port} -U alice --pwfile ${temp.dir}/pw -E UTF8 --locale C -c work_mem=9MB -c deadlock_timeout=3s`;
+    const args = `initdb -D ${root} -p ${port} -U alice --pwfile ${temp.dir}/pw -E UTF8 --locale C --data-checksums -N -c work_mem=9MB -c deadlock_timeout=3s`;
     const both = await Promise.all([1, 2].map(() => aurora(args.split(' '))));
     const [made, refused] = both.sort((a, b) => a.status! - b.status!);
     assert.deepEqual([made!.status, refused!.status], [0, 1], made!.stderr + refused!.stderr);
@@ -74,6 +74,7 @@ describe('over the lifecycle of a cluster,', function () {
     );
     assert.equal(modes[1], 0o600, 'the cluster secret is ours alone');
     await fails(1, /is not empty/, 'initdb', '-D', root);
+    await fails(1, /option --sync-only of PostgreSQL's initdb is not supported/, 'initdb', '--sync-only');
     await fails(3, /^$/, 'status');
     await fails(1, /is not running/, 'stop');
   });
