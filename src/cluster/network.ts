@@ -20,7 +20,7 @@ export interface Network {
 /** The first port for storage nodes. A firewall must allow this port and the following ones. */
 const STORAGE_PORT = 5440;
 const PORTS_TRIED = 100;
-const LOOPBACK = '127.0.0.1';
+export const LOOPBACK = '127.0.0.1';
 const ALL: Readonly<Record<string, string>> = { '*': '0.0.0.0', '0.0.0.0': '0.0.0.0', '::': '::' };
 
 /**

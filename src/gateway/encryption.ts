@@ -107,16 +107,16 @@ export async function connectForTls(
  * Offers the server no more than the client has, so that its settings for versions and ciphers decide. Its key
  * may be of another type than the gateway's.
  */
-function noStrongerThan({ version, cipher }: EndedTls): tls.ConnectionOptions {
+function noStrongerThan({ version, cipher }: Pick<EndedTls, 'version' | 'cipher'>): tls.ConnectionOptions {
   if (version === 'TLSv1.3') return { ciphers: `${cipher}:${OLDER_CIPHERS}` };
   const ciphers = ['-RSA-', '-ECDSA-'].map((type) => cipher.replace(/-(RSA|ECDSA)-/, type));
   return { maxVersion: version, ciphers: ciphers.join(':') };
 }
 
 /** Null: the server declines, and the connection can be used in plain text. */
-async function startTls(
+export async function startTls(
   socket: Socket,
-  ended: EndedTls,
+  ended: Pick<EndedTls, 'version' | 'cipher'>,
   signal: AbortSignal,
 ): Promise<tls.TLSSocket | Refusal | null> {
   try {

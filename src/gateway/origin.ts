@@ -46,6 +46,6 @@ export function addressFor(toServer: Ends, address: string): string {
 }
 
 /** A socket for both families shows IPv4 addresses as IPv6 ones, which rules for IPv4 would not match. */
-function bare(address: string): string {
+export function bare(address: string): string {
   return address.replace(/^::ffff:(?=.*\.)|%.*/gi, '');
 }

@@ -56,8 +56,11 @@ export async function reach(
   }
 }
 
-/** Throws GATEWAY_CONNECT. */
-async function connectAs({ server, origin, key }: Attempt, over: AbortSignal): Promise<Socket | Refusal> {
+/** Connects in plain text, and names the client to the server. Throws GATEWAY_CONNECT. */
+export async function connectAs(
+  { server, origin, key }: Pick<Attempt, 'server' | 'origin' | 'key'>,
+  over: AbortSignal,
+): Promise<Socket | Refusal> {
   const socket = await connectTo(server, CONNECT_MS, over);
   const address = addressFor(socket, origin.address);
   const request = forwardingRequest(randomBytes(NONCE_BYTES), origin.packet);

@@ -220,6 +220,8 @@ describe('the API server', function () {
       [create, { branch: { expires_at: '2001-01-01T00:00:00Z' } }, '400 USAGE_API_REQUEST', /future/],
       [create, { branch: { parent_id: 'br-a-b-c' } }, '404 BRANCH_UNKNOWN', /br-a-b-c/],
       [create, { aurora: { init_sql: 'x'.repeat(13 * 2 ** 20) } }, '413 API_TOO_LARGE', /too large/],
+      [create, Array.from({ length: 10_001 }, () => 0), '413 API_TOO_LARGE', /more than 10000 values/],
+      [create, { ['x'.repeat(2 ** 20)]: 1 }, '501 API_NOT_SUPPORTED', /^body\.x{50,60}\.\.\.x{60} is/],
       [create, undefined, '409 API_TOO_MANY_BRANCHES', /limit of 4/],
       ['GET /projects/p/branches/b/buckets', undefined, '404 API_NOT_FOUND', /"buckets" is not available/],
       ['POST /projects/p/branches/b/buckets', {}, '501 API_NOT_SUPPORTED', /is not supported/],

@@ -1,7 +1,9 @@
 /** `aurora serve` on one host, with the variables of PostgreSQL's container image. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import http from 'node:http';
 import path from 'node:path';
 import { neon, neonConfig } from '@neondatabase/serverless';
 import pg from 'pg';
@@ -200,6 +202,30 @@ describe('aurora serve on one host', function () {
       await mustRun(['psql', '-c', alter, 'postgres'], { env: { AURORA_HOME: root } });
       assert.equal(await status(), expected);
     }
+  });
+
+  it('takes the password as a key only from a client that pg_hba.conf admits as the superuser', async () => {
+    const env = { AURORA_HOME: root };
+    const headers = { authorization: `Bearer ${Buffer.from(PASSWORD).toString('latin1')}` };
+    const statusFrom = async (localAddress: string): Promise<number | undefined> => {
+      const request = http.get(url('AURORA_API_PORT', '/api/v2/projects'), { headers, localAddress });
+      const [response] = (await once(request, 'response')) as [http.IncomingMessage];
+      return response.resume().statusCode;
+    };
+    const file = (await mustRun(['psql', '-AtXc', 'show hba_file', 'postgres'], { env })).trim();
+    const rules = readFileSync(file, 'utf8');
+    for (const [rule, expected] of [
+      [`host all "${USER}" 127.0.0.7/32 reject`, [200, 401]],
+      ['hostnossl all all 127.0.0.1/32 reject', [401, 200]],
+      ['host all all 127.0.0.7/32 ident', [200, 401]],
+      ['host all all 127.0.0.7/32 trust', [200, 200]],
+    ] as const) {
+      writeFileSync(file, `${rule}\n${rules}`);
+      await mustRun(['reload'], { env });
+      assert.deepEqual([await statusFrom('127.0.0.1'), await statusFrom('127.0.0.7')], expected, rule);
+    }
+    writeFileSync(file, rules);
+    await mustRun(['reload'], { env });
   });
 
   it('takes over the daemons of one that was killed, and ends them all at SIGTERM with status 0', async () => {

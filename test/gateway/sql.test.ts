@@ -9,7 +9,8 @@ import {
   MemoryBudget,
   SMALL_BYTES,
 } from '../../src/gateway/sql/limits.js';
-import { ValueCounter, workOf } from '../../src/gateway/sql/request.js';
+import { ValueCounter } from '../../src/base/json-values.js';
+import { workOf } from '../../src/gateway/sql/request.js';
 
 const MIB = 2 ** 20;
 const MODES = { 'neon-raw-text-output': 'true', 'neon-array-mode': 'true' };

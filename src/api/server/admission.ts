@@ -47,8 +47,8 @@ export async function admitByKey(app: FastifyInstance, keys: Keyring, rate: numb
   });
 }
 
-async function keyOf({ headers }: FastifyRequest, keys: Keyring): Promise<ApiKey | undefined> {
+async function keyOf({ headers, socket }: FastifyRequest, keys: Keyring): Promise<ApiKey | undefined> {
   const [, key] = /^Bearer +([^ ].*)$/is.exec(headers.authorization ?? '') ?? [];
   // Node.js reads a header as Latin-1, and curl sends a password in UTF-8.
-  return key === undefined ? undefined : keys.find([key, Buffer.from(key, 'latin1').toString()]);
+  return key === undefined ? undefined : keys.find([key, Buffer.from(key, 'latin1').toString()], socket);
 }

@@ -3,6 +3,8 @@ import { randomUUID } from 'node:crypto';
 import type { ServerOptions } from 'node:https';
 import type { FastifyInstance } from 'fastify';
 import type { Logger } from 'pino';
+import { DbError } from '../../base/errors.js';
+import { ValueCounter } from '../../base/json-values.js';
 import { ownRelease } from '../../base/package-root.js';
 import { fastify, swagger } from '../../net/framework.js';
 import type { Project } from '../project/project.js';
@@ -14,6 +16,8 @@ import { asDbError, statusOf, validationError } from './errors.js';
 import { withoutNulls, type Shape } from './nulls.js';
 
 const BODY_BYTES_MAX = 1024 * 1024;
+/** No request needs more than a few dozen. */
+const VALUES_MAX = 10_000;
 /** For receiving a request. The answer may take much longer. */
 const RECEIVE_MS = 30_000;
 const CONNECTIONS_MAX = 1000;
@@ -89,9 +93,13 @@ export async function createApp({ project, keys, rate, tls, log }: AppOptions): 
 function readBodiesAsJson(app: FastifyInstance): void {
   const parse = app.getDefaultJsonParser('error', 'error');
   app.removeAllContentTypeParsers();
-  app.addContentTypeParser<string>('*', { parseAs: 'string' }, (request, text, done) => {
-    if (text === '') done(null);
-    else void parse(request, text, done);
+  app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, (request, bytes, done) => {
+    const values = new ValueCounter();
+    values.push(bytes);
+    if (values.count > VALUES_MAX)
+      done(new DbError('API_TOO_LARGE', `the body of the request has more than ${VALUES_MAX} values`));
+    else if (bytes.length === 0) done(null);
+    else void parse(request, bytes.toString(), done);
   });
   app.addHook('preValidation', async (request) => {
     request.body = withoutNulls(request.body ?? {}, request.routeOptions.schema?.body as Shape | undefined);

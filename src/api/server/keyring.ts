@@ -1,17 +1,19 @@
 /** The keys that a running API server accepts at this moment: the cluster's, and the one from its settings. */
+import type { Socket } from 'node:net';
 import type Database from 'better-sqlite3';
 import type { Logger } from 'pino';
-import { isSuperuserPassword } from '../../cluster/catalog/superuser-password.js';
+import { superuserLogin } from '../../cluster/catalog/superuser-password.js';
 import { ownHost } from '../../cluster/hosts/record/host-list.js';
 import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { ApiKeys, GIVEN, type ApiKey } from '../store/keys.js';
 import { syncKeys } from '../store/shared-keys.js';
+import { loginRefusal } from './superuser-login.js';
 
 /** An unrestricted key besides the stored ones. */
 export interface GivenKey {
   readonly text: string;
-  /** It is a key only as long as it is the superuser's password. */
+  /** It is a key only as long as it is the superuser's password, and for clients that pg_hba.conf admits as that role. */
   readonly isPassword: boolean;
 }
 
@@ -33,14 +35,15 @@ export class Keyring {
     this.watch = ownHost(home) && new DocumentWatch(home, 'api keys');
   }
 
-  /** Finds the record of a key, whatever its state. `spellings`: the ways to read it. Throws API_UNAUTHORIZED, API_UNCHECKED. */
-  async find(spellings: readonly string[]): Promise<ApiKey | undefined> {
+  /** Finds the record of a key, whatever its state. `spellings`: the ways to read it.
+   * `client`: the connection of the request. Throws API_UNAUTHORIZED, API_UNCHECKED. */
+  async find(spellings: readonly string[], client: Socket): Promise<ApiKey | undefined> {
     const lookUp = (): ApiKey | undefined => spellings.map((text) => this.keys.find(text)).find(Boolean);
     if (lookUp() !== GIVEN) {
       await this.catchUp();
       return lookUp();
     }
-    if (this.given!.isPassword) await this.assertStillPassword(this.given!.text);
+    if (this.given!.isPassword) await this.assertAdmitted(this.given!.text, client);
     return GIVEN;
   }
 
@@ -74,20 +77,25 @@ export class Keyring {
     this.problem = problem;
   }
 
-  private async assertStillPassword(password: string): Promise<void> {
+  private async assertAdmitted(password: string, client: Socket): Promise<void> {
     const hint = 'Set AURORA_API_KEY for the server, or use a key from: aurora api key create NAME';
-    const isPassword = await isSuperuserPassword(this.home, password).catch((cause: unknown) => {
+    const refusal = await this.refusalOf(password, client).catch((cause: unknown) => {
       if (!isDbError(cause)) throw cause;
       throw new DbError('API_UNCHECKED', `the password cannot be checked while main does not answer`, {
         hint,
         cause,
       });
     });
-    if (!isPassword)
-      throw new DbError(
-        'API_UNAUTHORIZED',
-        "POSTGRES_PASSWORD is not the superuser's password, so it is no key",
-        { hint },
-      );
+    if (refusal !== null) throw new DbError('API_UNAUTHORIZED', refusal, { hint });
+  }
+
+  /** The password is compared first, because a rule with "trust" admits any. */
+  private async refusalOf(password: string, client: Socket): Promise<string | null> {
+    const login = await superuserLogin(this.home, password);
+    if (!login) return "POSTGRES_PASSWORD is not the superuser's password, so it is no key";
+    const refusal = await loginRefusal({ ...login, password }, client);
+    return (
+      refusal && `the superuser's password is no key for a client that PostgreSQL would refuse: ${refusal}`
+    );
   }
 }

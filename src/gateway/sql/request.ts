@@ -127,22 +127,3 @@ function queryOf(value: unknown): Query {
     throw refused({ sqlstate: '54000', message: `a query has more than ${PARAMETERS_MAX} parameters` });
   return { query, params: params ?? [], arrayMode };
 }
-
-const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = Buffer.from('"\\,[{');
-
-/** Counts the values of a JSON text while it arrives, before anything is built of them. */
-export class ValueCounter {
-  count = 0;
-  private isInString = false;
-  private isEscaped = false;
-
-  push(chunk: Buffer): void {
-    for (let i = 0; i < chunk.length; i++) {
-      const byte = chunk[i];
-      if (this.isEscaped) this.isEscaped = false;
-      else if (byte === QUOTE) this.isInString = !this.isInString;
-      else if (this.isInString) this.isEscaped = byte === BACKSLASH;
-      else if (byte === COMMA || byte === BRACKET || byte === BRACE) this.count++;
-    }
-  }
-}

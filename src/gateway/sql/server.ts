@@ -11,6 +11,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type pg from 'pg';
 import { WebSocketServer } from 'ws';
 import { DbError, errorMessage } from '../../base/errors.js';
+import { ValueCounter } from '../../base/json-values.js';
 import { fastify } from '../../net/framework.js';
 import { within } from '../../base/time/waiting.js';
 import { isLoopback } from '../../net/security/tls.js';
@@ -22,7 +23,7 @@ import { CLIENT_GONE, errorAsJson, forClient, malformed, refused, unsupported } 
 import { MemoryBudget, type Reservation } from './limits.js';
 import { Logins, type Caller, type LoginOptions, type Servers } from './logins.js';
 import { offerTls } from './optional-tls.js';
-import { REQUEST_HEADERS, ValueCounter, VALUES_MAX, workOf } from './request.js';
+import { REQUEST_HEADERS, VALUES_MAX, workOf } from './request.js';
 import { runWork } from './results.js';
 import type { ServerSession } from './server-session.js';
 import { SessionLimit } from './session-limit.js';
