@@ -1,8 +1,9 @@
 /** results.json: every single measurement of a run, with all that is needed to read it without this program. */
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import path from 'node:path';
 import { isObject } from '../../src/base/rules.js';
 import { DbError, errorMessage, errnoWords } from '../../src/base/errors.js';
+import { MEBIBYTE, readUserText } from '../../src/base/user-file.js';
 import type { Setup } from '../servers/bench.js';
 import type { Axis, Chart, Experiment, Plan, Round } from '../../src/experiment/index.js';
 import type { Provenance } from './machine.js';
@@ -11,6 +12,7 @@ import { isChartKind, isList, isText, valueFlaw, type Fields } from './shapes.js
 /** Format 1 is a subset of it, without distributions, timelines, stacked bars and baselines. */
 export const FORMAT = 2;
 export const RESULTS = 'results.json';
+const RESULTS_BYTES_MAX = 128 * MEBIBYTE;
 
 export interface Results extends Provenance {
   readonly format: 1 | typeof FORMAT;
@@ -55,7 +57,7 @@ export function readResults(place: string): Results {
   let value: unknown;
   try {
     const isDirectory = statSync(place).isDirectory();
-    value = JSON.parse(readFileSync(isDirectory ? path.join(place, RESULTS) : place, 'utf8'));
+    value = JSON.parse(readUserText(isDirectory ? path.join(place, RESULTS) : place, RESULTS_BYTES_MAX));
   } catch (cause) {
     throw bad(
       cause instanceof SyntaxError ? `it is not JSON: ${errorMessage(cause)}` : errnoWords(cause),

@@ -10,6 +10,7 @@
  *   bug      a broken invariant: crash, let the supervisor restart
  */
 import { withDirectoryNames } from './held-paths.js';
+import { abridged } from './printable.js';
 import type { ErrorCode } from './error-codes.js';
 
 export type { ErrorCode };
@@ -31,11 +32,11 @@ export class DbError extends Error {
   readonly details: Record<string, unknown> | undefined;
 
   constructor(code: ErrorCode, message: string, options: DbErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    super(abridged(message), options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'DbError';
     this.code = code;
     this.reaction = options.reaction ?? AREAS.find(([, area]) => area.test(code))?.[0] ?? 'bug';
-    this.hint = options.hint;
+    this.hint = options.hint && abridged(options.hint);
     this.details = options.details;
   }
 }

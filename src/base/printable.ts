@@ -28,3 +28,18 @@ export function jsonText(value: unknown, indent?: number): string {
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 }
+
+const [WORD_MAX, LINE_MAX, TEXT_MAX] = [1000, 4000, 32_000];
+
+/** Leaves out the middle of overlong words and lines, and of an overlong text. Messages repeat input of any size. */
+export function abridged(text: string): string {
+  if (text.length <= WORD_MAX) return text;
+  return cut(text, TEXT_MAX, TEXT_MAX / 2)
+    .replace(/\S+/g, (word) => cut(word, WORD_MAX, 60))
+    .replace(/.+/g, (line) => cut(line, LINE_MAX, LINE_MAX / 8));
+}
+
+/** `kept`: the number of characters at each end. */
+function cut(text: string, lengthMax: number, kept: number): string {
+  return text.length <= lengthMax ? text : `${text.slice(0, kept)}...${text.slice(-kept)}`.toWellFormed();
+}

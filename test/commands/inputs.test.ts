@@ -1,6 +1,6 @@
 /** Goes through the tables of variables and files: each is honoured, or named, when it is empty, misspelt, or from Windows. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { Parser } from '@oclif/core';
 import { readHostsFile } from '../../lab/hosts/hosts-file.js';
 import { prepareVolume, volumeKey } from '../../src/archive/format/volume.js';
@@ -339,6 +339,23 @@ describe('the table of files', () => {
         assert.deepEqual(await read(saved(save(text()))), value, form);
       if (!isOptional) await assert.rejects(async () => read(temp.path('misspelt')), /misspelt/);
     });
+
+  for (const { names, read } of FILES.filter(({ isOptional }) => !isOptional))
+    it(`${names.join(', ')}: refused at a limit if it is huge`, async () => {
+      truncateSync(saved(Buffer.alloc(0)), 2 ** 36);
+      await assert.rejects(async () => read(temp.path('input')), /is larger than/);
+    });
+
+  it('stops reading a file that has no end, and abridges what an error repeats', async () => {
+    assert.throws(() => passwordIn('/dev/zero'), /"\/dev\/zero" is larger than the limit of 16 MiB/);
+    for (const flag of ['x'.repeat(100_000), 'x '.repeat(50_000), 'x\n'.repeat(50_000)]) {
+      const { status, stderr } = await aurora(['initdb', '--locale-provider', flag]);
+      assert.ok(
+        status === 1 && stderr.length < (flag.includes('\n') ? 33_000 : 2000),
+        `${stderr.length} characters`,
+      );
+    }
+  });
 
   it('warns of a flag that has no effect with the others', async function () {
     this.timeout(60_000);

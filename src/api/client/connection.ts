@@ -1,10 +1,10 @@
 /** Requests to an API server, with the repetitions that a restart of the server or its limits call for. */
 import http from 'node:http';
 import https from 'node:https';
-import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { OperationOptions } from '../../cluster/manager/operation.js';
 import { DbError, errorMessage, type ErrorCode } from '../../base/errors.js';
+import { textOf } from '../../base/stream-text.js';
 import { assertNotCancelled } from '../../cluster/operation/operation.js';
 import { isLoopback } from '../../net/security/tls.js';
 import { jsonOrNull } from '../../base/absent-files.js';
@@ -38,6 +38,8 @@ interface Answer {
 
 /** The server answers when the work is done, which includes the wait in its queue. */
 const ANSWER_MS = 15 * 60_000;
+/** The longest answers are differences of schemas. */
+const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 /** After this time without an answer, TCP checks that the server is still there. */
 const PROBE_MS = 60_000;
 const CONNECT_MS = 30_000;
@@ -131,7 +133,11 @@ export class ApiConnection {
       sent.end(body && JSON.stringify(body));
     });
     const { statusCode, headers: received } = response;
-    return { status: statusCode!, retryAfter: received['retry-after'], text: await readText(response) };
+    return {
+      status: statusCode!,
+      retryAfter: received['retry-after'],
+      text: await textOf(response, ANSWER_BYTES_MAX),
+    };
   }
 
   private resultOf({ status, text }: Answer): unknown {

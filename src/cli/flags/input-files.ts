@@ -1,9 +1,7 @@
 /** Reads the files that flags and variables name: secrets, which must not be on a command line, and init SQL. */
 import { isUtf8 } from 'node:buffer';
-import { createReadStream } from 'node:fs';
-import { buffer } from 'node:stream/consumers';
-import { DbError, errnoWords, type ErrorCode } from '../../base/errors.js';
-import { asUtf8, readUserFile } from '../../base/user-file.js';
+import { DbError, errnoWords, hasErrno, type ErrorCode } from '../../base/errors.js';
+import { readUserFile } from '../../base/user-file.js';
 import { printWarning } from '../output/messages.js';
 
 const STANDARD_INPUT = 0;
@@ -53,17 +51,18 @@ export function apiKey(): string | undefined {
 export async function initSqlIn(file: string | undefined): Promise<string | undefined> {
   if (file === undefined) return undefined;
   const { INIT_SQL_BYTES_MAX } = await import('../../cluster/branches/init-sql/stored-script.js');
-  // One byte beyond the limit is read, which shows that the file is too long.
-  const read = await buffer(createReadStream(file, { end: INIT_SQL_BYTES_MAX })).catch((cause: unknown) => {
+  let bytes: Buffer;
+  try {
+    bytes = readUserFile(file, INIT_SQL_BYTES_MAX);
+  } catch (cause) {
+    if (hasErrno(cause, 'EFBIG'))
+      throw new DbError('USAGE_INIT_SQL', `file "${file}" is larger than 4 MiB, the limit for init SQL`, {
+        hint: 'Load large amounts of data into a branch, and create the others from it with --parent.',
+      });
     throw new DbError('USAGE_INIT_SQL', `could not open file "${file}" for reading: ${errnoWords(cause)}`, {
       cause,
     });
-  });
-  if (read.length > INIT_SQL_BYTES_MAX)
-    throw new DbError('USAGE_INIT_SQL', `file "${file}" is larger than 4 MiB, the limit for init SQL`, {
-      hint: 'Load large amounts of data into a branch, and create the others from it with --parent.',
-    });
-  const bytes = asUtf8(read);
+  }
   if (isUtf8(bytes) && !bytes.includes(0)) return bytes.toString();
   const lines = bytes.toString('latin1').split('\n');
   const line = lines.findIndex((text) => !isUtf8(Buffer.from(text, 'latin1'))) + 1;

@@ -1,10 +1,10 @@
 /** Errors, hints and warnings, in the form of PostgreSQL's programs: "aurora createdb: error: ...". */
 import { DbError, failureMessage, hasErrno } from '../../base/errors.js';
-import { printable } from '../../base/printable.js';
+import { abridged, printable } from '../../base/printable.js';
 
 /** Messages contain names that users chose, so they are escaped. A server's messages keep their lines and tabs. */
 export function printAs(program: string, what: 'error' | 'hint', text: string): void {
-  process.stderr.write(`${program}: ${what}: ${printable(text, '\n\t')}\n`);
+  process.stderr.write(`${program}: ${what}: ${printable(abridged(text), '\n\t')}\n`);
 }
 
 /** `forBranch` rewrites the error's own hint. */
@@ -32,6 +32,6 @@ const printed = new Set<string>();
 
 /** For input that is read before a command runs, or far from it. Prints each text once: some files are read again and again. */
 export function printWarning(text: string): void {
-  if (!printed.has(text)) process.stderr.write(`aurora: warning: ${printable(text)}\n`);
+  if (!printed.has(text)) process.stderr.write(`aurora: warning: ${printable(abridged(text))}\n`);
   printed.add(text);
 }

@@ -10,7 +10,7 @@ import type { NewDataDirectory } from '../../cluster/create/create.js';
 import { shellWord } from '../../base/shell-word.js';
 import { giveTo } from '../../postgres/install.js';
 import { DbError, errnoWords } from '../../base/errors.js';
-import { asUtf8, ENCODING_BYTES, wideEncodingOf } from '../../base/user-file.js';
+import { asUtf8, ENCODING_BYTES, readLimited, wideEncodingOf } from '../../base/user-file.js';
 import type { Say } from '../output.js';
 import type { CreationSettings } from '../settings.js';
 import { ScratchServer, type Run } from './scratch-server.js';
@@ -117,7 +117,7 @@ async function runSql(
 
 /** A script is run if PostgreSQL's account may execute it, and sourced otherwise. */
 async function commandFor(file: string, { install, scratch }: NewDataDirectory): Promise<string> {
-  const bytes = await fs.readFile(file);
+  const bytes = readLimited(file);
   const text = asUtf8(bytes).toString('latin1');
   const usable = Buffer.from(/^[^\n]*\r\n/.test(text) ? text.replaceAll('\r\n', '\n') : text, 'latin1');
   const script = usable.equals(bytes) ? file : path.join(scratch, path.basename(file));

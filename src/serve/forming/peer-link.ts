@@ -9,6 +9,7 @@ import https from 'node:https';
 import net from 'node:net';
 import { promisify } from 'node:util';
 import { DbError, errorMessage } from '../../base/errors.js';
+import { textOf } from '../../base/stream-text.js';
 import { listen } from '../../gateway/gateway.js';
 import type { Endpoint } from '../../net/storage-client.js';
 
@@ -86,7 +87,7 @@ export class PeerLink {
     request.on('error', () => undefined); // after the response has begun, reading it reports the failure
     try {
       const [response] = (await once(request, 'response')) as [IncomingMessage];
-      const body = JSON.parse(await textOf(response)) as unknown;
+      const body = JSON.parse(await textOf(response, BODY_BYTES_MAX)) as unknown;
       if (response.statusCode === 200) return body as T;
       throw new Error((body as { message: string }).message);
     } catch (cause) {
@@ -104,15 +105,6 @@ export class PeerLink {
       this.derived = { secret, key: promisify(scrypt)(secret, IDENTITY, KEY_BYTES) as Promise<Buffer> };
     return this.derived.key;
   }
-}
-
-async function textOf(response: IncomingMessage): Promise<string> {
-  let text = '';
-  for await (const chunk of response.setEncoding('utf8')) {
-    text += chunk as string;
-    if (text.length > BODY_BYTES_MAX) throw new Error('its answer is too long');
-  }
-  return text;
 }
 
 /** Whether the cause of a failed request is the TLS alert for a wrong key. Node.js has no code for it in all versions. */
