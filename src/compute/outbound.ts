@@ -54,7 +54,9 @@ export function writeDestinations(socketDir: string, destinations: readonly stri
 export function outboundEnvironment(config: ComputeConfig, listenAddresses: string): Record<string, string> {
   const { past, ofBranch, isTrial, socketDir, port } = config;
   if (!past && !ofBranch && !isTrial) return {};
+  const main = config.lenders.find(({ branch }) => branch === 'main');
   return {
+    ...(main && { AURORA_PAGEIN_MAIN_SOCKETS: path.dirname(main.controlSocket) }),
     AURORA_PAGEIN_OWN_SOCKETS: past ? path.join(socketDir, `.s.PGSQL.${port}`) : socketDir,
     AURORA_PAGEIN_OWN_HOSTS: listenAddresses,
     ...(ofBranch && !past && { AURORA_PAGEIN_ALLOWED: allowedFile(socketDir) }),

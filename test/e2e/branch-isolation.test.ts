@@ -136,6 +136,11 @@ describe('a copy of a database that uses other servers', function () {
           1,
           'it reaches its own servers',
         );
+    for (const host of [cluster.socketDir, '127.0.0.1'])
+      await assert.rejects(
+        ask(primary, through(`host=${host} port=${cluster.port}`)),
+        (err: pg.DatabaseError) => /this is the address of main/.test(`${err.message} ${err.detail}`),
+      );
     await ask(
       primary,
       'drop foreign table invoice',

@@ -17,12 +17,12 @@
 
 #define REFUSED EPERM
 /* libpq has this much room for the text of an errno. */
-#define REASON_SIZE 256
+#define REASON_SIZE 384
 /* Lower numbers name the sockets of computes that have no TCP port. */
 #define FIRST_TCP_PORT 1024
 
 static char inherited[] = "AURORA_PAGEIN_CONFINED=1";
-static const char *own_sockets, *own_hosts, *allowed_file;
+static const char *own_sockets, *own_hosts, *allowed_file, *main_sockets;
 static bool is_confined;
 static log_hook next_log;
 
@@ -174,23 +174,33 @@ static bool is_exempt(const struct sockaddr *address, const void *caller)
     return is_in_library(caller, "libnss_") || is_in_library(caller, "libcares");
 }
 
+/* Whether this is the address of one of main's computes on this host. */
+static bool is_main(const struct sockaddr *address, const char *destination)
+{
+    char path[PATH_MAX];
+    struct peer peer;
+    if (!main_sockets) return false;
+    if (peer_of(address, &peer)) {
+        snprintf(path, sizeof path, "%s/.s.PGSQL.%d", main_sockets, peer.port);
+        return is_local(&peer) && leads_to(path, main_sockets);
+    }
+    const char *name = strrchr(destination, '/');
+    snprintf(path, sizeof path, "%s%s", main_sockets, name ? name : "");
+    return name && leads_to(destination, path) && leads_to(path, main_sockets);
+}
+
 /*
  * An error is not raised here, because the caller may be another thread, or hold resources. libpq quotes the
  * text of the errno. For other callers the reason becomes a hint of the statement's error, and is logged.
  */
-static void explain(const char *destination, const void *caller)
+static void explain(const char *destination, bool leads_to_main, const void *caller)
 {
     static bool has_logged;
-    if (allowed_file)
-        snprintf(reason, sizeof reason,
-                 "a branch may not connect to other servers; to allow this one, run: "
-                 "aurora branch allow BRANCH %s",
-                 destination);
-    else
-        snprintf(reason, sizeof reason,
-                 "a temporary copy may not connect to other servers; create a branch of its moment, and run: "
-                 "aurora branch allow BRANCH %s",
-                 destination);
+    snprintf(reason, sizeof reason,
+             "a %s may not connect to other servers; %s%s run: aurora branch allow BRANCH %s",
+             allowed_file ? "branch" : "temporary copy",
+             leads_to_main ? "this is the address of main, whose data the connection could change; " : "",
+             allowed_file ? "to allow this one," : "create a branch of its moment, and", destination);
     is_unexplained = true;
     if (is_in_library(caller, "libpq")) return;
     if (server_joined) refused_in = server.GetCurrentStatementStartTimestamp();
@@ -207,9 +217,10 @@ int connect(int fd, const struct sockaddr *address, socklen_t size)
     char destination[sizeof(struct sockaddr_un)];
     is_checking = true;
     bool may = may_reach(address, size, destination, sizeof destination);
+    bool leads_to_main = !may && is_main(address, destination);
     is_checking = false;
     if (may) return real.connect(fd, address, size);
-    explain(destination, caller);
+    explain(destination, leads_to_main, caller);
     errno = REFUSED;
     return -1;
 }
@@ -238,8 +249,9 @@ void outbound_configure(void)
     own_sockets = getenv("AURORA_PAGEIN_OWN_SOCKETS");
     own_hosts = getenv("AURORA_PAGEIN_OWN_HOSTS");
     allowed_file = getenv("AURORA_PAGEIN_ALLOWED");
+    main_sockets = getenv("AURORA_PAGEIN_MAIN_SOCKETS");
     /* PostgreSQL overwrites its first environment with the process's title. */
-    const char **values[] = {&own_sockets, &own_hosts, &allowed_file};
+    const char **values[] = {&own_sockets, &own_hosts, &allowed_file, &main_sockets};
     for (size_t i = 0; i < sizeof values / sizeof *values; i++)
         if (*values[i] && !(*values[i] = strdup(*values[i]))) abort();
     is_confined = own_sockets && getenv("AURORA_PAGEIN_CONFINED");
