@@ -20,6 +20,7 @@ const LOGS = /^(pg_)?log$/;
 /** Size limits of one file, and of the compressed bundle, which every start fetches. */
 const FILE_BYTES_MAX = 256 * 1024 * 1024;
 const PACKED_BYTES_MAX = 8 * 1024 * 1024;
+const NAMES_SHOWN = 5;
 
 /**
  * Statistics are valid only after the stop that wrote them. The prewarm list is a good guess after any stop.
@@ -47,7 +48,8 @@ export async function readKeptFiles(
   for (const name of names) {
     const size = (await fs.lstat(path.join(dataDir, name)).catch(() => null))?.size ?? 0; // most servers have none
     if (size > FILE_BYTES_MAX) onLeftOut(name);
-    const content = size > 0 && size <= FILE_BYTES_MAX ? await readInside(dataDir, name) : null;
+    const content =
+      size > 0 && size <= FILE_BYTES_MAX ? await readInside(dataDir, name, FILE_BYTES_MAX) : null;
     if (Buffer.isBuffer(content)) files.push({ name, content });
   }
   return files;
@@ -64,20 +66,26 @@ export async function packKeptFiles(
   onLeftOut: (file: string) => void,
 ): Promise<Buffer | null> {
   const kept = await readKeptFiles(dataDir, onLeftOut, STATISTICS_FILE);
-  const others = await readOtherFiles(dataDir);
+  const others = await readOtherFiles(dataDir, onLeftOut);
   if (kept.length + others.length === 0 && !before) return null;
   const files: NamedFile[] = [...kept.sort((a, b) => a.content.length - b.content.length), ...others];
   for (;;) {
     const packed = await packFiles(secret, KEPT_FILES, files);
     if (packed.length <= PACKED_BYTES_MAX) return packed;
-    // The compute's own directory still has the other files.
-    if (files.length > kept.length) files.length = kept.length;
-    else onLeftOut(files.pop()!.name);
+    // The other files go first, because the compute's own directory still has them.
+    for (const { name, content } of files.splice(Math.min(kept.length, files.length - 1)))
+      if (content !== null) onLeftOut(name);
   }
 }
 
+/** The warning of a stop about the files that packKeptFiles() has left out. */
+export function tooLarge(files: readonly string[]): string {
+  const more = files.length > NAMES_SHOWN ? ` and ${files.length - NAMES_SHOWN} more` : '';
+  return `some files in the data directory exceed the 4 MB that the volume keeps, so another compute or a new disk will lack them: ${files.slice(-NAMES_SHOWN).join(', ')}${more}`;
+}
+
 /** Reads the smallest of the other files, up to half of a bundle's size. The volume has those that settings name anyway. */
-async function readOtherFiles(dataDir: string): Promise<NamedFile[]> {
+async function readOtherFiles(dataDir: string, onLeftOut: (file: string) => void): Promise<NamedFile[]> {
   const entries = await entriesIn(dataDir, '.', (name) => isOther(name) && !LOGS.test(name));
   if (entries.length === 0) return [];
   const named = new Set((await namedFiles(dataDir, {})).files.map(({ name }) => name));
@@ -89,7 +97,10 @@ async function readOtherFiles(dataDir: string): Promise<NamedFile[]> {
   const files: NamedFile[] = [];
   let left = PACKED_BYTES_MAX / 2;
   for (const { name, isDirectory, size } of sized.sort((a, b) => a.size - b.size)) {
-    if ((left -= size) < 0) break;
+    if ((left -= size) < 0) {
+      if (!isDirectory) onLeftOut(name);
+      continue;
+    }
     const content = isDirectory ? null : await readInside(dataDir, name);
     if (isDirectory || content !== null) files.push({ name, content });
   }

@@ -39,7 +39,8 @@ const UNAPPLIED_BYTES = 128 * 1024 * 1024;
  * Appends the final states of replication slots and sequences, blocks that PostgreSQL does not log, and the
  * files that extensions have left. PostgreSQL's statistics come last, because they are valid only while they
  * are the WAL's last record. Returns the WAL that the files now reflect; null if the shutdown was not clean.
- * `unlogged` is null if there are no unlogged relations to store. Throws COMPUTE_LOG_CUT if the WAL does not end with PostgreSQL's last record,
+ * `unlogged` is null if there are no unlogged relations to store. `onLeftOut` gets the files that are too large.
+ * Throws COMPUTE_LOG_CUT if the WAL does not end with PostgreSQL's last record,
  * EPOCH_FENCED, QUORUM_LOST.
  */
 export async function handOver(
@@ -53,6 +54,7 @@ export async function handOver(
   }: Pick<RunParts, 'dirs' | 'writer' | 'point' | 'blocks' | 'files' | 'slots'>,
   unlogged: UnloggedRelations | null,
   { config, links, log, secret }: Pick<RunContext, 'config' | 'links' | 'log' | 'secret'>,
+  onLeftOut: (file: string) => void,
 ): Promise<Extent | null> {
   const control = parseControlFile(readFileSync(path.join(dirs.data, 'global/pg_control')));
   const { start, end } = writer.lastRecord;
@@ -97,9 +99,7 @@ export async function handOver(
     const file = unloggedFile({ volumeId: config.volumeId, nextXid: checkpoint.nextXid, fakeLsn, places });
     if (places.length > 0) await append(fileRecord(secret, file.name, file.content));
   }
-  const kept = await packKeptFiles(secret, dirs.data, files.has(KEPT_FILES), (file) =>
-    log.warn({ file }, 'an extension left too much in the data directory: its file is not handed over'),
-  );
+  const kept = await packKeptFiles(secret, dirs.data, files.has(KEPT_FILES), onLeftOut);
   if (kept) await append(fileRecord(secret, KEPT_FILES, kept));
   const file = path.join(dirs.data, STATISTICS_FILE);
   if (existsSync(file)) await append(fileRecord(secret, STATISTICS_FILE, await fs.readFile(file)));

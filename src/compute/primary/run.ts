@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { removeFile } from '../../base/absent-files.js';
 import { errorMessage, type DbError } from '../../base/errors.js';
+import { tooLarge } from '../files/kept-files.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import type { StopMode } from '../../postgres/process.js';
@@ -131,6 +132,7 @@ export class PrimaryRun extends PostgresRun {
       if (this.storesUnlogged) this.tellCommand(CUT_SHORT);
     };
     let extent: Extent | null = null;
+    const leftOut: string[] = [];
     const listed = signal.aborted ? Promise.resolve() : warmer.finish();
     gate.lift(); // or a backend that waits there would not see that PostgreSQL is to stop
     try {
@@ -152,10 +154,12 @@ export class PrimaryRun extends PostgresRun {
       // These records are only useful at the end of a complete WAL.
       if (!signal.aborted && !this.endsAtCheckpoint)
         extent = await attempt(
-          handOver(this.parts, this.storesUnlogged ? unlogged : null, this.context),
+          handOver(this.parts, this.storesUnlogged ? unlogged : null, this.context, (file) =>
+            leftOut.push(file),
+          ),
           'the files that PostgreSQL wrote at its stop were not stored in the volume',
         );
-      if (this.storesUnlogged && !signal.aborted) this.reportUnlogged();
+      if (!signal.aborted) this.report(leftOut);
       await attempt(listed, 'the list of hot blocks');
       // A branch may be deleted within seconds, and later branches get its list.
       if (this.context.config.ofBranch) await this.parts.source.savePrefetchList();
@@ -167,16 +171,21 @@ export class PrimaryRun extends PostgresRun {
     }
   }
 
-  /** Tells the command that waits for the stop if unlogged relations were not stored. The daemon will have ended by then. */
-  private reportUnlogged(): void {
+  /** Tells the command that waits for the stop what was not stored. The daemon will have ended by then. */
+  private report(leftOut: readonly string[]): void {
+    const messages = [this.storesUnlogged && this.unloggedFailure(), leftOut.length > 0 && tooLarge(leftOut)];
+    const message = messages.filter(Boolean).join('; ');
+    if (message !== '') this.context.log.warn(message);
+    if (message !== '' || this.storesUnlogged) this.tellCommand(message || null);
+  }
+
+  private unloggedFailure(): string | null {
     const { unlogged, writer } = this.parts;
     const isWhole = unlogged.isRead && writer.commitLsn === writer.endLsn;
     const failures = isWhole ? unlogged.failures : ['PostgreSQL did not shut down cleanly'];
-    if (failures.length === 0) return this.tellCommand(null);
+    if (failures.length === 0) return null;
     const which = isWhole ? "some databases' unlogged tables" : 'unlogged tables';
-    const message = `${which} could not be stored, and will be empty as after a crash: ${failures[0]}`;
-    this.context.log.error(message);
-    this.tellCommand(message);
+    return `${which} could not be stored, and will be empty as after a crash: ${failures[0]}`;
   }
 
   /** A full disk must not keep the stop from storing the rows. */
